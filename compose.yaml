@@ -167,7 +167,7 @@ services:
     command:
       - python
       - -m
-      - quorate.orchestrator.cli._containers
+      - quorate.cli._containers
       - prepare
       - /data
       - /proposed/experiment.yaml
@@ -262,7 +262,7 @@ services:
     command:
       - python
       - -m
-      - quorate.orchestrator.cli._containers
+      - quorate.cli._containers
       - deliver
       - /results
       - --owner-of=/app/experiments

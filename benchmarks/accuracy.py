@@ -12,7 +12,7 @@ from benchmarks import process, saved_results
 from benchmarks.machine import Where
 from benchmarks.saved_results import Kept
 from quorate.schemas.base import Frozen
-from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.report import Report
 
 SEEDS = (0, 1, 2, 3, 4)

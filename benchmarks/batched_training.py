@@ -15,14 +15,14 @@ from torch.nn import functional
 from benchmarks.machine import Where, here
 from benchmarks.markdown import place, table
 from benchmarks.process import DEFAULTS
+from quorate.compute.tensors import Tensors, generator
+from quorate.infra.plugins import load
+from quorate.learning.method import Client, Examples, Method, Update
+from quorate.learning.setting import Setting
+from quorate.learning.training import accuracy, one_thread
 from quorate.schemas.base import Choice, Frozen
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
-from quorate.workers.method import Client, Examples, Method, Update
-from quorate.workers.plugins import load
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors, generator
-from quorate.workers.training import accuracy, one_thread
 
 CLIENTS, IMAGES, CLASSES, SCALE = 64, 32, 10, 50.0
 NOISE = 0.5
@@ -106,7 +106,7 @@ def _row(case: Case) -> list[str]:
 @one_thread()  # as in a worker
 def _case(adapter: str, dim: int, epochs: int) -> Case:
     method: Method = load(
-        "quorate.workers.methods", Choice(name="fedavg", params={"adapter": adapter, "epochs": epochs})
+        "quorate.learning.methods", Choice(name="fedavg", params={"adapter": adapter, "epochs": epochs})
     )
     of = _setting(dim)
     incoming = method.init(of).tensors[ALL]

@@ -16,12 +16,12 @@ from PIL import Image
 
 from benchmarks.machine import Where, here
 from benchmarks.markdown import place, table
+from quorate.compute.tensors import pack
+from quorate.data.encoding.features import Features
+from quorate.infra.plugins import load
+from quorate.models._base import Backbone
+from quorate.pixels.image_files import decode, read
 from quorate.schemas.base import Choice, Frozen
-from quorate.workers.data.features import Features
-from quorate.workers.models._base import Backbone
-from quorate.workers.pixels.image_files import decode, read
-from quorate.workers.plugins import load
-from quorate.workers.tensors import pack
 
 MODEL, IMAGES, SIDE, BUSY = "ViT-B-32", 2000, 500, 0.9
 """open_clip's name; JPEG files and their pixels a side; the goal: the least share of the time."""
@@ -69,13 +69,13 @@ def measure() -> Encode:
         folder = Path(name)
         chosen = Choice(name="open_clip", params={"weights": str(random_weights(folder / "clip"))})
         return measured(
-            where, load("quorate.workers.models", chosen), photos(folder / "images", IMAGES, SIDE), folder / "cache"
+            where, load("quorate.models", chosen), photos(folder / "images", IMAGES, SIDE), folder / "cache"
         )
 
 
 def measured(where: Where, backbone: Backbone, paths: Sequence[Path], cache: Path) -> Encode:
     """Encode these files with nothing cached; then read and decode them once more in one thread."""
-    from quorate.workers import device  # noqa: PLC0415
+    from quorate.compute import device  # noqa: PLC0415
 
     timed: Any = Timed(backbone)  # without the optional parts of a backbone
     timed.inner.encode_images(torch.stack([timed.preprocess(decode(paths[0], read(paths[0])))]))  # the first is slow
@@ -105,7 +105,7 @@ def photos(folder: Path, count: int, side: int) -> list[Path]:
 
 def random_weights(folder: Path, name: str = MODEL) -> Path:
     """A folder of the architecture as open_clip makes it, without a download."""
-    from quorate.workers.models._build import library  # noqa: PLC0415
+    from quorate.models._build import library  # noqa: PLC0415
 
     torch.manual_seed(0)
     tensors = library().create_model(name).state_dict()

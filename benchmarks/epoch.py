@@ -19,15 +19,15 @@ from torch.nn import functional
 from benchmarks.encode import photos, random_weights
 from benchmarks.machine import Where, here
 from benchmarks.markdown import place, table
+from quorate.compute.tensors import generator
+from quorate.data.encoding.features import Features
+from quorate.infra.plugins import load
+from quorate.learning.adapters.gate import AttentionGate
+from quorate.learning.method import Examples
+from quorate.learning.training import Recipe, fit, one_thread
+from quorate.models._clip import DTYPES, Clip
+from quorate.pixels.image_files import decode, read
 from quorate.schemas.base import Choice, Frozen
-from quorate.workers.adapters.gate import AttentionGate
-from quorate.workers.data.features import Features
-from quorate.workers.method import Examples
-from quorate.workers.models._clip import DTYPES, Clip
-from quorate.workers.pixels.image_files import decode, read
-from quorate.workers.plugins import load
-from quorate.workers.tensors import generator
-from quorate.workers.training import Recipe, fit, one_thread
 
 BATCH, IMAGES, SIDE, REPETITIONS, STEPS = 32, 256, 227, 5, 2
 EPOCHS = 10
@@ -84,7 +84,7 @@ def measure() -> Epoch:
     with tempfile.TemporaryDirectory(prefix="quorate-bench-") as name:
         folder = Path(name)
         chosen = Choice(name="open_clip", params={"weights": str(random_weights(folder / "clip"))})
-        clip: Clip = load("quorate.workers.models", chosen)
+        clip: Clip = load("quorate.models", chosen)
         return measured(where, clip, photos(folder / "images", IMAGES, SIDE), folder / "cache")
 
 

@@ -13,22 +13,22 @@ import torch
 from torch.nn import functional
 
 from benchmarks import markdown
-from quorate.schemas.benefit import Benefit
-from quorate.schemas.evaluations import Evaluations
+from quorate.compute.tensors import Tensors
+from quorate.data.images import Images
+from quorate.data.splitting.owners import Owner
+from quorate.data.splitting.run_split import Splitter
+from quorate.learning.linear.folds import fold_numbers
+from quorate.learning.method import Client, Examples, added
+from quorate.learning.methods.logistic import Logistic
+from quorate.learning.setting import Setting
 from quorate.schemas.experiment import Data, Experiment
+from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import ALL
-from quorate.workers.data.images import Images
-from quorate.workers.data.owners import Owner
-from quorate.workers.data.run_split import Splitter
-from quorate.workers.execution.alone import Alone, compare
-from quorate.workers.execution.owner_scores import Evaluation, joined
+from quorate.schemas.scores.benefit import Benefit
 from quorate.workers.execution.resources import select
-from quorate.workers.execution.scorer import Scorer
-from quorate.workers.linear.folds import fold_numbers
-from quorate.workers.method import Client, Examples, added
-from quorate.workers.methods.logistic import Logistic
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors
+from quorate.workers.scoring.alone import Alone, compare
+from quorate.workers.scoring.owner_scores import Evaluation, joined
+from quorate.workers.scoring.scorer import Scorer
 
 DIM, CLASSES, VERSIONS = 32, 2, 12
 EXPERIMENT = Experiment.model_validate(

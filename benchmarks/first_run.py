@@ -40,7 +40,7 @@ def measure() -> FirstRun:
 
 def _demo(folder: Path) -> Demo:
     ours = {k: v for k, v in os.environ.items() if not k.startswith("QUORATE_")}
-    command = [sys.executable, "-m", "quorate.orchestrator.cli.app", "run", str(EXPERIMENTS / "shapes.yaml"), "--json"]
+    command = [sys.executable, "-m", "quorate.cli.app", "run", str(EXPERIMENTS / "shapes.yaml"), "--json"]
     began = time.perf_counter()
     done = subprocess.run(
         command, cwd=folder, env=ours | {"QUORATE_CACHE": str(folder / "cache")}, capture_output=True,

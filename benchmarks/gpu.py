@@ -21,19 +21,19 @@ from benchmarks.machine import Where, here
 from benchmarks.markdown import place, table
 from benchmarks.process import DEFAULTS
 from quorate import __version__
+from quorate.compute import device as devices
+from quorate.compute.device import CPU
+from quorate.compute.tensors import generator, on_device
+from quorate.infra.plugins import load
+from quorate.learning.adapters.gate import AttentionGate
+from quorate.learning.batched_training import fit_many
+from quorate.learning.method import Client, Examples, Method, Update
+from quorate.learning.setting import Setting
+from quorate.learning.training import Recipe
+from quorate.models._clip import DTYPES, Clip
 from quorate.schemas.base import Choice, Frozen
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
-from quorate.workers import device as devices
-from quorate.workers.adapters.gate import AttentionGate
-from quorate.workers.batched_training import fit_many
-from quorate.workers.device import CPU
-from quorate.workers.method import Client, Examples, Method, Update
-from quorate.workers.models._clip import DTYPES, Clip
-from quorate.workers.plugins import load
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import generator, on_device
-from quorate.workers.training import Recipe
 
 GIGAFLOPS = {"ViT-B-32": 8.82, "ViT-L-14": 162.03}
 """Of one image through the image tower, from open_clip's own profile; 1 multiply-add = 2."""
@@ -81,7 +81,7 @@ def measure(device: torch.device, *, small: bool) -> Iterator[Rate]:
     for adapter, dim in ALONE[:1] if small else ALONE:
         yield from (alone(where, adapter, dim) for where in dict.fromkeys((device, CPU)))
     if small:
-        tiny = load("quorate.workers.models", Choice(name="tiny"))
+        tiny = load("quorate.models", Choice(name="tiny"))
         yield inside_tower(tiny, *INSIDE[0])
         yield encoding(device, tiny, "tiny", "fp32", ceilings["fp32"])
         return
@@ -145,7 +145,7 @@ def inside_tower(clip: Clip, adapter: str, precision: str) -> Rate:
 
 def _training_of(of: Setting, adapter: object, x: torch.Tensor) -> Callable[[], Update]:
     """A client's training with `fedavg`, on the device of the setting."""
-    method: Method = load("quorate.workers.methods", Choice(name="fedavg", params={"adapter": adapter}))
+    method: Method = load("quorate.learning.methods", Choice(name="fedavg", params={"adapter": adapter}))
     device, nobody = of.texts.device, Examples(x[:0], torch.zeros(0, dtype=torch.int64))
     incoming = on_device(method.init(of).tensors[ALL], device)
     train = Examples(x, torch.arange(len(x)) % CLASSES).to(device)
@@ -280,7 +280,7 @@ def _clip(name: str, precision: str, folder: Path) -> Clip:
     if not weights.exists():
         random_weights(weights, name)
     made: Clip = load(
-        "quorate.workers.models", Choice(name="open_clip", params={"weights": str(weights), "precision": precision})
+        "quorate.models", Choice(name="open_clip", params={"weights": str(weights), "precision": precision})
     )
     return made
 

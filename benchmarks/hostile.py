@@ -17,8 +17,8 @@ from benchmarks.accuracy import SEEDS, interval
 from benchmarks.machine import Where
 from benchmarks.markdown import place, table
 from benchmarks.saved_results import Kept
-from quorate.workers.method import Client, Update
-from quorate.workers.methods.fedavg import FedAvg
+from quorate.learning.method import Client, Update
+from quorate.learning.methods.fedavg import FedAvg
 
 Attack = Literal["none", "sign flip", "noise", "label flip", "same push", "blow", "false weight"]
 ATTACKS: tuple[Attack, ...] = get_args(Attack)

@@ -13,10 +13,10 @@ from typing import Any
 import numpy as np
 
 from benchmarks import process
+from quorate.data.datasets.icons import Icons
+from quorate.data.images import Images
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
-from quorate.workers.data.images import Images
-from quorate.workers.datasets.icons import Icons
 
 OWNERS = 12
 

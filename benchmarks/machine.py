@@ -55,7 +55,7 @@ def _commit() -> str:
     """The commit, with a mark if product files differ from it."""
     head = _output_of("git", "-C", str(ROOT), "rev-parse", "--short=12", "HEAD")
     changed = _output_of(
-        "git", "-C", str(ROOT), "status", "--porcelain", "--", "schemas", "infra", "workers", "orchestrator"
+        "git", "-C", str(ROOT), "status", "--porcelain", "--", "quorate", "schemas", "infra", "workers", "orchestrator"
     )
     return (head or "unknown") + ("+" if changed else "")
 

@@ -24,7 +24,10 @@ from pydantic import PositiveInt
 from benchmarks import process
 from benchmarks.machine import Where, here
 from benchmarks.markdown import place, table
+from quorate.data.images import Images
 from quorate.infra import logs
+from quorate.infra.plugins import load
+from quorate.learning import local
 from quorate.orchestrator.audit.auditor import audit
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
@@ -36,11 +39,8 @@ from quorate.schemas.base import Choice, Frozen
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
-from quorate.workers import local
-from quorate.workers.data.images import Images
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.worker import Worker
-from quorate.workers.plugins import load
 
 CLIENTS, ASKED, VERSIONS, EACH = 10_000, 500, 20, 10
 """Clients in all and in each version, versions, and images of each client."""
@@ -73,7 +73,7 @@ class Crowd:
 
     def images(self, cache: Path) -> Images:
         """The files of `shapes`, each named many times."""
-        drawn = load("quorate.workers.datasets", Choice(name="shapes", params={"per_class": self.params.per_class}))
+        drawn = load("quorate.data.datasets", Choice(name="shapes", params={"per_class": self.params.per_class}))
         shapes, count = drawn.images(cache), self.params.owners * self.params.each
         chosen = shapes.take(np.random.default_rng(0).integers(len(shapes), size=count))
         names = tuple(f"client-{i // self.params.each:05}" for i in range(count))

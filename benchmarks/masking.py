@@ -16,7 +16,9 @@ import torch
 
 from benchmarks.machine import here
 from benchmarks.markdown import place, table
+from quorate.compute.tensors import Tensors, is_finite, keep_freed_memory, unpack
 from quorate.infra import logs
+from quorate.learning.pipeline import Label, write_update
 from quorate.orchestrator.aggregators.mean import MeanFold
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.orchestrator.privacy.key_holder import KeyHolder
@@ -25,9 +27,7 @@ from quorate.orchestrator.privacy.mechanism import Mechanism
 from quorate.schemas.base import digest
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import BlobRef, Ref, Task
-from quorate.workers.pipeline import Label, write_update
 from quorate.workers.privacy.protected_update import Protect
-from quorate.workers.tensors import Tensors, is_finite, keep_freed_memory, unpack
 
 NUMBERS, REPETITIONS = 524_288, 5
 PATHS: dict[str, dict[str, object]] = {

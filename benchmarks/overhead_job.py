@@ -17,12 +17,12 @@ from PIL import Image
 from pydantic import PositiveInt
 from torch import nn
 
+from quorate.data.images import Images
+from quorate.learning.method import Client, Method, Update
+from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
-from quorate.workers.data.images import Images
-from quorate.workers.method import Client, Method, Update
-from quorate.workers.setting import Setting
 
 NUMBERS = 524_288
 """float32 values of the model: 2 MiB."""

@@ -12,7 +12,7 @@ from benchmarks.peers import failures
 from benchmarks.peers.comparison import summary
 from benchmarks.peers.measurement import Peers
 from quorate import __version__
-from quorate.orchestrator.formatting import counted
+from quorate.infra.terminal.formatting import counted
 
 HEAD = """## The engine alone
 

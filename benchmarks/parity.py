@@ -15,8 +15,8 @@ from statistics import fmean
 import click
 
 from benchmarks import process
+from quorate.cli.app import program
 from quorate.infra import logs, settings
-from quorate.orchestrator.cli.app import program
 from quorate.orchestrator.experiment import preflight
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.storage.run_folder import Outcome

@@ -14,7 +14,7 @@ from pydantic import PositiveFloat, PositiveInt
 
 from benchmarks import process
 from benchmarks.point_data import DIM, SIDE, Points
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage.commits import Commits

@@ -17,8 +17,8 @@ from numpy.typing import NDArray
 from PIL import Image
 from pydantic import NonNegativeFloat, NonNegativeInt, PositiveInt
 
+from quorate.data.images import Images
 from quorate.schemas.base import Frozen, canonical, digest
-from quorate.workers.data.images import Images
 
 SIDE = 8
 DIM = SIDE * SIDE

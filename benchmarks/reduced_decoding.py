@@ -14,12 +14,12 @@ from PIL import Image
 from torch.nn import functional
 
 from benchmarks.markdown import table
-from quorate.workers.models._inner_blocks import WithStatistics
-from quorate.workers.models._recommended import pinned
-from quorate.workers.models.open_clip import OpenClip
-from quorate.workers.pixels import jpeg_reduction
-from quorate.workers.pixels.decoding import decode, find_images
-from quorate.workers.pixels.image_transform import MARGIN, Bytes, ImageTransform
+from quorate.models._inner_blocks import WithStatistics
+from quorate.models._recommended import pinned
+from quorate.models.open_clip import OpenClip
+from quorate.pixels import jpeg_reduction
+from quorate.pixels.decoding import decode, find_images
+from quorate.pixels.image_transform import MARGIN, Bytes, ImageTransform
 
 MARGINS = (1, 1.5, 2, 4)
 SIZES = ((500, 375), (1920, 1080), (4000, 3000))

@@ -21,8 +21,13 @@ import torch
 from torch import nn
 
 from benchmarks import process
+from quorate.cli.app import program
+from quorate.compute.tensors import Tensors
 from quorate.infra import logs, settings
-from quorate.orchestrator.cli.app import program
+from quorate.learning.method import Client, Examples
+from quorate.learning.methods.fedclip import FedClip
+from quorate.learning.setting import Setting, agree
+from quorate.learning.training import Recipe, batches, one_thread
 from quorate.orchestrator.experiment import preflight
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas import experiment
@@ -30,11 +35,6 @@ from quorate.schemas.errors import RunFailed
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
 from quorate.workers.execution.resources import Resources, select
-from quorate.workers.method import Client, Examples
-from quorate.workers.methods.fedclip import FedClip
-from quorate.workers.setting import Setting, agree
-from quorate.workers.tensors import Tensors
-from quorate.workers.training import Recipe, batches, one_thread
 
 LAYERS = {"hidden": "0", "gate": "2"}
 """The linear layers of the gate, by their names here and in the released code."""

@@ -26,16 +26,16 @@ import torch
 from PIL import Image
 
 from benchmarks.machine import here
-from quorate.orchestrator.cli.app import quorate
+from quorate.cli.app import quorate
+from quorate.learning.inference._from_bytes import pixels_of
+from quorate.learning.inference.classifier import Classifier
 from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.orchestrator.use.open_model import open_model
-from quorate.orchestrator.use.serving.app import make_app
-from quorate.orchestrator.use.serving.predictor import Predictor
-from quorate.orchestrator.use.serving.server import bound_socket, make_server
-from quorate.orchestrator.use.serving.uploads import Limits
-from quorate.workers.inference._from_bytes import pixels_of
-from quorate.workers.inference.classifier import Classifier
-from quorate.workers.pixels.decoding import decode, find_images
+from quorate.pixels.decoding import decode, find_images
+from quorate.use.open_model import open_model
+from quorate.use.serving.app import make_app
+from quorate.use.serving.predictor import Predictor
+from quorate.use.serving.server import bound_socket, make_server
+from quorate.use.serving.uploads import Limits
 
 DEFAULTS = Limits(upload_bytes=32 * 10**6, requests=16, upload_s=30)
 CLOCKS = {"processor": time.process_time, "wall": time.perf_counter}

@@ -13,8 +13,8 @@ from statistics import median
 from benchmarks import overhead_job
 from benchmarks.machine import Where, here
 from benchmarks.stack import stack
-from quorate.infra import presigned
-from quorate.infra.blobs import BlobStore
+from quorate.infra.object_store import presigned
+from quorate.infra.object_store.blobs import BlobStore
 from quorate.infra.runtime import Runtime, connect
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.infra.runtime import Runtime
-from quorate.infra.stream import Entry
+from quorate.infra.state_store.stream import Entry
 
 KINDS = {"models": "model", "versions": "commit", "updates": "update", "journal": "journal"}
 """The kinds of objects under `runs/<run>/<folder>/`."""

@@ -26,13 +26,13 @@ from kombu.connection import Connection
 from kombu.utils.url import maybe_sanitize_url
 from pydantic import ValidationError
 
-from quorate.infra.bus import KEYS as KEYS  # noqa: PLC0414  programs import it from here
-from quorate.infra.bus import POOL, TaskFailed, split_id
-from quorate.infra.celery_consumer import Consumer
-from quorate.infra.celery_pool import BEFORE_TASKS, Pool, exit_after_task, exit_child
-from quorate.infra.celery_request import Request
-from quorate.infra.celery_transport import ConfinedTransport, Transport
 from quorate.infra.local.forked_process import FORKS
+from quorate.infra.queues.bus import KEYS as KEYS  # noqa: PLC0414  programs import it from here
+from quorate.infra.queues.bus import POOL, TaskFailed, split_id
+from quorate.infra.queues.celery_consumer import Consumer
+from quorate.infra.queues.celery_pool import BEFORE_TASKS, Pool, exit_after_task, exit_child
+from quorate.infra.queues.celery_request import Request
+from quorate.infra.queues.celery_transport import ConfinedTransport, Transport
 from quorate.infra.settings import read
 from quorate.schemas.messages import TaskFailure, overdue, read_message
 

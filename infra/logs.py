@@ -14,7 +14,7 @@ from typing import Any, TextIO
 import structlog
 from structlog.typing import Processor
 
-from quorate.infra.bus import split_id
+from quorate.infra.queues.bus import split_id
 from quorate.schemas.messages import Task, TaskReference
 
 Event = MutableMapping[str, Any]

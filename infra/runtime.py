@@ -9,16 +9,16 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from quorate.infra import proxy, tls
 from quorate.infra.access.keyring import LiveKeyring
 from quorate.infra.access.signatures import WorkerKey
-from quorate.infra.blobs import BlobStore, FileBlobs
-from quorate.infra.bus import Bus, LocalBus
 from quorate.infra.clock import Clock, WallClock
-from quorate.infra.server_readiness import Notify, ignore
+from quorate.infra.network import proxy, tls
+from quorate.infra.network.server_readiness import Notify, ignore
+from quorate.infra.object_store.blobs import BlobStore, FileBlobs
+from quorate.infra.queues.bus import Bus, LocalBus
 from quorate.infra.settings import Settings, current_worker_key, folder
-from quorate.infra.state import FileState, StateStore
-from quorate.infra.stream import FileStream, Stream, StreamWriter
+from quorate.infra.state_store.state import FileState, StateStore
+from quorate.infra.state_store.stream import FileStream, Stream, StreamWriter
 from quorate.schemas.errors import SettingsError
 from quorate.schemas.run_records import OpenTask
 
@@ -76,8 +76,8 @@ def connect(settings: Settings, make_worker: WorkerFactory | None = None, notify
         key_holder = settings.key_holder or f"{settings.state}/.key-holder"
         return Runtime(blobs, state, stream, bus, store=settings.blobs, key_holder=key_holder)
     from quorate.infra.access.signed_stream import SignedStream  # noqa: PLC0415
-    from quorate.infra.celery_bus import CeleryBus  # noqa: PLC0415
-    from quorate.infra.redis_state import eviction_warning  # noqa: PLC0415
+    from quorate.infra.queues.celery_bus import CeleryBus  # noqa: PLC0415
+    from quorate.infra.state_store.redis_state import eviction_warning  # noqa: PLC0415
 
     clock = WallClock()
     redis_stream, redis_state = connect_stream(settings, clock, notify)
@@ -99,7 +99,7 @@ def connect_blobs(settings: Settings, notify: Notify = ignore) -> BlobStore:
         return FileBlobs(folder(settings.blobs))
     if not (settings.s3_access_key and settings.s3_secret_key.get_secret_value()):
         raise SettingsError("QUORATE_S3_ACCESS_KEY and QUORATE_S3_SECRET_KEY are needed for an S3 in QUORATE_BLOBS")
-    from quorate.infra.s3_blobs import S3Blobs  # noqa: PLC0415
+    from quorate.infra.object_store.s3_blobs import S3Blobs  # noqa: PLC0415
 
     return S3Blobs(
         settings.blobs,
@@ -115,7 +115,7 @@ def connect_state(settings: Settings, notify: Notify = ignore) -> StateStore:
     """Connect to the state store only. notify: as for `connect`. Raises StoreError if it cannot be reached."""
     if settings.state.startswith("file:"):
         return FileState(folder(settings.state))
-    from quorate.infra.redis_state import RedisState  # noqa: PLC0415
+    from quorate.infra.state_store.redis_state import RedisState  # noqa: PLC0415
 
     return RedisState(settings.state_url, notify)
 
@@ -127,8 +127,8 @@ def connect_stream(settings: Settings, clock: Clock, notify: Notify = ignore) ->
     """
     if settings.state.startswith("file:"):
         raise SettingsError("a worker needs Redis URLs in QUORATE_BUS and QUORATE_STATE")
-    from quorate.infra.redis_state import RedisState  # noqa: PLC0415
-    from quorate.infra.redis_stream import RedisStream  # noqa: PLC0415
+    from quorate.infra.state_store.redis_state import RedisState  # noqa: PLC0415
+    from quorate.infra.state_store.redis_stream import RedisStream  # noqa: PLC0415
 
     return RedisStream(settings.state_url, clock, notify), RedisState(settings.state_url, notify)
 

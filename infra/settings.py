@@ -24,7 +24,7 @@ from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, Settings
 from pydantic_settings import SettingsError as _SourceError
 
 from quorate.infra.formats.text_encoding import marked_encoding
-from quorate.infra.tls import ca_certificate
+from quorate.infra.network.tls import ca_certificate
 from quorate.schemas.errors import ConfigError, SettingsError
 
 PREFIX = "QUORATE_"

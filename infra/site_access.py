@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
-from quorate.infra.file_status import exists
-from quorate.infra.files import write_whole
+from quorate.infra.disk.file_status import exists
+from quorate.infra.disk.files import write_whole
 from quorate.infra.local.free_ports import free_ports, is_free
 from quorate.infra.settings import PREFIX, Settings, read
 from quorate.schemas.base import canonical

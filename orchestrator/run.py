@@ -13,8 +13,10 @@ import structlog
 from pydantic import TypeAdapter, ValidationError
 
 from quorate import __version__
-from quorate.infra.presigned import WRITE_ONCE
+from quorate.compute.tensors import fingerprint
+from quorate.infra.object_store.presigned import WRITE_ONCE
 from quorate.infra.runtime import CheckedStore, Runtime
+from quorate.learning.inference.adapter_file import flatten_groups
 from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.engine.registration import sites_joined_later
 from quorate.orchestrator.engine.startup import Startup
@@ -22,7 +24,7 @@ from quorate.orchestrator.experiment import loader, preflight
 from quorate.orchestrator.experiment.loader import normalised
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.monitoring.broadcast import Broadcast
-from quorate.orchestrator.reports import summary
+from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.storage import keys, more_versions, personal_models
 from quorate.orchestrator.storage.cleanup import sweep
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits, put_once
@@ -44,13 +46,11 @@ from quorate.schemas.errors import (
     SettingsError,
     StoreError,
 )
-from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.experiment import Experiment, Setting, StoredExperiment
+from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import OWN
 from quorate.schemas.run_records import Commit, Event, Final
 from quorate.schemas.validation_errors import main_error
-from quorate.workers.inference.adapter_file import flatten_groups
-from quorate.workers.tensors import fingerprint
 
 SWEEP_S = 30.0
 """How long a run that has ended waits for a store that does not answer, to delete unneeded objects."""

@@ -26,11 +26,10 @@ __all__ += [
 ]  # fmt: skip
 
 if TYPE_CHECKING:
-    from quorate.orchestrator.api.comparison import Comparison
-    from quorate.orchestrator.api.functions import adapt, check, compare, evaluate, init, load, run
-    from quorate.orchestrator.api.progress import Progress
-    from quorate.orchestrator.api.result import Result
-    from quorate.schemas._scored import Evaluation
+    from quorate.api.comparison import Comparison
+    from quorate.api.functions import adapt, check, compare, evaluate, init, load, run
+    from quorate.api.result import Result
+    from quorate.orchestrator.launching.progress import Progress
     from quorate.schemas.errors import (
         AggregationError,
         BlobError,
@@ -47,8 +46,9 @@ if TYPE_CHECKING:
         StoreError,
         WorkerFault,
     )
+    from quorate.schemas.scores._scored import Evaluation
 else:
-    _CLASSES = ("Comparison", "Progress", "Result")
+    _CLASSES = {"Comparison": "api.comparison", "Progress": "orchestrator.launching.progress", "Result": "api.result"}
 
     def __getattr__(name: str) -> Any:  # so that `import quorate` is quick
         if name not in __all__:
@@ -56,9 +56,9 @@ else:
         if error := getattr(importlib.import_module("quorate.schemas.errors"), name, None):
             return error
         if name == "Evaluation":
-            return importlib.import_module("quorate.schemas._scored").Evaluation
-        module = name.lower() if name in _CLASSES else "functions"
-        return getattr(importlib.import_module(f"quorate.orchestrator.api.{module}"), name)
+            return importlib.import_module("quorate.schemas.scores._scored").Evaluation
+        module = _CLASSES.get(name, "api.functions")
+        return getattr(importlib.import_module(f"quorate.{module}"), name)
 
     def __dir__() -> list[str]:
         return sorted({*globals(), *__all__})

@@ -1,6 +1,6 @@
 """`python -m quorate` is the command `quorate`."""
 
-from quorate.orchestrator.cli.app import main
+from quorate.cli.app import main
 
 if __name__ == "__main__":
     main()

@@ -86,7 +86,7 @@ RENAMED = {
     "orchestrator.view": {"ALIKE": "SHOWN_REPEATS", "View": "ProgressDisplay"},
     "orchestrator.vigil": {"ASTRAY": "LOST_AFTER"},
     "quorate.orchestrator.api.discovery.summary": {"MOST_NAMES": "orchestrator.formatting.MOST_NAMES"},
-    "quorate.orchestrator.discovery.show.new_experiment": {
+    "quorate.discovery.show.new_experiment": {
         "MOST_CLASSES_IN_FOLDS": "orchestrator.experiment.fold_rules.MOST_CLASSES_IN_FOLDS",
         "MOST_CROSS_VALIDATED": "orchestrator.experiment.fold_rules.MOST_CROSS_VALIDATED",
     },
@@ -96,13 +96,13 @@ RENAMED = {
         "MOST_MASKED_CLASSES": "orchestrator.experiment.fold_rules.MOST_MASKED_CLASSES",
         "WITHOUT_ALL_LABELS": "orchestrator.experiment.fold_rules.WITHOUT_ALL_LABELS",
     },
-    "quorate.orchestrator.reports.html.pictures": {"of_test_splits": "compat.functions.of_test_splits"},
-    "quorate.orchestrator.reports.plain_text": {"closing_lines": "compat.functions.closing_lines"},
+    "quorate.reports.html.pictures": {"of_test_splits": "compat.functions.of_test_splits"},
+    "quorate.reports.plain_text": {"closing_lines": "compat.functions.closing_lines"},
     "quorate.orchestrator.storage.run_folder": {"find_best": "compat.functions.find_best"},
     "quorate.orchestrator.storage.snapshots": {"find_version": "compat.functions.find_version"},
-    "quorate.schemas.class_scores": {"thresholds": "compat.functions.thresholds"},
+    "quorate.schemas.scores.class_scores": {"thresholds": "compat.functions.thresholds"},
     "quorate.schemas.messages": {"knows_stacks": "compat.functions.knows_stacks"},
-    "quorate.workers.data.images": {"read_folder": "workers.data.reading.loader.read_folder"},
+    "quorate.data.images": {"read_folder": "workers.data.reading.loader.read_folder"},
     "quorate.workers.methods._admm": {
         "NEWTON_STEPS": "workers.linear.losses.NEWTON_STEPS",
         "proximal_logits": "workers.linear.losses.proximal_logits",
@@ -111,7 +111,7 @@ RENAMED = {
         "needs_statistics": "workers.linear.model_tensors.needs_statistics",
         "on_embedding": "compat.functions.on_embedding",
     },
-    "quorate.workers.pixels.decoding_processes": {
+    "quorate.pixels.decoding_processes": {
         "fastest_decoder": "compat.decoders.fastest_decoder",
         "read_fastest": "workers.pixels.decoding_processes.read_resized",
     },

@@ -15,6 +15,7 @@ from importlib.machinery import ModuleSpec, PathFinder
 from types import CodeType, ModuleType
 from typing import Any
 
+from quorate.old_folders import relocated
 from quorate.old_names import RENAMED
 
 PACKAGES = ("orchestrator", "workers", "schemas", "infra")
@@ -276,7 +277,8 @@ class OldPaths(MetaPathFinder, Loader):
     ) -> ModuleSpec | None:
         """The spec of a module that has moved, or None."""
         package = name.partition(".")[0]
-        if name not in MOVED if package == "quorate" else package not in PACKAGES or _is_foreign(package):
+        has_moved = name in MOVED or relocated(name) != name
+        if not has_moved if package == "quorate" else package not in PACKAGES or _is_foreign(package):
             return None
         try:
             found = importlib.util.find_spec(new_paths(name)[0])
@@ -304,12 +306,20 @@ class OldModule(ModuleType):
 
     def __getattr__(self, name: str) -> Any:
         home, _, new_name = RENAMED.get(self.__name__, {}).get(name, name).rpartition(".")
-        paths = [f"quorate.{home}"] if home else new_paths(self.__name__)
+        paths = [relocated(f"quorate.{home}")] if home else new_paths(self.__name__)
         for path in () if name.startswith("__") else paths:
             found = getattr(importlib.import_module(path), new_name, None)
             if found is not None and not isinstance(found, ModuleType):  # modules have old names of their own
                 return found
         raise AttributeError(f"module {self.__name__!r} has no attribute {name!r}")
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        if name.startswith("__") or isinstance(value, ModuleType):  # set by the import system
+            return super().__setattr__(name, value)
+        return setattr(importlib.import_module(new_paths(self.__name__)[0]), name, value)
+
+    def __delattr__(self, name: str) -> None:
+        delattr(importlib.import_module(new_paths(self.__name__)[0]), name)
 
     def __dir__(self) -> list[str]:
         return sorted({*super().__dir__(), *self.__all__})
@@ -341,13 +351,15 @@ def keep_released_names(module: str) -> None:
 
 def renamed(name: str) -> str:
     """The present name of a module or package, which any other one keeps."""
-    return new_paths(name)[0] if name.partition(".")[0] in PACKAGES else name
+    return new_paths(name)[0] if name.partition(".")[0] in PACKAGES else relocated(name)
 
 
 def new_paths(name: str) -> list[str]:
     """Where the contents of a module are now, also if they have moved twice."""
+    if name not in MOVED and name.startswith("quorate."):
+        return [relocated(name)]
     paths = [f"quorate.{new}" for new in MOVED.get(name, name).split()]
-    return [now for path in paths for now in (new_paths(path) if path in MOVED else [path])]
+    return [now for path in paths for now in new_paths(path)]
 
 
 def _told(name: str) -> str:

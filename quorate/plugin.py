@@ -5,19 +5,19 @@
 Data sets and partitions need no base class. Importing this module loads torch.
 """
 
+from quorate.compute.tensors import Tensors
+from quorate.data.images import Images, Indices, ListedImage, build_images
+from quorate.data.reading.loader import read_folder
+from quorate.learning.adapters._base import Adapter
+from quorate.learning.local import Fit, LocalMethod
+from quorate.learning.method import Client, Examples, Merged, Method, State, Traits, Update
+from quorate.learning.orchestrator_plugins import Aggregator, Fold, Latency, Presence, Selector
+from quorate.learning.pipeline import Codec, Transform
+from quorate.learning.readout import Cosine
+from quorate.learning.setting import Setting
+from quorate.learning.training import Recipe, local_update
+from quorate.models._base import Backbone
 from quorate.schemas.base import Choice, Frozen, Plugin
-from quorate.workers.adapters._base import Adapter
-from quorate.workers.data.images import Images, Indices, ListedImage, build_images
-from quorate.workers.data.reading.loader import read_folder
-from quorate.workers.local import Fit, LocalMethod
-from quorate.workers.method import Client, Examples, Merged, Method, State, Traits, Update
-from quorate.workers.models._base import Backbone
-from quorate.workers.orchestrator_plugins import Aggregator, Fold, Latency, Presence, Selector
-from quorate.workers.pipeline import Codec, Transform
-from quorate.workers.readout import Cosine
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors
-from quorate.workers.training import Recipe, local_update
 
 __all__ = [
     "Adapter", "Aggregator", "Backbone", "Choice", "Client", "Codec", "Cosine", "Examples", "Fit", "Fold", "Frozen",

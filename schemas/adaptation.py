@@ -5,10 +5,10 @@ from typing import Literal
 
 from pydantic import Field, PositiveInt
 
-from quorate.schemas._paired import Difference
 from quorate.schemas.base import Frozen, Sha256, Shown
-from quorate.schemas.class_scores import Share
-from quorate.schemas.review import Review
+from quorate.schemas.scores._paired import Difference
+from quorate.schemas.scores.class_scores import Share
+from quorate.schemas.scores.review import Review
 from quorate.schemas.splits import Keys
 
 ShareSource = Literal["images", "run", "user"]

@@ -5,12 +5,12 @@ from typing import Self, get_args
 
 from pydantic import Field, NonNegativeInt, model_validator
 
-from quorate.schemas._doubt import Doubt
 from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.base import Choice, Frozen, Name, Sha256, Shown
-from quorate.schemas.class_scores import Share
 from quorate.schemas.experiment import Fit
 from quorate.schemas.objective import StoredObjective
+from quorate.schemas.scores._doubt import Doubt
+from quorate.schemas.scores.class_scores import Share
 
 PRIVATE = "private."
 """Prefix of the tensors that are a client's private state."""

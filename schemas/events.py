@@ -11,12 +11,12 @@ from pydantic import ValidationError
 
 from quorate.schemas._lineage import Ancestor
 from quorate.schemas.base import Frozen
-from quorate.schemas.class_changes import ClassChanges
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.run_records import Event
-from quorate.schemas.untested import SiteTest
+from quorate.schemas.scores.class_changes import ClassChanges
+from quorate.schemas.scores.untested import SiteTest
 
 
 class Facts(Frozen, extra="ignore"):

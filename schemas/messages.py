@@ -12,16 +12,16 @@ from typing import Annotated, Any, Literal
 from pydantic import BaseModel, Field, SecretStr, StringConstraints, ValidationError, field_serializer
 
 from quorate.old_paths import keep_released_names
-from quorate.schemas._doubt import Margins, PooledDoubt
-from quorate.schemas._paired import BY_AUC, Asked, Paired
 from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire
-from quorate.schemas.benefit import Baselines
-from quorate.schemas.class_scores import ClassNumber, Predictions
 from quorate.schemas.privacy import Protection
-from quorate.schemas.review import ReviewCounts
+from quorate.schemas.scores._doubt import Margins, PooledDoubt
+from quorate.schemas.scores._paired import BY_AUC, Asked, Paired
+from quorate.schemas.scores.benefit import Baselines
+from quorate.schemas.scores.class_scores import ClassNumber, Predictions
+from quorate.schemas.scores.review import ReviewCounts
+from quorate.schemas.scores.thresholds import ThresholdTest
+from quorate.schemas.scores.untested import Gaps
 from quorate.schemas.splits import FOLDS, SplitChanges, SplitRecord
-from quorate.schemas.thresholds import ThresholdTest
-from quorate.schemas.untested import Gaps
 
 Kind = Literal["describe", "init", "encode", "train", "evaluate", "merge"]
 STARTING = ("describe", "init", "encode")

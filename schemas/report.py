@@ -7,17 +7,17 @@ from typing import Literal
 
 from pydantic import Field, NonNegativeInt
 
-from quorate.schemas._doubt import Reliability
-from quorate.schemas._trust import Trust
 from quorate.schemas.base import Frozen, Name, Sha256
-from quorate.schemas.benefit import Benefit, Change
-from quorate.schemas.class_scores import Cell, ClassScores, Scores
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.privacy import PrivacySpent
-from quorate.schemas.ranking import Ranking
-from quorate.schemas.review import Review
 from quorate.schemas.run_records import LedgerEntry
-from quorate.schemas.untested import Untested
+from quorate.schemas.scores._doubt import Reliability
+from quorate.schemas.scores._trust import Trust
+from quorate.schemas.scores.benefit import Benefit, Change
+from quorate.schemas.scores.class_scores import Cell, ClassScores, Scores
+from quorate.schemas.scores.ranking import Ranking
+from quorate.schemas.scores.review import Review
+from quorate.schemas.scores.untested import Untested
 
 Accuracy = float | None
 """The share of images that are classified correctly, 0 to 1; null if it is unknown."""

@@ -10,9 +10,9 @@ from typing import Any, Literal
 from pydantic import Field, NonNegativeInt
 
 from quorate.schemas.base import WIRE, Frozen, Name, Wire
-from quorate.schemas.class_scores import Predictions, named_score
 from quorate.schemas.messages import ALL, BlobRef, Description, Kind, Manifest
 from quorate.schemas.names import assigned
+from quorate.schemas.scores.class_scores import Predictions, named_score
 
 
 class OpenTask(Frozen):

@@ -8,7 +8,7 @@ from pydantic import AwareDatetime, ConfigDict, Field
 from quorate.schemas.base import Frozen, Name, Sha256
 from quorate.schemas.experiment import Setting, StoredExperiment
 from quorate.schemas.messages import ClientResult, Count, Split
-from quorate.schemas.untested import SiteTest
+from quorate.schemas.scores.untested import SiteTest
 
 Sent = Literal["description", "model", "update", "answer", "refusal", "failure", "images", "own_model"]
 """What can leave a site. model: version 0, made without images. answer: a manifest. images: for a black box.

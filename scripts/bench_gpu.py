@@ -17,8 +17,8 @@ from benchmarks.machine import here
 from benchmarks.tower import parts
 from benchmarks.tower.timing import SIGLIP
 from quorate import __version__
+from quorate.compute import device as devices
 from quorate.schemas.base import Choice
-from quorate.workers import device as devices
 
 LATEST_S = 540
 """Seconds after which no further figure is begun, so that the whole takes less than ten minutes."""

@@ -5,8 +5,8 @@ import time
 
 import torch
 
-from quorate.workers.data._near_copies import Labelled, evenly, feature_points, near_copies, pixel_points
-from quorate.workers.execution._copy_search import MOST_SEARCHED
+from quorate.data._near_copies import Labelled, evenly, feature_points, near_copies, pixel_points
+from quorate.workers.scoring._copy_search import MOST_SEARCHED
 
 SIZES = (10_000, 30_000, 100_000)
 WIDTH, FRAMES = 768, 5

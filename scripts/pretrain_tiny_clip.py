@@ -1,6 +1,6 @@
 """Pretrain the bundled tiny CLIP from nothing: draw captioned pictures, train contrastively, save in half precision.
 
-    python scripts/pretrain_tiny_clip.py --out workers/models/weights
+    python scripts/pretrain_tiny_clip.py --out quorate/models/weights
 
 One CPU thread and about ten minutes on a free core. The four styles of `shapes` are never drawn here. The last step
 is kept; there is no picking among checkpoints.
@@ -24,7 +24,7 @@ from numpy.typing import NDArray
 from safetensors.torch import save
 from tiny_clip_corpus import pair
 
-from quorate.workers.models.tiny import MEAN, STD
+from quorate.models.tiny import MEAN, STD
 
 ARCHITECTURE = {
     "embed_dim": 128,

@@ -8,8 +8,8 @@ from pydantic import BaseModel
 
 from quorate.orchestrator.experiment import key_list
 from quorate.orchestrator.experiment.parameters import introduction, parameters
-from quorate.schemas.ranking import Ranking
 from quorate.schemas.report import Report
+from quorate.schemas.scores.ranking import Ranking
 from scripts.plugin_pages import GENERATED
 
 SITE = """\

@@ -5,9 +5,9 @@ from random import Random
 
 from pydantic import NonNegativeFloat
 
+from quorate.learning.method import Client, Update
+from quorate.learning.methods.fedclip import FedClip
 from quorate.schemas.base import Frozen, derive
-from quorate.workers.method import Client, Update
-from quorate.workers.methods.fedclip import FedClip
 
 
 class SlowFedClip(FedClip):

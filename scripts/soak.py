@@ -23,8 +23,8 @@ from benchmarks.chaos_and_soak import RESULTS, Series, Soak
 from benchmarks.machine import here
 from benchmarks.stack import crew, environment
 from quorate.infra import logs
-from quorate.infra.blobs import BlobStore
 from quorate.infra.local.child_process import Child, start
+from quorate.infra.object_store.blobs import BlobStore
 from quorate.infra.runtime import connect
 from quorate.infra.settings import Settings, read
 from quorate.orchestrator.audit.auditor import audit

@@ -12,9 +12,9 @@ from numpy.typing import NDArray
 from PIL import Image, ImageDraw
 from tiny_clip_things import NOUNS
 
-from quorate.workers.data.shapes import canvas
-from quorate.workers.data.shapes.canvas import Pixels
-from quorate.workers.data.shapes.things import DETAIL, MAIN, SECOND, Part, place
+from quorate.data.shapes import canvas
+from quorate.data.shapes.canvas import Pixels
+from quorate.data.shapes.things import DETAIL, MAIN, SECOND, Part, place
 
 Rng = np.random.Generator
 SIZE, CANVAS = 64, 128

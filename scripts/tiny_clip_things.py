@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from quorate.workers.data.shapes.things import DETAIL, SECOND, THINGS, Draw, Part, band, box, ellipse, polygon
+from quorate.data.shapes.things import DETAIL, SECOND, THINGS, Draw, Part, band, box, ellipse, polygon
 
 Rng = np.random.Generator
 

@@ -12,11 +12,11 @@ import torch.nn.functional as F
 from numpy.typing import NDArray
 from PIL import Image
 
+from quorate.data.shapes import generator
+from quorate.data.shapes.styles import PAINTERS
+from quorate.data.shapes.things import THINGS
+from quorate.infra.plugins import load
 from quorate.schemas.base import Choice
-from quorate.workers.data.shapes import generator
-from quorate.workers.data.shapes.styles import PAINTERS
-from quorate.workers.data.shapes.things import THINGS
-from quorate.workers.plugins import load
 
 PROMPT = "a picture of a {}"
 
@@ -27,7 +27,7 @@ def main() -> None:
     arguments.add_argument("--per-class", type=int, default=150)
     given = arguments.parse_args()
     torch.set_num_threads(1)
-    tiny = load("quorate.workers.models", Choice(name="tiny"))
+    tiny = load("quorate.models", Choice(name="tiny"))
     texts = F.normalize(tiny.encode_texts([PROMPT.format(thing) for thing in THINGS]), dim=1)
     right = np.stack([[hits(tiny, texts, s, style, given.per_class) for style in PAINTERS] for s in given.seeds])
     print(f"fingerprint {tiny.fingerprint}, scale {tiny.scale:.2f}, {given.per_class} images per class, style and draw")

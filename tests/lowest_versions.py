@@ -10,7 +10,7 @@ from click.testing import CliRunner
 from huggingface_hub import constants
 from packaging.version import Version
 
-from quorate.orchestrator.cli.app import quorate
+from quorate.cli.app import quorate
 from requirements.compile_lowest import lower_bounds
 from tests.support.toys import paint
 
@@ -40,7 +40,7 @@ def test_the_libraries_have_their_lowest_versions():
 def test_every_command_loads():
     for name in quorate.list_commands(None):
         typed(name, "--help")
-    for module in ("flower.app", "quorate.infra.celery_bus", "quorate.infra.s3_blobs"):
+    for module in ("flower.app", "quorate.infra.queues.celery_bus", "quorate.infra.object_store.s3_blobs"):
         import_module(module)
 
 

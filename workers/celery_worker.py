@@ -24,14 +24,14 @@ import structlog
 from pydantic import ValidationError
 
 from quorate.infra import logs
-from quorate.infra.bus import TaskFailed, queue
 from quorate.infra.libraries import loading_torch
 from quorate.infra.local.forked_process import FORKS
+from quorate.infra.queues.bus import TaskFailed, queue
 from quorate.infra.runtime import connect_worker, worker_key
 from quorate.infra.settings import forces_cpu, read
 from quorate.infra.sites.events import EventWriter
-from quorate.infra.state import StateStore
-from quorate.infra.stream import StreamWriter
+from quorate.infra.state_store.state import StateStore
+from quorate.infra.state_store.stream import StreamWriter
 from quorate.schemas.errors import ConfigError, QuorateError, StoreError
 from quorate.schemas.messages import TaskFailure, attempt_id, read_message, to_loop
 from quorate.workers.execution.heartbeat import HEARTBEAT_S
@@ -44,7 +44,7 @@ from quorate.workers.governance.site_file import read_site_file
 if TYPE_CHECKING:
     import torch
 
-    from quorate.workers.device import DeviceProblem
+    from quorate.compute.device import DeviceProblem
     from quorate.workers.execution.worker import Worker
 
 
@@ -99,7 +99,7 @@ class Process:
         self._pause()
         try:
             with warn_if_slow("still loading torch: is this disk slow?"), loading_torch():
-                from quorate.workers import device  # noqa: PLC0415
+                from quorate.compute import device  # noqa: PLC0415
 
             if not self._may_use(gpu, *device.tested()):
                 return False
@@ -224,9 +224,9 @@ class Process:
         if self._worker is None:
             import torch  # noqa: PLC0415
 
+            from quorate.compute.tensors import keep_freed_memory  # noqa: PLC0415
             from quorate.workers.execution.site import Site, read_site  # noqa: PLC0415
             from quorate.workers.execution.worker import Worker  # noqa: PLC0415
-            from quorate.workers.tensors import keep_freed_memory  # noqa: PLC0415
 
             keep_freed_memory()  # each update of some MB is copied several times
             torch.set_num_threads(1)  # one core per task, and the same bytes on every machine
@@ -270,7 +270,7 @@ def main(
     process.gpus = gpus = visible_gpus()
     load()
     from quorate.infra.celery_app import make_app, run_worker  # noqa: PLC0415
-    from quorate.infra.celery_bus import check_broker  # noqa: PLC0415
+    from quorate.infra.queues.celery_bus import check_broker  # noqa: PLC0415
 
     app = make_app(settings.bus_url, process)
     check_broker(app)  # Celery itself would retry forever
@@ -310,7 +310,7 @@ def visible_gpus() -> tuple[str, ...]:
     if not cards or forces_cpu():
         return ()
     with warn_if_slow("still loading torch to find the GPUs: is this disk slow?"):
-        program = [sys.executable, "-m", "quorate.workers.device"]
+        program = [sys.executable, "-m", "quorate.compute.device"]
         result = subprocess.run(program, capture_output=True, check=False, encoding="utf-8")
     try:
         count, problem = json.loads(result.stdout.splitlines()[-1])

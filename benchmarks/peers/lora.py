@@ -16,11 +16,11 @@ from benchmarks.gpu import CLASSES, _setting, _training_of
 from benchmarks.markdown import place, table
 from benchmarks.peers.comparison import QUORATE, Part, Row
 from benchmarks.peers.environments import ran
+from quorate.compute.tensors import generator
+from quorate.infra.plugins import load
+from quorate.learning.training import one_thread
+from quorate.models._clip import Clip
 from quorate.schemas.base import Choice, Frozen
-from quorate.workers.models._clip import Clip
-from quorate.workers.plugins import load
-from quorate.workers.tensors import generator
-from quorate.workers.training import one_thread
 
 BATCH, STEPS, REPETITIONS = 16, 1, 3
 MODEL, RANK, ALPHA = "ViT-B-32", 4, 8
@@ -59,7 +59,7 @@ def main() -> None:
     pixels = torch.randn(BATCH * STEPS, 3, 224, 224, generator=generator(0))
     with tempfile.TemporaryDirectory() as folder:
         weights = str(random_weights(Path(folder) / "clip", MODEL))
-        clip = load("quorate.workers.models", Choice(name="open_clip", params={"weights": weights}))
+        clip = load("quorate.models", Choice(name="open_clip", params={"weights": weights}))
         ways = {QUORATE: _ours(clip, pixels), PEFT: _plain(clip, pixels)}
     clock = time.process_time if clip.device.type == "cpu" else time.perf_counter
     found = []

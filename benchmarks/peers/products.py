@@ -136,7 +136,7 @@ class Quorate(Product):
 
     def quorate(self, *arguments: str) -> Sequence[str | Path]:
         """The command `quorate`."""
-        return [self.python, "-m", "quorate.orchestrator.cli.app", *arguments]
+        return [self.python, "-m", "quorate.cli.app", *arguments]
 
 
 class QuorateS3(Quorate):

@@ -19,6 +19,7 @@ from PIL import Image
 from benchmarks import process
 from benchmarks.peers.crowd import ASKED, CLASSES, CLIENTS, DIM, EACH, data
 from benchmarks.stack import stack
+from quorate.data.images import Images
 from quorate.infra import logs, settings
 from quorate.infra.runtime import Runtime, connect
 from quorate.orchestrator.experiment.loader import plan
@@ -26,7 +27,6 @@ from quorate.orchestrator.run import execute
 from quorate.schemas.base import Frozen
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
-from quorate.workers.data.images import Images
 
 DRAWN = 320
 """Files, which the clients share. Training does not become faster by that."""

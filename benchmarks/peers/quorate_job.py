@@ -6,8 +6,8 @@ import torch
 
 from benchmarks import overhead_job
 from benchmarks.peers.work import CLIENTS, add_one
+from quorate.learning.method import Client, Update
 from quorate.schemas.experiment import Experiment
-from quorate.workers.method import Client, Update
 
 QUORUM: dict[str, Any] = {"quorum": CLIENTS - 1, "floor": 2, "grace_s": 1.0, "max_staleness": 2}
 """A version is committed one second after three of four clients have answered."""

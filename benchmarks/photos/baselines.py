@@ -14,14 +14,14 @@ from sklearn.linear_model import LogisticRegression
 from sklearn.pipeline import Pipeline, make_pipeline
 from sklearn.preprocessing import FunctionTransformer, StandardScaler
 
+from quorate.data.encoding._statistics import UnitParts, image_features
+from quorate.data.encoding.features import Features
+from quorate.data.image_copies import with_copies
+from quorate.data.splitting.owners import Owner, Owners, owners_of, read_images
+from quorate.data.splitting.run_split import Splitter
+from quorate.data.train_test_split import PARTS
+from quorate.models._inner_blocks import inner_blocks
 from quorate.schemas.experiment import Experiment
-from quorate.workers.data._statistics import UnitParts, image_features
-from quorate.workers.data.features import Features
-from quorate.workers.data.image_copies import with_copies
-from quorate.workers.data.owners import Owner, Owners, owners_of, read_images
-from quorate.workers.data.run_split import Splitter
-from quorate.workers.data.train_test_split import PARTS
-from quorate.workers.models._inner_blocks import inner_blocks
 
 INVERSE_PENALTIES = (100, 1e3, 10, 1e4, 1)
 """The values of C. Among those with the best validation accuracy, the first one wins."""

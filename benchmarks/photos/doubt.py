@@ -16,16 +16,16 @@ from benchmarks import markdown
 from benchmarks.photos import baselines, experiments, page, results
 from benchmarks.photos.__main__ import FOLDER, measure
 from benchmarks.photos.runner import Numbers, Runner
+from quorate.api.functions import read
+from quorate.data.encoding._statistics import UnitParts
 from quorate.infra import logs, settings
-from quorate.orchestrator.api.functions import read
+from quorate.learning.inference._familiar import Distance, distance_of, outline
+from quorate.learning.inference.adapter_file import Adapter
+from quorate.learning.inference.classifier import Classifier, attached
 from quorate.orchestrator.storage.run_folder import Version, adapter_file
+from quorate.pixels.decoding import find_images
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
-from quorate.workers.data._statistics import UnitParts
-from quorate.workers.inference._familiar import Distance, distance_of, outline
-from quorate.workers.inference.adapter_file import Adapter
-from quorate.workers.inference.classifier import Classifier, attached
-from quorate.workers.pixels.decoding import find_images
 
 SEEDS, MANY_SEEDS = range(6, 11), range(6, 26)
 """The method was designed with the seeds below these."""

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 import quorate
-from quorate.orchestrator.api.functions import read
+from quorate.api.functions import read
+from quorate.infra import plugins
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment, Model
 from quorate.schemas.rounds import counts_for
-from quorate.workers import plugins
 
 Changes = dict[str, Any]
 

@@ -13,22 +13,22 @@ from torch.nn import functional
 
 from benchmarks import markdown
 from benchmarks.photos.experiments import BACKBONE
+from quorate.compute.tensors import generator
+from quorate.data.encoding._statistics import UnitParts, image_features
+from quorate.data.encoding.features import Features
 from quorate.infra import settings
+from quorate.infra.plugins import load
+from quorate.learning.linear.admm import PRODUCTS
+from quorate.learning.linear.folds import MODELS, learns
+from quorate.learning.linear.moments import GRAM
+from quorate.learning.method import INNER, Client, Examples
+from quorate.learning.methods._moments import symmetric
+from quorate.learning.methods.logistic import Logistic
+from quorate.learning.setting import Setting, agree
+from quorate.pixels.decoding import find_images
 from quorate.schemas import experiment
 from quorate.schemas.messages import ALL
 from quorate.schemas.splits import FOLDS
-from quorate.workers.data._statistics import UnitParts, image_features
-from quorate.workers.data.features import Features
-from quorate.workers.linear.admm import PRODUCTS
-from quorate.workers.linear.folds import MODELS, learns
-from quorate.workers.linear.moments import GRAM
-from quorate.workers.method import INNER, Client, Examples
-from quorate.workers.methods._moments import symmetric
-from quorate.workers.methods.logistic import Logistic
-from quorate.workers.pixels.decoding import find_images
-from quorate.workers.plugins import load
-from quorate.workers.setting import Setting, agree
-from quorate.workers.tensors import generator
 
 CLASSES, PROBES, RIDGE = 4, 500, 1e-6
 SIZES = (300, 700, 1000, 2000, 5000)
@@ -42,7 +42,7 @@ def main(folder: Path) -> None:
     asked = experiment.Experiment.model_validate(
         {"name": "m", "sites": ["s"], "model": model, "method": {"name": "logistic"}}
     )
-    features = Features(load("quorate.workers.models", asked.model.backbone), settings.read().cache)
+    features = Features(load("quorate.models", asked.model.backbone), settings.read().cache)
     agreed = experiment.Setting(experiment=asked, classes=tuple("abcd"), fingerprint=features.backbone.fingerprint)
     setting = agree(agreed, features)
     raw = image_features(features, with_statistics=True).images(find_images([folder])[0]).features

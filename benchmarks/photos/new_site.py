@@ -24,10 +24,10 @@ from benchmarks import markdown
 from benchmarks.photos.experiments import LAST_ONLY
 from benchmarks.photos.plot import ALONE, GREY, JOINT
 from quorate.infra import logs
-from quorate.orchestrator.use.adapting.check import checked
-from quorate.workers.inference.classifier import Classifier
-from quorate.workers.linear import few_labels
-from quorate.workers.linear.few_labels import Labels
+from quorate.learning.inference.classifier import Classifier
+from quorate.learning.linear import few_labels
+from quorate.learning.linear.few_labels import Labels
+from quorate.use.adapting.check import checked
 
 PER_CLASS, DRAWS = (0, 1, 2, 5, 10), 20
 ADAPTED, FROM_ZERO_SHOT, LABELS_ALONE = "the others' model, adapted", "zero-shot, adapted", "the labels alone"

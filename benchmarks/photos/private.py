@@ -13,11 +13,11 @@ from benchmarks.peers import environments
 from benchmarks.photos import opacus_job
 from benchmarks.photos.baselines import Split, joined
 from benchmarks.photos.experiments import DELTA, EPSILONS
-from quorate.infra.files import write_whole
+from quorate.data.encoding.features import Features
+from quorate.infra.disk.files import write_whole
+from quorate.learning.privacy.accounting import least_noise
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.experiment import Experiment
-from quorate.workers.data.features import Features
-from quorate.workers.privacy.accounting import least_noise
 
 OPACUS = environments.Peer("opacus", "1.6.0", torch=True)
 

@@ -10,8 +10,8 @@ from torch import nn
 from torch.nn import functional
 from torchvision.transforms import v2  # type: ignore[import-untyped]
 
-from quorate.workers.data.owners import Owner
-from quorate.workers.method import Examples
+from quorate.data.splitting.owners import Owner
+from quorate.learning.method import Examples
 
 MODEL, SIDE, EPOCHS, BATCH, LR = "resnet18.a1_in1k", 112, 15, 32, 2e-3
 

@@ -10,19 +10,19 @@ import numpy as np
 from benchmarks import process
 from benchmarks.photos import baselines, private, resnet
 from benchmarks.photos.results import QUESTIONS
+from quorate.data.encoding.features import Features
+from quorate.infra.plugins import load
+from quorate.learning.method import INNER
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.base import Choice
-from quorate.schemas.benefit import Benefit
 from quorate.schemas.errors import RunFailed
-from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import ALL
-from quorate.workers.data.features import Features
-from quorate.workers.method import INNER
-from quorate.workers.plugins import load
+from quorate.schemas.scores.benefit import Benefit
 
 Numbers = dict[str, float]
 
@@ -144,4 +144,4 @@ def _split_key(experiment: Experiment) -> str:
 
 @cache
 def _features(backbone: str, folder: Path) -> Features:
-    return Features(load("quorate.workers.models", Choice.model_validate_json(backbone)), folder)
+    return Features(load("quorate.models", Choice.model_validate_json(backbone)), folder)

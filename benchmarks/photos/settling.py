@@ -15,8 +15,8 @@ import click
 import quorate
 from benchmarks import markdown
 from benchmarks.photos.experiments import LAST_ONLY, Changes
+from quorate.discovery.show.new_experiment import MIN_UPDATES, TOLERANCE
 from quorate.infra import logs
-from quorate.orchestrator.discovery.show.new_experiment import MIN_UPDATES, TOLERANCE
 from quorate.schemas.report import Report
 
 SLOW_S = 50.0

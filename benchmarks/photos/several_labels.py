@@ -23,12 +23,12 @@ from sklearn.metrics import average_precision_score, f1_score, recall_score, roc
 
 import quorate
 from benchmarks.markdown import table
+from quorate.data.encoding._statistics import image_features
+from quorate.data.encoding.features import Features
 from quorate.infra import settings
+from quorate.infra.plugins import load
 from quorate.schemas.experiment import Model
 from quorate.schemas.objective import PRESENT, UNKNOWN
-from quorate.workers.data._statistics import image_features
-from quorate.workers.data.features import Features
-from quorate.workers.plugins import load
 
 Numbers = npt.NDArray[np.float64]
 Labels = npt.NDArray[np.int8]
@@ -113,7 +113,7 @@ def pooled(x: Numbers, y: Labels, inside: Mask) -> tuple[Numbers, Mask]:
 def rows_of(folder: Path, changes: dict[str, Any]) -> Iterator[list[str]]:
     """Yield a row for each model, with all labels known and with half of them."""
     data = LabelledSet.read(folder.absolute())
-    backbone = load("quorate.workers.models", Model.model_validate({"backbone": SIGLIP}).backbone)
+    backbone = load("quorate.models", Model.model_validate({"backbone": SIGLIP}).backbone)
     features = image_features(Features(backbone, settings.read().cache), with_statistics=True)
     x = features.images(data.paths).features.double().numpy().reshape(len(data.paths), PARTS, -1)
     for known, y in (("all known", data.y), ("each owner records half", data.half_known())):

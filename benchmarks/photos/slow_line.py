@@ -14,8 +14,8 @@ from pathlib import Path
 
 import click
 
+from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.infra.local.child_process import start, wait_for
-from quorate.orchestrator.discovery.show.joint_experiment import joint_experiment
 from tests.stack.network import HUB_NAME, Host, network
 
 QUORATE = (sys.executable, "-m", "quorate")

@@ -2,10 +2,10 @@
 
 from typing import cast
 
+from quorate.infra.plugins import load
+from quorate.models._clip import Clip
+from quorate.models._inner_blocks import WithStatistics
 from quorate.schemas.base import Choice, Frozen
-from quorate.workers.models._clip import Clip
-from quorate.workers.models._inner_blocks import WithStatistics
-from quorate.workers.plugins import load
 
 
 class WholeFeature(WithStatistics):
@@ -17,4 +17,4 @@ class WholeFeature(WithStatistics):
         clip: Choice
 
     def __init__(self, params: Params) -> None:
-        super().__init__(cast(Clip, load("quorate.workers.models", params.clip)))
+        super().__init__(cast(Clip, load("quorate.models", params.clip)))

@@ -10,10 +10,10 @@ import numpy as np
 import torch
 
 from benchmarks import markdown
+from quorate.discovery.reading import Choices
 from quorate.infra import logs, settings
-from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.use.labelled.source import Labelled, read_labelled
-from quorate.orchestrator.use.review import suspects
+from quorate.use.labelled.source import Labelled, read_labelled
+from quorate.use.review import suspects
 
 CHANGED, LOOKED_AT, RARE = 0.05, 0.1, 20
 FEW, MANY = 2, 8

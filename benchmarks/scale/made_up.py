@@ -19,10 +19,10 @@ from PIL import Image
 from safetensors.torch import save_file
 from torch.nn import functional
 
+from quorate.data.encoding._statistics import image_features
+from quorate.data.encoding.features import Features
+from quorate.infra.plugins import load
 from quorate.schemas.experiment import Model
-from quorate.workers.data._statistics import image_features
-from quorate.workers.data.features import Features
-from quorate.workers.plugins import load
 
 WIDTH, PARTS, HIDDEN = 768, 7, 192
 AT_ONCE = 1000
@@ -68,7 +68,7 @@ def backbone(folder: Path) -> dict[str, Any]:
 def features_in(folder: Path) -> Features:
     """Return the features of the folder's tower, with its cache."""
     choice = Model.model_validate({"backbone": backbone(folder)}).backbone
-    return Features(load("quorate.workers.models", choice), folder.absolute() / "cache")
+    return Features(load("quorate.models", choice), folder.absolute() / "cache")
 
 
 class HiddenSpace:

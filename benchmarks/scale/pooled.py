@@ -10,7 +10,7 @@ from sklearn.linear_model import LogisticRegression
 from sklearn.preprocessing import StandardScaler
 
 from benchmarks.scale import made_up
-from quorate.workers.data._statistics import image_features
+from quorate.data.encoding._statistics import image_features
 
 INVERSE_PENALTIES = (2e-4, 1e-3, 5e-3, 3e-2)
 

@@ -98,7 +98,9 @@ class Federation:
         if not (checkout / ".git").exists():
             return version, "unknown"
         git = ("git", "-C", str(checkout))
-        changed = self._output(*git, "status", "--porcelain", "--", "schemas", "infra", "workers", "orchestrator")
+        changed = self._output(
+            *git, "status", "--porcelain", "--", "quorate", "schemas", "infra", "workers", "orchestrator"
+        )
         return version, self._output(*git, "rev-parse", "--short=12", "HEAD") + ("+" if changed else "")
 
     def _output(self, *command: str) -> str:

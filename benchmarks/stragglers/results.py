@@ -5,7 +5,7 @@ from pathlib import Path
 from pydantic import TypeAdapter
 
 from benchmarks.machine import Where
-from quorate.infra.files import write_whole
+from quorate.infra.disk.files import write_whole
 from quorate.schemas.base import Frozen
 
 

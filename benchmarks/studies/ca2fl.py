@@ -8,13 +8,13 @@ from typing import Any
 
 from benchmarks import process, race
 from benchmarks.study import Arm, Study
+from quorate.compute.tensors import Tensors
 from quorate.orchestrator.aggregators.ca2fl import Ca2fl, CalibratedFold
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment
-from quorate.workers.tensors import Tensors
 
 OWNERS, HORIZON_S, TARGET = 30, 40, 0.33
 LONGER_S = 120

@@ -10,8 +10,8 @@ import torch
 
 from benchmarks import process, race
 from benchmarks.study import Arm, Study
+from quorate.learning.codecs.cvlc import Cvlc
 from quorate.schemas.base import Choice
-from quorate.workers.codecs.cvlc import Cvlc
 
 FIXED = (6, 8, 10, 12)
 NUMBERS, BITS = 62_006, 120_000 / 62_006

@@ -10,8 +10,8 @@ from torch.nn import functional
 from benchmarks import icon_owners, planted_styles
 from benchmarks.studies.zoopfl import VERSIONS, numbers
 from benchmarks.study import Arm, Study
-from quorate.workers.method import Examples
-from quorate.workers.methods.zoopfl import Personal, ZooPFL
+from quorate.learning.method import Examples
+from quorate.learning.methods.zoopfl import Personal, ZooPFL
 
 
 class WhiteBox(ZooPFL):

@@ -21,7 +21,7 @@ from benchmarks.photos.experiments import LAST_ONLY
 from benchmarks.serving import _post, _served
 from benchmarks.tower.parts import IMAGES
 from benchmarks.tower.timing import QUORATE, in_turn
-from quorate.workers.pixels.decoding import find_images
+from quorate.pixels.decoding import find_images
 
 REPETITIONS = 15
 FP32 = "fp32"

@@ -20,11 +20,11 @@ from benchmarks.machine import ROOT, here
 from benchmarks.tower import files_script
 from benchmarks.tower.files_script import BATCH, CHOICE, ONNX, OPEN_CLIP, RUNTIMES, TRANSFORM
 from benchmarks.tower.timing import QUORATE, Row, Ways, clock_of, in_turn
+from quorate.compute.device import CPU
+from quorate.data.encoding.features import Features
+from quorate.models import _export
+from quorate.models._clip import Clip
 from quorate.schemas.base import Choice
-from quorate.workers.data.features import Features
-from quorate.workers.device import CPU
-from quorate.workers.models import _export
-from quorate.workers.models._clip import Clip
 
 Tower = Callable[[torch.Tensor], torch.Tensor]
 Loop = Callable[[Sequence[Path]], torch.Tensor]

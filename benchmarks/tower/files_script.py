@@ -52,7 +52,7 @@ RUNTIMES = {"ONNX Runtime": ("onnxruntime", onnx_runtime), "OpenVINO": ("openvin
 
 def with_runtime(runtime: Runtime, folder: Path, paths: Sequence[Path]) -> Array:
     """Needs no torch: Pillow and numpy prepare the pixels."""
-    transform = import_module("quorate.workers.pixels.image_transform").ImageTransform(**_read(folder / TRANSFORM))
+    transform = import_module("quorate.pixels.image_transform").ImageTransform(**_read(folder / TRANSFORM))
     pixels = (transform.scaled(transform.resized(Image.open(path).convert("RGB"))) for path in paths)
     return np.concatenate([runtime(image[None]) for image in pixels])
 
@@ -73,8 +73,8 @@ def with_open_clip(folder: Path, paths: Sequence[Path]) -> Array:
 def with_quorate(folder: Path, paths: Sequence[Path]) -> Array:
     """With an empty cache, so the weights are hashed too."""
     choice = import_module("quorate.schemas.base").Choice(**_read(folder / CHOICE))
-    backbone = import_module("quorate.workers.plugins").load("quorate.workers.models", choice)
-    features = import_module("quorate.workers.data.features").Features(backbone, folder / "cache")
+    backbone = import_module("quorate.infra.plugins").load("quorate.models", choice)
+    features = import_module("quorate.data.encoding.features").Features(backbone, folder / "cache")
     return np.asarray(features.images(paths).features)
 
 

@@ -5,15 +5,15 @@ import time
 import torch
 
 from benchmarks.tower.timing import QUORATE, SIGLIP, in_turn
-from quorate.workers.models._inner_blocks import WithStatistics
-from quorate.workers.plugins import load
+from quorate.infra.plugins import load
+from quorate.models._inner_blocks import WithStatistics
 
 REPETITIONS = 30
 
 
 def main() -> None:
     torch.set_num_threads(1)
-    clip, image = load("quorate.workers.models", SIGLIP), torch.randn(1, 3, 224, 224)
+    clip, image = load("quorate.models", SIGLIP), torch.randn(1, 3, 224, 224)
     wider = WithStatistics(clip)
     ways = {QUORATE: lambda: wider.encode_images(image), "embedding": lambda: clip.encode_images(image)}
     wider.encode_images(image)  # loads and packs the weights

@@ -24,15 +24,15 @@ from benchmarks.markdown import table
 from benchmarks.tower.files_script import WITHOUT_TELEMETRY, Array, Runtime, onnx_runtime
 from benchmarks.tower.parts import IMAGES, RESULTS
 from benchmarks.tower.timing import QUORATE, SIGLIP, Row, in_turn
+from quorate.data.encoding._statistics import UnitParts
+from quorate.data.encoding.backbone_input import read_input
+from quorate.data.encoding.features import Features
 from quorate.infra import logs
-from quorate.workers.data._statistics import UnitParts
-from quorate.workers.data.backbone_input import read_input
-from quorate.workers.data.features import Features
-from quorate.workers.models import _export
-from quorate.workers.models._inner_blocks import WithStatistics, inner_blocks
-from quorate.workers.models._int8 import Kernel
-from quorate.workers.models.open_clip import OpenClip
-from quorate.workers.pixels.decoding import find_images
+from quorate.models import _export
+from quorate.models._inner_blocks import WithStatistics, inner_blocks
+from quorate.models._int8 import Kernel
+from quorate.models.open_clip import OpenClip
+from quorate.pixels.decoding import find_images
 
 FILE = RESULTS / "int8.json"
 FILES, REPETITIONS, CALIBRATING = 8, 5, 32

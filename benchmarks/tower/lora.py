@@ -13,15 +13,15 @@ import torch
 from torch.nn import functional
 
 from benchmarks.tower.timing import QUORATE, Row, clock_of, in_turn
+from quorate.compute.tensors import generator
+from quorate.data.encoding.features import Features
+from quorate.data.encoding.lazy_images import LazyImages
+from quorate.learning.adapters.lora import Lora, LowRank
+from quorate.learning.method import Examples
+from quorate.learning.setting import Setting
+from quorate.learning.training import Recipe, batches, fit
+from quorate.models._clip import Clip
 from quorate.schemas.experiment import Experiment
-from quorate.workers.adapters.lora import Lora, LowRank
-from quorate.workers.data.features import Features
-from quorate.workers.data.lazy_images import LazyImages
-from quorate.workers.method import Examples
-from quorate.workers.models._clip import Clip
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import generator
-from quorate.workers.training import Recipe, batches, fit
 
 RECIPE, CLASSES, SCALE = Recipe(epochs=5, batch=8), 4, 100.0
 

@@ -26,7 +26,7 @@ rounds: {versions: 3, in_flight: 4, quorum: 4}
 """
 RUN = """\
 import resource, quorate
-from quorate.workers.data.features import Features
+from quorate.data.encoding.features import Features
 
 def peak(): return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
 

@@ -12,11 +12,11 @@ import click
 from benchmarks.markdown import table
 from benchmarks.tower import encoding, lora, runs
 from benchmarks.tower.timing import QUORATE, SIGLIP, Row
+from quorate.compute.device import use_exact_arithmetic
 from quorate.infra import logs
+from quorate.infra.plugins import load
+from quorate.models._clip import Clip
 from quorate.schemas.base import Choice
-from quorate.workers.device import use_exact_arithmetic
-from quorate.workers.models._clip import Clip
-from quorate.workers.plugins import load
 
 RESULTS = Path(__file__).parents[1] / "results" / "tower"
 IMAGES = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path)
@@ -56,7 +56,7 @@ def record(images: Path, parts: Mapping[str, Part], results: Path, backbone: Cho
     logs.setup("error")
     use_exact_arithmetic()
     paths = sorted(path for path in images.rglob("*") if path.suffix in (".jpg", ".png"))
-    subject = Subject(backbone, load("quorate.workers.models", backbone), images, paths)
+    subject = Subject(backbone, load("quorate.models", backbone), images, paths)
     stored = json.loads(results.read_text(encoding="utf-8")) if results.exists() else {}
     for name, part in parts.items():
         stored[name] = [row.model_dump(mode="json") for row in part(subject)]

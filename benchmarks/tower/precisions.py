@@ -28,14 +28,14 @@ from benchmarks.markdown import table
 from benchmarks.photos.experiments import LAST_ONLY
 from benchmarks.tower.parts import IMAGES, RESULTS
 from benchmarks.tower.timing import SIGLIP
+from quorate.compute import device
+from quorate.data.encoding.features import Encoded, Features
 from quorate.infra import logs, settings
-from quorate.workers import device
-from quorate.workers.data.features import Encoded, Features
-from quorate.workers.inference._answer import Answer
-from quorate.workers.models import _packed
-from quorate.workers.models._inner_blocks import WithStatistics
-from quorate.workers.models.open_clip import OpenClip
-from quorate.workers.pixels.decoding import find_images
+from quorate.learning.inference._answer import Answer
+from quorate.models import _packed
+from quorate.models._inner_blocks import WithStatistics
+from quorate.models.open_clip import OpenClip
+from quorate.pixels.decoding import find_images
 
 SHUFFLES, FOLDS = 2, 5
 FILE = RESULTS / "precisions.json"

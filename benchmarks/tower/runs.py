@@ -19,12 +19,12 @@ import quorate
 from benchmarks.photos import baselines
 from benchmarks.tower.encoding import plain_loop
 from benchmarks.tower.timing import QUORATE, Row, clock_of, in_turn
+from quorate.api.functions import read
+from quorate.data.encoding.features import Features
+from quorate.data.train_test_split import PARTS
 from quorate.infra import settings
-from quorate.orchestrator.api.functions import read
+from quorate.models._clip import Clip
 from quorate.schemas.base import Choice
-from quorate.workers.data.features import Features
-from quorate.workers.data.train_test_split import PARTS
-from quorate.workers.models._clip import Clip
 
 SCRIPT = Path(__file__).with_name("pooled_script.py")
 

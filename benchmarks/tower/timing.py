@@ -7,8 +7,8 @@ from statistics import median
 import torch
 
 from benchmarks.machine import Where, here
+from quorate.compute.device import CPU
 from quorate.schemas.base import Choice, Frozen
-from quorate.workers.device import CPU
 
 SIGLIP = Choice(name="open_clip", params={"repo": "google/siglip-base-patch16-224", "precision": "auto"})
 """The recommended backbone, in fp32 or bf16."""

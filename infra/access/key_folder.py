@@ -23,9 +23,9 @@ from quorate.infra.access.keyring import (
 )
 from quorate.infra.access.permissions import user_name
 from quorate.infra.access.signatures import POOL, WorkerKey, describe, new_private_key, public_key
-from quorate.infra.file_locks import locked
-from quorate.infra.file_status import exists
-from quorate.infra.files import write_whole
+from quorate.infra.disk.file_locks import locked
+from quorate.infra.disk.file_status import exists
+from quorate.infra.disk.files import write_whole
 from quorate.infra.site_access import write_environment
 from quorate.infra.sites.address import PublicAddress, public_address
 from quorate.infra.sites.invitation import Invitation, join_command

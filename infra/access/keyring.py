@@ -13,8 +13,8 @@ from typing import Annotated, Literal
 from pydantic import Field, StringConstraints, ValidationError
 
 from quorate.infra.access.signatures import answer_message, is_valid, sign, task_message
-from quorate.infra.files import read_whole
-from quorate.infra.server_readiness import Notify, ignore
+from quorate.infra.disk.files import read_whole
+from quorate.infra.network.server_readiness import Notify, ignore
 from quorate.schemas.base import Frozen, Name, Sha256
 from quorate.schemas.errors import SettingsError
 

@@ -5,9 +5,9 @@ reads. It has no scripts, which could block the server, and no channels, which c
 """
 
 from quorate.infra.access.keyring import Member
-from quorate.infra.bus import KEYS, queue
-from quorate.infra.redis_state import key
-from quorate.infra.state import claim_name, site_beat
+from quorate.infra.queues.bus import KEYS, queue
+from quorate.infra.state_store.redis_state import key
+from quorate.infra.state_store.state import claim_name, site_beat
 
 
 def user_name(site: str) -> str:

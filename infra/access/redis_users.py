@@ -9,11 +9,11 @@ import redis
 
 from quorate.infra.access.keyring import Member
 from quorate.infra.access.permissions import inbox, rules, user_name
-from quorate.infra.bus import KEYS, queue
-from quorate.infra.redis_state import connect, key, store_errors
-from quorate.infra.server_readiness import Notify
+from quorate.infra.network.server_readiness import Notify
+from quorate.infra.queues.bus import KEYS, queue
 from quorate.infra.settings import REDIS, Settings
-from quorate.infra.state import claim_name
+from quorate.infra.state_store.redis_state import connect, key, store_errors
+from quorate.infra.state_store.state import claim_name
 from quorate.schemas.errors import SettingsError
 
 BY_HAND = "`quorate site acl` prints the users for its configuration"

@@ -13,9 +13,9 @@ from quorate.infra.access.keyring import LiveKeyring
 from quorate.infra.access.permissions import inbox
 from quorate.infra.access.signatures import POOL, describe
 from quorate.infra.clock import Clock
-from quorate.infra.redis_state import key, store_errors
-from quorate.infra.redis_stream import Fields, RedisStream, flat
-from quorate.infra.stream import LONGEST, REFUSED, START, Entry, SignedEntry, position
+from quorate.infra.state_store.redis_state import key, store_errors
+from quorate.infra.state_store.redis_stream import Fields, RedisStream, flat
+from quorate.infra.state_store.stream import LONGEST, REFUSED, START, Entry, SignedEntry, position
 
 ANSWERS_PER_S = 100
 """The most answers that the loop takes from a site in a second. It decides only when nothing is left to read."""

@@ -5,10 +5,10 @@ from collections.abc import Callable
 
 from quorate.infra.access.permissions import inbox
 from quorate.infra.access.signatures import WorkerKey
-from quorate.infra.redis_state import RedisState, connect, key, store_errors
-from quorate.infra.redis_stream import STRAY_S
-from quorate.infra.state import site_beat
-from quorate.infra.stream import Author, Entry
+from quorate.infra.state_store.redis_state import RedisState, connect, key, store_errors
+from quorate.infra.state_store.redis_stream import STRAY_S
+from quorate.infra.state_store.state import site_beat
+from quorate.infra.state_store.stream import Author, Entry
 
 
 class Inbox:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
 
-from quorate.infra.files import read_whole
+from quorate.infra.disk.files import read_whole
 from quorate.infra.formats import json_tables
 from quorate.infra.formats.text_encoding import marked_encoding
 from quorate.infra.formats.workbooks import BEGINNINGS, read_sheets

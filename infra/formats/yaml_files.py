@@ -13,7 +13,7 @@ from typing import Any, BinaryIO, cast
 
 import yaml
 
-from quorate.infra.files import without_waiting
+from quorate.infra.disk.files import without_waiting
 from quorate.infra.formats.text_encoding import marked_encoding
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.input_parsing import Location, Spelling

@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from quorate.infra.blobs import BlobStore
-from quorate.infra.file_status import exists
+from quorate.infra.disk.file_status import exists
 from quorate.infra.local.child_process import Child
 from quorate.infra.local.local_servers import INSTALL, start_s3, weed
+from quorate.infra.object_store.blobs import BlobStore
 from quorate.schemas.errors import ConfigError
 
 LARGEST = 5 * 2**30
@@ -61,7 +61,7 @@ def _copy(source: BlobStore, target: BlobStore, cancelled: Callable[[], bool]) -
 @contextmanager
 def _running(folder: Path, fds: Sequence[int], started: Callable[[Child], object]) -> Iterator[BlobStore]:
     """The store that has data in the folder, or a new SeaweedFS."""
-    from quorate.infra.s3_blobs import S3Blobs  # noqa: PLC0415  other starts need no client
+    from quorate.infra.object_store.s3_blobs import S3Blobs  # noqa: PLC0415  other starts need no client
 
     s3 = start_s3(folder, fds=fds, public=True)
     try:

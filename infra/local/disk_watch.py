@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from quorate.infra.disk_space import LEAST_SHARE, room_if_full
-from quorate.infra.file_status import exists
+from quorate.infra.disk.disk_space import LEAST_SHARE, room_if_full
+from quorate.infra.disk.file_status import exists
 from quorate.infra.local.local_servers import S3, start_s3
-from quorate.infra.server_readiness import Notify
+from quorate.infra.network.server_readiness import Notify
 from quorate.schemas.errors import StoreError
 
 STEADY_CHECKS = 10

@@ -22,12 +22,12 @@ from types import MappingProxyType
 
 import urllib3
 
-from quorate.infra.file_status import exists
-from quorate.infra.files import write_whole
+from quorate.infra.disk.file_status import exists
+from quorate.infra.disk.files import write_whole
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.free_ports import free_port, free_ports
 from quorate.infra.local.weed_volumes import RunningWeed, repair_volumes
-from quorate.infra.server_readiness import Notify, ignore
+from quorate.infra.network.server_readiness import Notify, ignore
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError
 

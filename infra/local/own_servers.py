@@ -9,8 +9,8 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
-from quorate.infra.disk_space import room_if_full
-from quorate.infra.file_status import exists, matching
+from quorate.infra.disk.disk_space import room_if_full
+from quorate.infra.disk.file_status import exists, matching
 from quorate.infra.local.local_servers import WEED_FILE
 from quorate.infra.local.weed_volumes import BUCKET, RunningWeed, erase_deleted
 from quorate.infra.settings import Settings
@@ -51,7 +51,7 @@ class OwnServers:
         if room_if_full(self.folder) is not None:
             raise StoreError("the disk is full")
         if self.redis_url:
-            from quorate.infra.redis_log import rewrite_log  # noqa: PLC0415
+            from quorate.infra.state_store.redis_log import rewrite_log  # noqa: PLC0415
 
             rewrite_log(self.redis_url)
         if is_seaweedfs:

@@ -13,10 +13,10 @@ from itertools import takewhile
 from pathlib import Path
 from typing import BinaryIO
 
-from quorate.infra.bus import LONGEST_S
-from quorate.infra.file_status import exists, matching
+from quorate.infra.disk.file_status import exists, matching
 from quorate.infra.local.weed_shell import Shell, weed_shell
-from quorate.infra.server_readiness import Notify, ignore
+from quorate.infra.network.server_readiness import Notify, ignore
+from quorate.infra.queues.bus import LONGEST_S
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import StoreError
 

@@ -9,8 +9,8 @@ import structlog
 from pydantic import TypeAdapter, ValidationError
 
 from quorate.infra.access.permissions import inbox
-from quorate.infra.redis_state import client
 from quorate.infra.settings import REDIS, Settings
+from quorate.infra.state_store.redis_state import client
 from quorate.schemas.base import Label
 from quorate.schemas.objective import Objective
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from cryptography import x509
 
-from quorate.infra.files import read_whole
+from quorate.infra.disk.files import read_whole
 
 WARN_AHEAD = timedelta(days=30)
 RENEW = "renew it and restart the coordinator; under the same CA, sites need no new invitation"

@@ -10,8 +10,8 @@ from pydantic import TypeAdapter, ValidationError
 
 from quorate.infra.access.keyring import FILE as KEYRING
 from quorate.infra.access.keyring import Member, read_keyring
-from quorate.infra.file_status import exists
-from quorate.infra.files import read_whole, write_whole
+from quorate.infra.disk.file_status import exists
+from quorate.infra.disk.files import read_whole, write_whole
 from quorate.infra.sites.address import PublicAddress, public_address
 from quorate.schemas.base import digest
 from quorate.schemas.errors import ConfigError

@@ -9,7 +9,7 @@ from urllib.parse import parse_qs, urlsplit
 
 from pydantic import ValidationError
 
-from quorate.infra.files import read_whole, write_whole
+from quorate.infra.disk.files import read_whole, write_whole
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
 

@@ -19,11 +19,11 @@ from quorate.infra.access.keyring import LiveKeyring
 from quorate.infra.access.permissions import inbox
 from quorate.infra.access.signatures import WorkerKey
 from quorate.infra.access.worker_stores import Inbox
-from quorate.infra.bus import KEYS, queue
-from quorate.infra.redis_state import connect, key, store_errors
+from quorate.infra.queues.bus import KEYS, queue
 from quorate.infra.settings import Settings
-from quorate.infra.state import claim_name
-from quorate.infra.stream import START
+from quorate.infra.state_store.redis_state import connect, key, store_errors
+from quorate.infra.state_store.state import claim_name
+from quorate.infra.state_store.stream import START
 from quorate.schemas.errors import SettingsError, StoreError, StoreUnavailable
 
 MAX_BYTES = 64 * 2**20

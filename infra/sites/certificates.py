@@ -12,8 +12,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from quorate.infra.file_status import exists
-from quorate.infra.files import read_whole, write_whole
+from quorate.infra.disk.file_status import exists
+from quorate.infra.disk.files import read_whole, write_whole
 from quorate.infra.sites._expiry import RENEW, end_of, validity
 from quorate.schemas.errors import ConfigError
 

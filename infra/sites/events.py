@@ -16,8 +16,8 @@ from pydantic import AfterValidator, BaseModel, Field, ValidationError
 
 from quorate import __version__
 from quorate.infra.access.permissions import inbox
-from quorate.infra.bus import LONGEST_CAUSE
-from quorate.infra.redis_state import client
+from quorate.infra.queues.bus import LONGEST_CAUSE
+from quorate.infra.state_store.redis_state import client
 
 EVENTS = "@events"
 """The inbox for events. No run has an @ in its name."""

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from quorate.infra.files import write_whole
+from quorate.infra.disk.files import write_whole
 from quorate.infra.local.local_servers import installed
 from quorate.infra.sites._moves import move_to
 from quorate.infra.sites.address import HostPort, PublicAddress

@@ -13,16 +13,17 @@ import redis
 import urllib3
 from redis.exceptions import NoPermissionError
 
-from quorate.infra import presigned, proxy, tls
 from quorate.infra.access.keyring import Key
 from quorate.infra.access.signatures import WorkerKey, new_private_key, public_key
 from quorate.infra.access.worker_stores import Inbox
-from quorate.infra.file_status import exists
-from quorate.infra.redis_state import client, key, refusal, store_errors
+from quorate.infra.disk.file_status import exists
+from quorate.infra.network import proxy, tls
+from quorate.infra.object_store import presigned
 from quorate.infra.settings import Settings
 from quorate.infra.sites.gateway import HEALTH
 from quorate.infra.sites.invitation import Invitation, read_invitation
-from quorate.infra.state import claim_name, site_beat
+from quorate.infra.state_store.redis_state import client, key, refusal, store_errors
+from quorate.infra.state_store.state import claim_name, site_beat
 from quorate.schemas.base import Frozen, Sha256, digest
 from quorate.schemas.errors import ConfigError, StoreUnavailable
 

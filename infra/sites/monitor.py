@@ -16,8 +16,8 @@ import redis
 from kombu.entity import Exchange, Queue
 from kombu.exceptions import KombuError
 
-from quorate.infra.bus import queue
 from quorate.infra.celery_app import TASK, App, make_app
+from quorate.infra.queues.bus import queue
 from quorate.infra.sites.events import HEARTBEAT_S, EventSender, SiteEvent
 
 SILENT_S = 15.0

@@ -18,13 +18,13 @@ from quorate.infra.access.permissions import inbox
 from quorate.infra.access.redis_users import RedisUsers
 from quorate.infra.access.signatures import POOL
 from quorate.infra.celery_app import make_app
-from quorate.infra.redis_state import connect, key
 from quorate.infra.settings import Settings
 from quorate.infra.sites.events import EVENTS, HEARTBEAT_S, SiteEvent, append_event, read_event
 from quorate.infra.sites.joining import JOIN, NewKey
 from quorate.infra.sites.monitor import SILENT_S, Monitor
-from quorate.infra.state import claim_name
-from quorate.infra.stream import START
+from quorate.infra.state_store.redis_state import connect, key
+from quorate.infra.state_store.state import claim_name
+from quorate.infra.state_store.stream import START
 from quorate.schemas.errors import ConfigError, StoreError
 
 STEP_S = 0.2

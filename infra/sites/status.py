@@ -9,12 +9,12 @@ import redis
 
 from quorate.infra.access.keyring import Member
 from quorate.infra.access.permissions import inbox
-from quorate.infra.bus import KEYS, queue
-from quorate.infra.redis_state import client, key
+from quorate.infra.queues.bus import KEYS, queue
 from quorate.infra.settings import REDIS, Settings
 from quorate.infra.sites.events import EVENTS, read_event
-from quorate.infra.state import claim_name
-from quorate.infra.stream import position
+from quorate.infra.state_store.redis_state import client, key
+from quorate.infra.state_store.state import claim_name
+from quorate.infra.state_store.stream import position
 
 
 @dataclass(frozen=True)

@@ -7,9 +7,9 @@ from abc import abstractmethod
 
 import torch
 
+from quorate.compute.tensors import Tensors, unflatten
+from quorate.learning.orchestrator_plugins import Aggregator, Fold
 from quorate.schemas.errors import AggregationError
-from quorate.workers.orchestrator_plugins import Aggregator, Fold
-from quorate.workers.tensors import Tensors, unflatten
 
 
 class StackedAggregator(Aggregator):

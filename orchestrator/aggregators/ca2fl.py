@@ -4,10 +4,10 @@ from collections.abc import Mapping
 
 import torch
 
+from quorate.compute.tensors import Tensors
+from quorate.learning.orchestrator_plugins import Aggregator, Fold
 from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import AggregationError
-from quorate.workers.orchestrator_plugins import Aggregator, Fold
-from quorate.workers.tensors import Tensors
 
 
 class Ca2fl(Plugin, Aggregator):

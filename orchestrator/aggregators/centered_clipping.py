@@ -3,9 +3,9 @@
 import torch
 from pydantic import PositiveFloat, PositiveInt
 
+from quorate.compute.tensors import Tensors
 from quorate.orchestrator.aggregators._stacked import StackedAggregator
 from quorate.schemas.base import Frozen, Plugin
-from quorate.workers.tensors import Tensors
 
 CENTRE = "centre"
 

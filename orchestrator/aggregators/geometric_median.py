@@ -3,9 +3,9 @@
 import torch
 from pydantic import PositiveFloat, PositiveInt
 
+from quorate.compute.tensors import Tensors
 from quorate.orchestrator.aggregators._stacked import StackedAggregator, weighted_mean
 from quorate.schemas.base import Frozen, Plugin
-from quorate.workers.tensors import Tensors
 
 
 class GeometricMedian(Plugin, StackedAggregator):

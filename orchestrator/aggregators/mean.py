@@ -2,10 +2,10 @@
 
 import torch
 
+from quorate.compute.tensors import Tensors
+from quorate.learning.orchestrator_plugins import Aggregator, Fold
 from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import AggregationError
-from quorate.workers.orchestrator_plugins import Aggregator, Fold
-from quorate.workers.tensors import Tensors
 
 
 class Mean(Plugin, Aggregator):

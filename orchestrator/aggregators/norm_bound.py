@@ -3,9 +3,9 @@
 import torch
 from pydantic import PositiveFloat
 
+from quorate.compute.tensors import Tensors
 from quorate.orchestrator.aggregators._stacked import StackedAggregator
 from quorate.schemas.base import Frozen
-from quorate.workers.tensors import Tensors
 
 
 class NormBound(StackedAggregator):

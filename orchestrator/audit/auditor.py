@@ -8,8 +8,10 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from quorate.infra import files
-from quorate.infra.file_status import exists
+from quorate.compute.tensors import fingerprint, unpack
+from quorate.infra.disk import files
+from quorate.infra.disk.file_status import exists
+from quorate.learning.inference.adapter_file import LARGEST as LARGEST_ADAPTER
 from quorate.orchestrator.audit.commit_rules import CommitCheck, ledger_differences
 from quorate.orchestrator.audit.event_rules import History
 from quorate.orchestrator.storage import journal, keys
@@ -19,8 +21,6 @@ from quorate.schemas.errors import BlobCorrupt, BlobError, BlobMissing, CodecErr
 from quorate.schemas.messages import OWN, BlobRef
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event, Final
-from quorate.workers.inference.adapter_file import LARGEST as LARGEST_ADAPTER
-from quorate.workers.tensors import fingerprint, unpack
 
 
 class AuditResult(Frozen):

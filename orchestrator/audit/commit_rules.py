@@ -7,7 +7,7 @@ import math
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from quorate.infra.stream import START, position
+from quorate.infra.state_store.stream import START, position
 from quorate.orchestrator.audit.event_rules import History
 from quorate.schemas.run_records import Accepted, Commit, LedgerEntry
 

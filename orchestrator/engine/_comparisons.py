@@ -10,10 +10,10 @@ from random import Random
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.storage import keys, personal_models
 from quorate.schemas.base import derive
-from quorate.schemas.class_changes import EARLIER_MODEL
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import _EARLIER, _MOST_VISITING, _OWN_MODEL, ALL, BlobRef, ClientResult
 from quorate.schemas.run_records import Commit, OpenTask
+from quorate.schemas.scores.class_changes import EARLIER_MODEL
 
 
 def with_models(task: OpenTask, state: RunState, experiment: Experiment, first: Commit | None) -> OpenTask:

@@ -6,6 +6,8 @@ Reads the object store; sends nothing and decides nothing about rounds.
 from collections.abc import Collection
 from math import inf
 
+from quorate.compute.tensors import Tensors, size
+from quorate.learning.pipeline import open_update
 from quorate.orchestrator.engine import increments
 from quorate.orchestrator.engine._comparisons import unusable_own_model
 from quorate.orchestrator.engine.events import record_answered, record_lost
@@ -29,8 +31,6 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.messages import OVERDUE, ClientResult, Manifest, Rejected
 from quorate.schemas.run_records import Accepted, Held, OpenTask
-from quorate.workers.pipeline import open_update
-from quorate.workers.tensors import Tensors, size
 
 BUDGET = 512 * 1024 * 1024
 """Bytes of decoded updates that stay in memory until they are aggregated; the rest are read again."""

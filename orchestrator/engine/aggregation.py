@@ -7,6 +7,11 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 
+from quorate.compute.tensors import Tensors, is_finite, keep_freed_memory
+from quorate.infra.plugins import with_defaults
+from quorate.learning.method import State
+from quorate.learning.orchestrator_plugins import KEPT, Fold
+from quorate.learning.training import one_thread
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.run_state import RunState
@@ -15,11 +20,6 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.errors import AggregationError
 from quorate.schemas.run_records import Accepted
-from quorate.workers.method import State
-from quorate.workers.orchestrator_plugins import KEPT, Fold
-from quorate.workers.plugins import with_defaults
-from quorate.workers.tensors import Tensors, is_finite, keep_freed_memory
-from quorate.workers.training import one_thread
 
 
 @dataclass(eq=False)

@@ -4,18 +4,18 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property
 
+from quorate.compute.tensors import pack
 from quorate.infra.clock import Clock
+from quorate.learning.inference.adapter_file import Adapter
+from quorate.learning.method import Method, State
 from quorate.orchestrator.experiment import _earlier_classes, starting_model
 from quorate.orchestrator.experiment.renamed_classes import Renames
 from quorate.orchestrator.storage import _lineage
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
-from quorate.schemas.class_changes import EARLIER_MODEL, ClassChanges, EarlierClasses
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef, Description
-from quorate.workers.inference.adapter_file import Adapter
-from quorate.workers.method import Method, State
-from quorate.workers.tensors import pack
+from quorate.schemas.scores.class_changes import EARLIER_MODEL, ClassChanges, EarlierClasses
 
 
 @dataclass(frozen=True)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from quorate.infra.runtime import Runtime
+from quorate.learning.method import State
 from quorate.orchestrator.engine.events import (
     adapters,
     record_lost,
@@ -40,7 +41,6 @@ from quorate.schemas.decisions import (
 )
 from quorate.schemas.messages import ALL
 from quorate.schemas.run_records import OpenTask
-from quorate.workers.method import State
 
 
 @dataclass(eq=False)

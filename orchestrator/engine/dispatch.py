@@ -5,7 +5,7 @@ These are manifests and failures of workers and, in a replay, the decisions made
 
 from dataclasses import dataclass, field
 
-from quorate.infra.stream import Entry
+from quorate.infra.state_store.stream import Entry
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.attendance import Attendance
 from quorate.orchestrator.engine.decision_log import DecisionLog

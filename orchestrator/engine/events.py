@@ -5,7 +5,8 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from quorate.infra.stream import REFUSED, Entry
+from quorate.infra.state_store.stream import REFUSED, Entry
+from quorate.learning.method import Method
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.orchestrator.experiment.plan import Plan
@@ -13,14 +14,13 @@ from quorate.orchestrator.experiment.starting_model import split_warnings
 from quorate.orchestrator.privacy.budget import group_epsilon
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.journal import Journal
-from quorate.schemas._image_sets import digests
 from quorate.schemas._site_classes import lone_class_warnings
 from quorate.schemas.decisions import Decision, Postponed, read_entry
 from quorate.schemas.experiment import Setting
+from quorate.schemas.from_events._image_sets import digests
 from quorate.schemas.messages import Description, Manifest, TaskFailure
 from quorate.schemas.run_records import OpenTask
-from quorate.schemas.untested import SiteTest
-from quorate.workers.method import Method
+from quorate.schemas.scores.untested import SiteTest
 
 
 def read(entry: Entry, journal: Journal, version: int) -> Manifest | TaskFailure | Decision | None:

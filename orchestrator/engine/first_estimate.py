@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable
 
+from quorate.learning.method import State
 from quorate.orchestrator.experiment.capacity import too_large_to_unmask
 from quorate.orchestrator.experiment.estimate import Shapes, estimate, tower_at_sites, works_on_features
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.messages import Description
-from quorate.workers.method import State
 
 
 def checked_estimate(plan: Plan, state: State, descriptions: Iterable[Description], key_holder: str) -> str:

@@ -6,11 +6,11 @@ the tensors that are sent once, so the masks would not hide them.
 
 from collections.abc import Iterable
 
+from quorate.compute.tensors import Tensors
+from quorate.learning.method import Method
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.schemas.messages import ClientResult, Rejected
 from quorate.schemas.run_records import OpenTask
-from quorate.workers.method import Method
-from quorate.workers.tensors import Tensors
 
 TOO_LATE = Rejected(reason="first update", detail="after version 1 the masks of the others would not hide it")
 

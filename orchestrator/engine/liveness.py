@@ -6,10 +6,10 @@ is alive but does not answer is given up at its deadline instead (`Dispatcher.se
 
 from collections.abc import Iterable
 
-from quorate.infra.bus import Bus
 from quorate.infra.clock import VirtualClock
-from quorate.infra.state import StateStore, site_beat
-from quorate.infra.stream import START
+from quorate.infra.queues.bus import Bus
+from quorate.infra.state_store.state import StateStore, site_beat
+from quorate.infra.state_store.stream import START
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.lease import Lease

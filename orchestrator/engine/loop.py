@@ -12,7 +12,7 @@ from math import inf
 
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
-from quorate.infra.stream import Entry
+from quorate.infra.state_store.stream import Entry
 from quorate.orchestrator.engine import awaited_clients, round_rule, stragglers, validation
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation

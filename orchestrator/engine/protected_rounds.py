@@ -11,7 +11,11 @@ from statistics import fmean
 
 import torch
 
+from quorate.compute.tensors import Tensors, norm, size
 from quorate.infra.runtime import Runtime
+from quorate.learning.method import State
+from quorate.learning.pipeline import Codec
+from quorate.learning.privacy import fixed_point
 from quorate.orchestrator.engine.increments import update_form
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.update_checks import admit
@@ -26,10 +30,6 @@ from quorate.schemas.errors import AggregationError, MaskRefused
 from quorate.schemas.messages import ClientResult, Rejected
 from quorate.schemas.privacy import Protection
 from quorate.schemas.run_records import Accepted, OpenTask
-from quorate.workers.method import State
-from quorate.workers.pipeline import Codec
-from quorate.workers.privacy import fixed_point
-from quorate.workers.tensors import Tensors, norm, size
 
 MAX_SKIPPED = 5
 """So many sums in a row that cannot be unmasked end the run."""

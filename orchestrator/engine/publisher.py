@@ -6,8 +6,8 @@ A task that is too large for the bus is stored as a document, and the bus gets a
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from quorate.infra.blobs import BlobStore, readable, upload_target
-from quorate.infra.bus import LARGEST, Bus
+from quorate.infra.object_store.blobs import BlobStore, readable, upload_target
+from quorate.infra.queues.bus import LARGEST, Bus
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import discard
 from quorate.orchestrator.storage.commits import put_once

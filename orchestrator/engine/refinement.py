@@ -7,7 +7,9 @@ committed: with the refined model, or else with the merged one.
 
 from dataclasses import dataclass, field, replace
 
-from quorate.infra.blobs import BlobStore
+from quorate.compute.tensors import Tensors, pack, unpack
+from quorate.infra.object_store.blobs import BlobStore
+from quorate.learning.method import State
 from quorate.orchestrator.engine.aggregation import Aggregation
 from quorate.orchestrator.engine.events import record_answered
 from quorate.orchestrator.engine.run_state import RunState
@@ -21,8 +23,6 @@ from quorate.schemas.decisions import Closed, Refined
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError
 from quorate.schemas.messages import BlobRef, Manifest, Rejected
 from quorate.schemas.run_records import Accepted, OpenTask, Refining
-from quorate.workers.method import State
-from quorate.workers.tensors import Tensors, pack, unpack
 
 MODEL = "model"
 """The name of the merged model among the inputs of the task, and of the refined one among its outputs."""

@@ -12,7 +12,7 @@ from typing import Final
 from pydantic import ValidationError
 
 from quorate import __version__
-from quorate.infra.blobs import BlobStore
+from quorate.infra.object_store.blobs import BlobStore
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.events import site_facts

@@ -14,7 +14,7 @@ from dataclasses import replace
 
 from pydantic import ValidationError
 
-from quorate.infra.stream import START, Entry, position
+from quorate.infra.state_store.stream import START, Entry, position
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.schemas.decisions import DECISION, Asked, Closed, Decision, Refined, Retried
 

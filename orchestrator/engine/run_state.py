@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.infra.clock import TimerQueue
+from quorate.learning.method import State
 from quorate.orchestrator.engine import groups, validation
 from quorate.orchestrator.engine.ledger import Ledger
 from quorate.orchestrator.engine.round_rule import Progress
@@ -19,7 +20,6 @@ from quorate.schemas.decisions import Asked, Closed
 from quorate.schemas.errors import AggregationError
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description
 from quorate.schemas.run_records import Accepted, Candidate, Commit, OpenTask, Round, Validation
-from quorate.workers.method import State
 
 
 @dataclass

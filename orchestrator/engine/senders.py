@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from quorate.infra.stream import Entry, SignedEntry
+from quorate.infra.state_store.stream import Entry, SignedEntry
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.schemas.messages import Description, Manifest, TaskFailure
 

@@ -7,7 +7,7 @@ that is busy with another run is not offline. A loop that starts again counts th
 from collections.abc import Iterable
 from math import inf
 
-from quorate.infra.state import StateStore, claim_name
+from quorate.infra.state_store.state import StateStore, claim_name
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.workers.execution.site import CLAIM_S
 

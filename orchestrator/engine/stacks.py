@@ -6,17 +6,17 @@ The blob is read, hashed and checked once. Each of its updates then counts or is
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from quorate.infra.blobs import BlobStore
+from quorate.compute.tensors import Tensors
+from quorate.infra.object_store.blobs import BlobStore
+from quorate.learning.pipeline import Codec
+from quorate.learning.training import one_thread
+from quorate.learning.update_stack import open_stack
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.update_checks import REASONS, form_mismatch, largest
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError
 from quorate.schemas.messages import BlobRef, Rejected
 from quorate.schemas.run_records import Accepted, OpenTask
-from quorate.workers.pipeline import Codec
-from quorate.workers.tensors import Tensors
-from quorate.workers.training import one_thread
-from quorate.workers.update_stack import open_stack
 
 LARGEST_ROUND = 128 * 1024 * 1024
 """Updates are stacked only if those of a round take at most so many bytes, because stacks stay in memory."""

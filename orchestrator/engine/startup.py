@@ -10,8 +10,11 @@ from functools import partial
 
 import torch
 
+from quorate.compute.tensors import Tensors, is_finite, unpack
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
+from quorate.learning.method import State
+from quorate.learning.pipeline import read_assignment, read_warnings
 from quorate.orchestrator.engine.continuation import Continuation
 from quorate.orchestrator.engine.encoding import encode_images, encodes_first
 from quorate.orchestrator.engine.events import _first_warnings, described_facts
@@ -41,9 +44,6 @@ from quorate.schemas.names import unknown_names
 from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.schemas.run_records import Commit, Event, OpenTask
 from quorate.schemas.splits import EarlierRun
-from quorate.workers.method import State
-from quorate.workers.pipeline import read_assignment, read_warnings
-from quorate.workers.tensors import Tensors, is_finite, unpack
 
 LARGEST_STATE = 4 * 1024**3
 """Bytes of the tensors of version 0: adapters, or all of a CLIP."""

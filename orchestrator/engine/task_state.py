@@ -9,7 +9,7 @@ from math import inf
 from typing import Any
 
 from quorate.infra.clock import TimerQueue
-from quorate.infra.stream import START
+from quorate.infra.state_store.stream import START
 from quorate.orchestrator.engine import groups
 from quorate.orchestrator.engine.round_rule import share
 from quorate.orchestrator.storage.journal import Journal

@@ -8,15 +8,15 @@ from collections.abc import Iterable, Mapping
 
 import torch
 
-from quorate.infra.blobs import BlobStore
+from quorate.compute.tensors import Tensors, is_finite, norm, size
+from quorate.infra.object_store.blobs import BlobStore
+from quorate.learning.pipeline import Codec, open_update
+from quorate.learning.training import one_thread
 from quorate.orchestrator.storage import keys, personal_models
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError
 from quorate.schemas.messages import OWN, BlobRef, ClientResult, Description, Rejected, Split
-from quorate.schemas.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC
 from quorate.schemas.run_records import OpenTask
-from quorate.workers.pipeline import Codec, open_update
-from quorate.workers.tensors import Tensors, is_finite, norm, size
-from quorate.workers.training import one_thread
+from quorate.schemas.scores.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC
 
 REASONS = {BlobMissing: "absent", BlobCorrupt: "corrupt", CodecError: "unreadable"}
 

@@ -5,9 +5,9 @@ Pure functions of the record that each commit stores. Evaluations may end in any
 
 from collections.abc import Callable, Collection
 
-from quorate.schemas.class_scores import Predictions
 from quorate.schemas.experiment import Evaluate
 from quorate.schemas.run_records import Candidate, Validation
+from quorate.schemas.scores.class_scores import Predictions
 
 
 def begin(validation: Validation, candidate: Candidate) -> Validation:

@@ -7,6 +7,7 @@ import time
 from collections import Counter
 from dataclasses import dataclass, field
 
+from quorate.learning.method import State
 from quorate.orchestrator.engine import increments
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
@@ -24,7 +25,6 @@ from quorate.schemas.decisions import Closed
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import Accepted, Commit
-from quorate.workers.method import State
 
 
 @dataclass(eq=False)

@@ -7,17 +7,17 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Protocol, runtime_checkable
 
-from quorate.infra.blobs import BlobStore
+from quorate.compute.tensors import Tensors, fingerprint
+from quorate.infra.object_store.blobs import BlobStore
+from quorate.learning.inference.adapter_file import flatten_groups
+from quorate.learning.linear.model_tensors import ModelTensors
+from quorate.learning.method import Method, State
 from quorate.orchestrator.experiment.renamed_classes import Renames
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import BlobCorrupt, BlobMissing
 from quorate.schemas.experiment import Experiment
-from quorate.workers.inference.adapter_file import flatten_groups
-from quorate.workers.linear.model_tensors import ModelTensors
-from quorate.workers.method import Method, State
-from quorate.workers.tensors import Tensors, fingerprint
 
 MOST_NAMED = 5
 """Classes that a warning names."""

@@ -4,15 +4,10 @@ import shutil
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
+from quorate.data.splitting.owners import Owners
 from quorate.infra import memory
 from quorate.infra.settings import Settings, folder
-from quorate.orchestrator.experiment import fold_rules, starting_model
-from quorate.orchestrator.experiment.estimate import Estimate, Shapes, Tower, estimate, sent_bytes
-from quorate.orchestrator.experiment.plan import Plan
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
-from quorate.workers.data.owners import Owners
-from quorate.workers.execution.footprint import (
+from quorate.learning.footprint import (
     CLEARLY,
     CLOSE,
     memory_with_swap,
@@ -20,6 +15,11 @@ from quorate.workers.execution.footprint import (
     rounded,
     works_on_features,
 )
+from quorate.orchestrator.experiment import fold_rules, starting_model
+from quorate.orchestrator.experiment.estimate import Estimate, Shapes, Tower, estimate, sent_bytes
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment
 from quorate.workers.execution.site_result import split_of
 
 

@@ -6,11 +6,11 @@ The rules look at what plugins say of themselves, never at their names.
 from collections.abc import Iterator
 from itertools import chain
 
+from quorate.learning.setting import ImageTower, TextTower
 from quorate.orchestrator.experiment.following import can_use_all_labels
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.experiment import Experiment, Simulate
 from quorate.schemas.objective import IN_WORDS
-from quorate.workers.setting import ImageTower, TextTower
 
 
 def incompatibility(plan: Plan) -> str | None:

@@ -5,14 +5,14 @@ from typing import Any
 from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
 
+from quorate.infra import plugins
+from quorate.learning.training import AutoSteps
 from quorate.orchestrator.experiment.loader import with_params
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.input_parsing import parse_input
-from quorate.workers import plugins
-from quorate.workers.training import AutoSteps
 
 
 def with_defaults(plan: Plan) -> dict[str, Any]:

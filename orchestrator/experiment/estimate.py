@@ -9,10 +9,9 @@ from typing import Self
 
 import torch
 
-from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.storage.commits import KEEP_EVERY
-from quorate.schemas.messages import Split
-from quorate.workers.execution.footprint import (
+from quorate.compute.lasting_threads import threads_for
+from quorate.compute.tensors import generator, size
+from quorate.learning.footprint import (
     CACHE_OVERHEAD,
     PROGRAM,
     WEIGHT_COPIES,
@@ -22,20 +21,21 @@ from quorate.workers.execution.footprint import (
     rounded,
     weights_bytes,
 )
-from quorate.workers.execution.footprint import CHUNKS as CHUNKS  # noqa: PLC0414
-from quorate.workers.execution.footprint import FEATURE_COPIES as FEATURE_COPIES  # noqa: PLC0414
-from quorate.workers.execution.footprint import PER_IMAGE as PER_IMAGE  # noqa: PLC0414
-from quorate.workers.execution.footprint import works_on_features as works_on_features  # noqa: PLC0414
+from quorate.learning.footprint import CHUNKS as CHUNKS  # noqa: PLC0414
+from quorate.learning.footprint import FEATURE_COPIES as FEATURE_COPIES  # noqa: PLC0414
+from quorate.learning.footprint import PER_IMAGE as PER_IMAGE  # noqa: PLC0414
+from quorate.learning.footprint import works_on_features as works_on_features  # noqa: PLC0414
+from quorate.learning.inference._familiar import BLANK, MOST_DIRECTIONS
+from quorate.learning.linear.admm import PRODUCTS
+from quorate.learning.linear.model_tensors import ModelTensors
+from quorate.learning.method import Method, State
+from quorate.learning.privacy.fixed_point import PLACES
+from quorate.learning.setting import Setting
+from quorate.models._inner_blocks import inner_blocks
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.storage.commits import KEEP_EVERY
+from quorate.schemas.messages import Split
 from quorate.workers.execution.private_state import KEPT_VERSIONS
-from quorate.workers.inference._familiar import BLANK, MOST_DIRECTIONS
-from quorate.workers.lasting_threads import threads_for
-from quorate.workers.linear.admm import PRODUCTS
-from quorate.workers.linear.model_tensors import ModelTensors
-from quorate.workers.method import Method, State
-from quorate.workers.models._inner_blocks import inner_blocks
-from quorate.workers.privacy.fixed_point import PLACES
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import generator, size
 
 PER_THREAD = 100e6
 """What a further thread takes besides its working copies of features."""

@@ -8,6 +8,9 @@ from collections.abc import Callable
 from math import ceil
 from typing import Any
 
+from quorate.infra import plugins
+from quorate.learning.method import Traits
+from quorate.learning.orchestrator_plugins import Aggregator
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
 from quorate.schemas.base import Choice
@@ -16,9 +19,6 @@ from quorate.schemas.experiment import Experiment, Rounds, with_default
 from quorate.schemas.privacy import MAX_PARTICIPATIONS
 from quorate.schemas.rounds import FLOOR, counts_for
 from quorate.schemas.staleness import Constant
-from quorate.workers import plugins
-from quorate.workers.method import Traits
-from quorate.workers.orchestrator_plugins import Aggregator
 
 COUNTS = ("floor", "quorum", "in_flight")
 """Keys of `rounds`, of which none may be above the next."""

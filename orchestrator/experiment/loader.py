@@ -7,8 +7,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from quorate.infra import settings
+from quorate.data.splitting.owners import owners_of, read_images
+from quorate.infra import plugins, settings
 from quorate.infra.formats.yaml_files import DEEPEST, Document
+from quorate.learning.class_texts import REAL_CLIP
+from quorate.learning.orchestrator_plugins import Aggregator, Latency, Presence, Selector
+from quorate.learning.pipeline import Transform
+from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.compatibility import incompatibility
 from quorate.orchestrator.experiment.following import (
@@ -26,15 +31,9 @@ from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError, PluginError
 from quorate.schemas.experiment import MAX_CLIENTS_PER_TASK, Data, Experiment, Model, Simulate, with_default, with_fit
+from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.input_parsing import Location
-from quorate.schemas.short_names import owner_id
 from quorate.schemas.validation_errors import parse, shorten
-from quorate.workers import plugins
-from quorate.workers.class_texts import REAL_CLIP
-from quorate.workers.data.owners import owners_of, read_images
-from quorate.workers.models._base import Backbone
-from quorate.workers.orchestrator_plugins import Aggregator, Latency, Presence, Selector
-from quorate.workers.pipeline import Transform
 
 GPU_TASKS = 4
 """How many tasks the clients of a round are divided into if they train on GPUs: several GPUs can then share them."""

@@ -3,13 +3,13 @@
 from dataclasses import dataclass
 from functools import cached_property
 
+from quorate.learning.class_texts import REAL_CLIP
+from quorate.learning.method import Method
+from quorate.learning.orchestrator_plugins import Aggregator, Latency, Presence, Selector
+from quorate.learning.pipeline import Codec, Transform
+from quorate.models._base import Backbone
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.experiment import Experiment
-from quorate.workers.class_texts import REAL_CLIP
-from quorate.workers.method import Method
-from quorate.workers.models._base import Backbone
-from quorate.workers.orchestrator_plugins import Aggregator, Latency, Presence, Selector
-from quorate.workers.pipeline import Codec, Transform
 
 
 @dataclass(frozen=True)

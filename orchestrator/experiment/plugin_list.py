@@ -4,22 +4,22 @@ import json
 import textwrap
 from collections.abc import Iterator
 
+from quorate.infra.plugins import About, about, plugin_class
 from quorate.orchestrator.experiment.key_list import SECTIONS, section_as_text
 from quorate.orchestrator.experiment.parameters import parameter_table, parameters, parameters_as_text
 from quorate.schemas.errors import PluginError
 from quorate.schemas.validation_errors import shorten, suggestion
-from quorate.workers.plugins import About, about, plugin_class
 
 FAMILIES = {
-    "method": "quorate.workers.methods",
-    "adapter": "quorate.workers.adapters",
-    "codec": "quorate.workers.codecs",
-    "transform": "quorate.workers.transforms",
+    "method": "quorate.learning.methods",
+    "adapter": "quorate.learning.adapters",
+    "codec": "quorate.learning.codecs",
+    "transform": "quorate.learning.transforms",
     "aggregator": "quorate.orchestrator.aggregators",
     "selector": "quorate.orchestrator.selectors",
-    "backbone": "quorate.workers.models",
-    "dataset": "quorate.workers.datasets",
-    "partition": "quorate.workers.partitions",
+    "backbone": "quorate.models",
+    "dataset": "quorate.data.datasets",
+    "partition": "quorate.data.partitions",
     "latency": "quorate.orchestrator.simulation.latencies",
     "presence": "quorate.orchestrator.simulation.presences",
 }

@@ -9,32 +9,32 @@ from pathlib import Path
 
 from rich.console import Console
 
-from quorate.infra.blobs import BlobStore
-from quorate.infra.bus import LONGEST_S
-from quorate.infra.file_status import exists
+from quorate.data.encoding.features import Features
+from quorate.data.image_copies import with_copies
+from quorate.data.images import UNREADABLE_HINT, Images
+from quorate.data.splitting import owners as data_owners
+from quorate.data.splitting.owners import Owners
+from quorate.data.splitting.run_split import Splitter, as_in_0_3
+from quorate.infra.disk.file_status import exists
+from quorate.infra.object_store.blobs import BlobStore
+from quorate.infra.plugins import load, path_fields, plugin_class, with_defaults
+from quorate.infra.queues.bus import LONGEST_S
 from quorate.infra.settings import Settings
+from quorate.infra.terminal.status_line import LOADING_S, Status
+from quorate.learning import training_device
+from quorate.learning.class_texts import ClassCheck, check_classes
+from quorate.learning.privacy.units import check_units
+from quorate.learning.setting import agree
+from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import capacity, loader, starting_model
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.status_line import LOADING_S, Status
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.names import unknown_names
 from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.schemas.run_records import Commit
-from quorate.workers.class_texts import ClassCheck, check_classes
-from quorate.workers.data import owners as data_owners
-from quorate.workers.data.features import Features
-from quorate.workers.data.image_copies import with_copies
-from quorate.workers.data.images import UNREADABLE_HINT, Images
-from quorate.workers.data.owners import Owners
-from quorate.workers.data.run_split import Splitter, as_in_0_3
-from quorate.workers.execution import training_device
 from quorate.workers.execution.run_data import RunData
-from quorate.workers.models._base import Backbone
-from quorate.workers.plugins import load, path_fields, plugin_class, with_defaults
-from quorate.workers.privacy.units import check_units
-from quorate.workers.setting import agree
 
 
 def checked_plan(experiment: Experiment, environment: Settings) -> Plan:
@@ -135,7 +135,7 @@ def usable_owners(experiment: Experiment, environment: Settings) -> Owners:
 def missing_files(experiment: Experiment) -> Iterator[ConfigError]:
     """An error for each file that the backbone names and that does not exist."""
     backbone = experiment.model.backbone
-    for name in path_fields(plugin_class("quorate.workers.models", backbone.name)):
+    for name in path_fields(plugin_class("quorate.models", backbone.name)):
         path = backbone.params.get(name)
         if path and not exists(Path(str(path))):
             yield ConfigError(f"{backbone.name}.{name}: there is no {path}")
@@ -165,7 +165,7 @@ def backbone_fingerprint(experiment: Experiment) -> str:
 
     Raises PluginError, ConfigError.
     """
-    backbone = with_defaults(load("quorate.workers.models", experiment.model.backbone), Backbone)
+    backbone = with_defaults(load("quorate.models", experiment.model.backbone), Backbone)
     backbone.check_weights()
     return str(backbone.fingerprint)
 
@@ -174,7 +174,7 @@ def unreadable_hint(experiment: Experiment) -> str:
     """What to do about an image that cannot be read; empty if the data set cannot leave it out."""
     if experiment.data is None:
         return ""
-    dataset = plugin_class("quorate.workers.datasets", experiment.data.name)
+    dataset = plugin_class("quorate.data.datasets", experiment.data.name)
     return UNREADABLE_HINT if "on_unreadable" in dataset.Params.model_fields else ""
 
 
@@ -185,7 +185,7 @@ def judge_classes(plan: Plan, classes: tuple[str, ...], environment: Settings) -
     does a run that starts from an earlier model.
     """
     experiment = plan.experiment
-    features = Features(load("quorate.workers.models", experiment.model.backbone), environment.cache)
+    features = Features(load("quorate.models", experiment.model.backbone), environment.cache)
     class_names = starting_model.classes_of(experiment, classes)
     if not experiment.model.classes and len(classes) >= FEWEST_CLASSES[experiment.objective]:
         lacking = set(unknown_names(class_names, classes))  # `oak_tree` may have become `oak tree`

@@ -6,12 +6,12 @@ Both need a model that depends on the clients only through the plain sum of thei
 from collections.abc import Iterator
 from math import ceil, sqrt
 
+from quorate.learning.local import LocalMethod
+from quorate.learning.method import Method
+from quorate.learning.orchestrator_plugins import Selector
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import IN_WORDS
-from quorate.workers.local import LocalMethod
-from quorate.workers.method import Method
-from quorate.workers.orchestrator_plugins import Selector
 
 MAX_IN_FLIGHT = 1000
 LOUD = 0.05

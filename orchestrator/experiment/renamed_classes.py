@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple, Self
 
-from quorate.schemas.class_changes import MOST_NAMED, some
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Description
 from quorate.schemas.names import reading, unknown_names
+from quorate.schemas.scores.class_changes import MOST_NAMED, some
 from quorate.schemas.splits import SplitChanges
 
 

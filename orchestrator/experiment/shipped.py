@@ -6,7 +6,7 @@ from itertools import takewhile
 from pathlib import Path
 
 import quorate
-from quorate.infra.file_status import resolve
+from quorate.infra.disk.file_status import resolve
 
 NAMES = {"pacs_hub": "pacs", "pacs": "pacs_folder"}
 """Experiments that are not called like their file."""

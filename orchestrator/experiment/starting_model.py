@@ -12,21 +12,21 @@ from types import MappingProxyType
 
 import torch
 
-from quorate.infra.file_status import is_file
+from quorate.compute.tensors import Tensors
+from quorate.infra.disk.file_status import is_file
+from quorate.infra.plugins import load, plugin_class
+from quorate.learning.inference.adapter_file import Adapter, by_group, of_group
+from quorate.learning.linear.folds import left_out_name, next_fold
+from quorate.learning.linear.model_tensors import ModelTensors, needs_statistics
+from quorate.learning.method import INNER, Method, State
 from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.model_lookup import Wanted, find_model
-from quorate.schemas.class_changes import EarlierClasses
 from quorate.schemas.errors import ConfigError, PluginError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.names import reading, unknown_names
+from quorate.schemas.scores.class_changes import EarlierClasses
 from quorate.schemas.splits import FOLDS, EarlierRun, SplitChanges, SplitRecord
-from quorate.workers.inference.adapter_file import Adapter, by_group, of_group
-from quorate.workers.linear.folds import left_out_name, next_fold
-from quorate.workers.linear.model_tensors import ModelTensors, needs_statistics
-from quorate.workers.method import INNER, Method, State
-from quorate.workers.plugins import load, plugin_class
-from quorate.workers.tensors import Tensors
 
 NO_RENAMES: Mapping[str, str] = MappingProxyType({})
 
@@ -162,7 +162,7 @@ def _left_out(adapter: Adapter, experiment: Experiment) -> Iterator[tuple[str, A
     """
     if not _has_folds(adapter, experiment):
         return
-    earlier: Method = load("quorate.workers.methods", adapter.facts.method, allowed=(experiment.method.name,))
+    earlier: Method = load("quorate.learning.methods", adapter.facts.method, allowed=(experiment.method.name,))
     for folds in (folds for fold in range(FOLDS) for folds in ((fold,), (fold, next_fold(fold)))):
         tensors = earlier.without(adapter.tensors, folds, tuned=len(folds) == 1)
         yield left_out_name(folds), replace(adapter, tensors=tensors)
@@ -257,7 +257,7 @@ def _why_another_model(state: State, adapter: Adapter, experiment: Experiment, m
     earlier: type[Method] = type(method)
     if facts.method.name != experiment.method.name:
         try:  # a name in a file must not import code
-            earlier = plugin_class("quorate.workers.methods", facts.method.name, allowed=())
+            earlier = plugin_class("quorate.learning.methods", facts.method.name, allowed=())
         except PluginError:
             return f"run {facts.run} had a method from outside, which may have scored personal models"
     has_groups = len(by_group(adapter)) > 1

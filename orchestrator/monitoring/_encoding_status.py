@@ -6,8 +6,8 @@ from contextlib import contextmanager
 
 from rich.console import Console
 
-from quorate.orchestrator.status_line import Status
-from quorate.workers.data.encoding_progress import Step, reporting_to
+from quorate.data.encoding.encoding_progress import Step, reporting_to
+from quorate.infra.terminal.status_line import Status
 
 
 def status_line(text: str, *, quiet: bool = False) -> Status:

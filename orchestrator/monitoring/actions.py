@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from quorate import __version__
-from quorate.orchestrator.formatting import one_line
+from quorate.infra.terminal.formatting import one_line
 from quorate.schemas.events import Trouble
 
 COORDINATOR, HERE = "the coordinator", "this site"

@@ -4,10 +4,10 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from quorate.orchestrator.formatting import duration
+from quorate.data.encoding.encoding_progress import EncodingRate, Step
+from quorate.infra.terminal.formatting import duration
 from quorate.schemas.events import AnsweredEvent, DescribedEvent
 from quorate.schemas.messages import Split
-from quorate.workers.data.encoding_progress import EncodingRate, Step
 
 TASK = "v0-encode-"
 """How the ids of tasks that encode begin. The site and a number follow."""

@@ -9,7 +9,7 @@ from queue import SimpleQueue
 from typing import Any
 
 from quorate.infra.settings import require_extra
-from quorate.orchestrator.formatting import dotted, print_warning
+from quorate.infra.terminal.formatting import dotted, print_warning
 from quorate.orchestrator.monitoring.scalars import Scalars
 from quorate.schemas.base import digest
 from quorate.schemas.errors import ConfigError

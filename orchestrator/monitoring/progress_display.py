@@ -14,20 +14,20 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
-from quorate.orchestrator.formatting import counted, duration, percent, plain, print_lines
+from quorate.data.encoding.encoding_progress import REPORT_EVERY_S, EncodingRate, Step
+from quorate.infra import activity
+from quorate.infra.terminal.formatting import counted, duration, percent, plain, print_lines
+from quorate.infra.terminal.status_line import LiveDisplay
 from quorate.orchestrator.monitoring.encoding_line import TASK, EncodingLine
-from quorate.orchestrator.status_line import LiveDisplay
 from quorate.schemas import events
 from quorate.schemas._site_classes import overview
-from quorate.schemas.evaluations import Evaluations, mean
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.measure import measured
+from quorate.schemas.from_events.evaluations import Evaluations, mean
+from quorate.schemas.from_events.measure import measured
+from quorate.schemas.from_events.short_names import short_names, shortened
+from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.messages import ALL, OVERDUE, Split
 from quorate.schemas.run_records import Event
-from quorate.schemas.short_names import short_names, shortened
-from quorate.schemas.totals import Totals
-from quorate.workers import activity
-from quorate.workers.data.encoding_progress import REPORT_EVERY_S, EncodingRate, Step
 
 SHOWN_REPEATS = 3
 """How many different reasons for rejected or lost updates get a line each. The others are only counted."""

@@ -19,17 +19,17 @@ from prometheus_client import (
 )
 from prometheus_client.core import CounterMetricFamily
 
-from quorate.infra.files import os_errors
+from quorate.infra.disk.files import os_errors
 from quorate.orchestrator.monitoring.action_metrics import ActionMetrics
 from quorate.orchestrator.monitoring.actions import actions
 from quorate.schemas import events
-from quorate.schemas.class_scores import macro
 from quorate.schemas.errors import SettingsError
-from quorate.schemas.evaluations import Evaluation
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.evaluations import Evaluation
+from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.messages import OVERDUE
 from quorate.schemas.run_records import Event
-from quorate.schemas.totals import Totals
+from quorate.schemas.scores.class_scores import macro
 
 NAMED_CLIENTS = 100
 """With more clients, accuracy is given per domain only."""

@@ -2,10 +2,10 @@
 
 from statistics import fmean
 
-from quorate.schemas.evaluations import Evaluation
 from quorate.schemas.events import AcceptedEvent, ClosedEvent
+from quorate.schemas.from_events.evaluations import Evaluation
+from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.run_records import Event
-from quorate.schemas.totals import Totals
 
 Scalar = tuple[str, int, float]
 """Tag, version, value."""

@@ -9,8 +9,8 @@ from typing import Any
 
 import structlog
 
-from quorate.infra.file_status import exists
-from quorate.infra.files import os_errors
+from quorate.infra.disk.file_status import exists
+from quorate.infra.disk.files import os_errors
 from quorate.infra.settings import require_extra
 from quorate.orchestrator.monitoring.scalars import Scalars
 from quorate.schemas.errors import ConfigError

@@ -8,9 +8,9 @@ from bisect import bisect_right
 from dataclasses import dataclass
 from math import ceil, sqrt
 
+from quorate.learning.privacy.accounting import epsilon, least_noise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.privacy import Privacy, PrivacySpent
-from quorate.workers.privacy.accounting import epsilon, least_noise
 
 MARGIN = 1 + 1e-6
 """A calibrated noise is raised by this factor, so that rounding cannot carry epsilon over the budget."""

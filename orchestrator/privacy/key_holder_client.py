@@ -4,7 +4,7 @@ from http import HTTPStatus
 
 import urllib3
 
-from quorate.infra import tls
+from quorate.infra.network import tls
 from quorate.infra.settings import folder, read
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.base import canonical

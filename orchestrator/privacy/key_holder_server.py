@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import structlog
 from pydantic import ValidationError
 
-from quorate.infra.files import os_errors
+from quorate.infra.disk.files import os_errors
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.errors import MaskRefused, SettingsError, StoreError
 from quorate.schemas.privacy import MaskRequest

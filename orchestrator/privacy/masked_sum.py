@@ -5,13 +5,13 @@ from collections.abc import Iterable
 import numpy as np
 import torch
 
+from quorate.compute.tensors import Tensors
+from quorate.learning.privacy.fixed_point import Words
+from quorate.learning.privacy.masks import SEALED_BYTES
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder
 from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
-from quorate.workers.privacy.fixed_point import Words
-from quorate.workers.privacy.masks import SEALED_BYTES
 from quorate.workers.privacy.protected_update import MASKED, SEALED
-from quorate.workers.tensors import Tensors
 
 Sent = tuple[str, str, Tensors]
 """A client, the id of its task, and the tensors that it has sent."""

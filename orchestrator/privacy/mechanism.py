@@ -9,6 +9,9 @@ from math import sqrt
 
 import torch
 
+from quorate.compute.tensors import Tensors, flatten, unflatten
+from quorate.learning.method import NOISE
+from quorate.learning.privacy import clipping, fixed_point, noise
 from quorate.orchestrator.privacy import key_holder_client
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.orchestrator.privacy.masked_sum import Sent, masked_form, sealed_seed, unmasked_sum
@@ -16,10 +19,7 @@ from quorate.schemas.errors import MaskRefused
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Rejected
 from quorate.schemas.privacy import MaskRequest, Protection, Terms
-from quorate.workers.method import NOISE
-from quorate.workers.privacy import clipping, fixed_point, noise
 from quorate.workers.privacy.protected_update import MASKED, client_noise, mask_terms, max_value
-from quorate.workers.tensors import Tensors, flatten, unflatten
 
 CLIP = "privacy/clip"
 """The server tensor with the current norm of adaptive clipping."""

@@ -6,10 +6,10 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, PositiveInt
 
+from quorate.compute.tensors import Tensors, norm
+from quorate.learning.orchestrator_plugins import Selector
 from quorate.orchestrator.selectors._weighted_draw import draw
 from quorate.schemas.base import Frozen
-from quorate.workers.orchestrator_plugins import Selector
-from quorate.workers.tensors import Tensors, norm
 
 Share = Annotated[float, Field(gt=0, le=1)]
 

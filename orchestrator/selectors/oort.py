@@ -9,10 +9,10 @@ from typing import Annotated, Any
 
 from pydantic import Field, NonNegativeFloat, PositiveInt
 
+from quorate.learning.orchestrator_plugins import Selector
 from quorate.orchestrator.selectors._weighted_draw import draw
 from quorate.schemas.base import Frozen
 from quorate.schemas.run_records import Accepted
-from quorate.workers.orchestrator_plugins import Selector
 
 Share = Annotated[float, Field(ge=0, le=1)]
 HIGHEST = 1e12

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from random import Random
 
+from quorate.learning.orchestrator_plugins import Selector
 from quorate.schemas.base import Frozen, Plugin
-from quorate.workers.orchestrator_plugins import Selector
 
 
 class Uniform(Plugin, Selector):

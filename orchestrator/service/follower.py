@@ -7,7 +7,7 @@ from contextlib import ExitStack, suppress
 from pydantic import ValidationError
 from rich.console import Console
 
-from quorate.orchestrator.formatting import counted, one_line, print_lines
+from quorate.infra.terminal.formatting import counted, one_line, print_lines
 from quorate.orchestrator.monitoring.actions import COORDINATOR, Action
 from quorate.orchestrator.monitoring.broadcast import Broadcast
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay

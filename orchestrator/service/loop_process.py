@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, BinaryIO
 from quorate.infra import logs, settings
 from quorate.infra.libraries import loading_torch
 from quorate.infra.runtime import connect_state
-from quorate.orchestrator.formatting import one_line
+from quorate.infra.terminal.formatting import one_line
 from quorate.orchestrator.service.spool import Ending, Job, Progress, Submission
 from quorate.orchestrator.service.supervisor import OUTAGE
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConfigError, DataError, QuorateError, SettingsError
-from quorate.schemas.evaluations import Evaluations, mean
 from quorate.schemas.events import WaitingEvent, first
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.evaluations import Evaluations, mean
 from quorate.schemas.run_records import Event
 from quorate.schemas.validation_errors import parse
 
@@ -81,7 +81,7 @@ def run(job: Job) -> int:
 
 def _launch(job: Job, submission: Submission) -> None:
     with loading_torch():  # only here: it takes seconds, and the threads must not wait
-        from quorate.orchestrator.api import launcher  # noqa: PLC0415
+        from quorate.orchestrator.launching import launcher  # noqa: PLC0415
 
     experiment = None if submission.experiment is None else parse(Experiment, submission.experiment, job.name)
     with job.events.open("ab", buffering=0) as file:

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from quorate.infra.disk_space import room_if_full
+from quorate.infra.disk.disk_space import room_if_full
 from quorate.infra.local.own_servers import OwnServers
 from quorate.infra.settings import Settings
-from quorate.orchestrator.formatting import size
+from quorate.infra.terminal.formatting import size
 from quorate.orchestrator.monitoring.actions import COORDINATOR, Action, actions
 from quorate.orchestrator.service.spool import Spool
 from quorate.schemas.errors import QuorateError

@@ -21,9 +21,9 @@ from typing import Any, TypeVar
 
 from pydantic import Field, ValidationError
 
-from quorate.infra import files
-from quorate.infra.file_locks import locked
-from quorate.infra.file_status import exists
+from quorate.infra.disk import files
+from quorate.infra.disk.file_locks import locked
+from quorate.infra.disk.file_status import exists
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
 from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.orchestrator.storage.run_listing import runs_with

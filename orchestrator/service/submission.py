@@ -3,11 +3,11 @@
 from itertools import filterfalse
 
 from quorate.infra import settings
-from quorate.infra.file_status import exists
+from quorate.infra.disk.file_status import exists
 from quorate.orchestrator import run as runs
-from quorate.orchestrator.api.run_names import numbered
 from quorate.orchestrator.experiment import preflight
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.launching.run_names import numbered
 from quorate.orchestrator.service.spool import Job, Service, Spool, Submission
 from quorate.orchestrator.storage import _used_names, more_versions
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report

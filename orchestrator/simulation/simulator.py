@@ -14,8 +14,8 @@ from random import Random
 from quorate.infra.clock import TimerQueue
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.base import derive
+from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.run_records import OpenTask
-from quorate.schemas.short_names import owner_id
 
 
 @dataclass

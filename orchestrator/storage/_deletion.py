@@ -11,15 +11,15 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from quorate.infra._removal import files_in, is_folder, remove_empty_folders
-from quorate.infra.blobs import BlobStore, FileBlobs
-from quorate.infra.file_status import exists, matching
+from quorate.infra.disk._removal import files_in, is_folder, remove_empty_folders
+from quorate.infra.disk.file_status import exists, matching
+from quorate.infra.object_store.blobs import BlobStore, FileBlobs
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.storage import keys, run_folder
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
-from quorate.schemas._trust import examples_file
 from quorate.schemas.errors import BlobError, ConfigError, LeaseLost, ListingIncomplete, StoreError
+from quorate.schemas.scores._trust import examples_file
 from quorate.workers.governance import _run_files
 from quorate.workers.governance.kept_results import KeptResults
 

@@ -10,16 +10,16 @@ from pathlib import Path
 
 from pydantic import TypeAdapter
 
-from quorate.infra.file_status import is_file
-from quorate.infra.files import read_whole
+from quorate.infra.disk.file_status import is_file
+from quorate.infra.disk.files import read_whole
 from quorate.orchestrator.storage import keys, run_folder
 from quorate.orchestrator.storage.commits import LARGEST
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas._lineage import Ancestor
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.events import ContinuedEvent, StartedEvent, first
+from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.run_records import Event
 
 

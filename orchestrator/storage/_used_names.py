@@ -6,7 +6,7 @@ run, and charge the new run to the old budget.
 
 from pathlib import Path
 
-from quorate.infra.file_status import is_file
+from quorate.infra.disk.file_status import is_file
 from quorate.schemas.errors import ConfigError
 
 FOLDER = Path(".quorate/deleted")

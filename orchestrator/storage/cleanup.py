@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 import structlog
 
-from quorate.infra.blobs import BlobStore
+from quorate.infra.object_store.blobs import BlobStore
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import KEEP_EVERY, Commits
 from quorate.schemas.errors import BlobError

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import structlog
 from pydantic import ValidationError
 
-from quorate.infra.blobs import BlobStore
+from quorate.infra.object_store.blobs import BlobStore
 from quorate.orchestrator.storage import keys
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import BlobCorrupt, BlobError, BlobExists, BlobMissing
@@ -20,7 +20,7 @@ from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import Commit, Event, Final
 
 if TYPE_CHECKING:  # importing torch takes seconds, and whoever only looks at a run needs no tensors
-    from quorate.workers.tensors import Tensors
+    from quorate.compute.tensors import Tensors
 
 LARGEST = 256 * 1024 * 1024
 """Bytes of the largest commit that is read back."""
@@ -139,14 +139,14 @@ class Commits:
 
     def put_model(self, version: int, tensors: "Tensors") -> BlobRef:
         """Store the tensors of a group at a version."""
-        from quorate.workers.tensors import pack  # noqa: PLC0415
+        from quorate.compute.tensors import pack  # noqa: PLC0415
 
         data = pack(tensors)
         return put_once(self.blobs, keys.model(self.run, version, digest(data)), data)
 
     def get_model(self, blob: BlobRef) -> "Tensors":
         """The tensors of a group. Raises BlobError."""
-        from quorate.workers.tensors import unpack  # noqa: PLC0415
+        from quorate.compute.tensors import unpack  # noqa: PLC0415
 
         return unpack(self.blobs.get(blob))
 

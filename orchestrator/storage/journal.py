@@ -12,11 +12,11 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from quorate.infra import files
-from quorate.infra.file_status import exists
+from quorate.infra.disk import files
+from quorate.infra.disk.file_status import exists
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.from_events.short_names import short_names_in
 from quorate.schemas.run_records import Event
-from quorate.schemas.short_names import short_names_in
 
 FILE = "journal.jsonl"
 LONGEST = 64 * 2**20

@@ -4,19 +4,19 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from quorate.infra import files
+from quorate.infra.disk import files
 from quorate.orchestrator.storage import personal_models, snapshots
 from quorate.orchestrator.storage.snapshots import Snapshot
 from quorate.schemas.base import digest
 from quorate.schemas.errors import CodecError, ConfigError
+from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import Event
-from quorate.schemas.short_names import owner_id
 from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.governance.kept_results import MODEL, PERSONAL, PRIVATE, KeptResults
 
 if TYPE_CHECKING:
-    from quorate.workers.tensors import Tensors
+    from quorate.compute.tensors import Tensors
 
 LARGEST = 8 * 2**30
 """Bytes of the largest file that a site has kept."""
@@ -56,7 +56,7 @@ def journal(evaluations: Sequence[KeptEvaluation]) -> list[Event]:
 
 def snapshot(results: KeptResults, run: str, version: int | None, client: str | None) -> Snapshot:
     """A version, by default the newest, with the site's own scores and a client's own model. Raises ConfigError."""
-    from quorate.workers.tensors import below  # noqa: PLC0415
+    from quorate.compute.tensors import below  # noqa: PLC0415
 
     versions = results.versions(run)
     version = versions[-1] if version is None else version
@@ -81,7 +81,7 @@ def snapshot(results: KeptResults, run: str, version: int | None, client: str | 
 
 def _personal_files(tensors: "Tensors", client: str | None) -> tuple[dict[str, BlobRef], dict[str, bytes]]:
     """A client's own tensors as files of a run's folder: their references by prefix, and their contents by name."""
-    from quorate.workers.tensors import below, pack  # noqa: PLC0415
+    from quorate.compute.tensors import below, pack  # noqa: PLC0415
 
     references, contents = {}, {}
     for prefix in (PRIVATE, PERSONAL) if client else ():
@@ -93,7 +93,7 @@ def _personal_files(tensors: "Tensors", client: str | None) -> tuple[dict[str, B
 
 
 def _tensors(file: Path) -> "Tensors":
-    from quorate.workers.tensors import unpack  # noqa: PLC0415
+    from quorate.compute.tensors import unpack  # noqa: PLC0415
 
     try:
         return unpack(files.read_whole(file, LARGEST))

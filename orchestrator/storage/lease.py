@@ -10,9 +10,9 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from quorate.infra.blobs import BlobStore
+from quorate.infra.object_store.blobs import BlobStore
 from quorate.infra.runtime import CheckedStore
-from quorate.infra.state import StateStore
+from quorate.infra.state_store.state import StateStore
 from quorate.schemas.errors import Cancelled, LeaseLost, StoreUnavailable
 from quorate.schemas.messages import BlobRef
 

@@ -4,11 +4,11 @@ Version 0.1 treated folders called train and test as domains; now they are a spl
 run would remove clients, or let them train on their test images. So these runs get an explicit `domains`.
 """
 
+from quorate.data.reading.part_names import part_named
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import canonical
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.run_records import Commit
-from quorate.workers.data.reading.part_names import part_named
 
 
 def as_begun(experiment: Experiment, last: Commit | None) -> Experiment:

@@ -15,20 +15,20 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from quorate.infra import settings
-from quorate.infra.file_status import is_file
-from quorate.infra.safetensors_header import read_metadata
+from quorate.infra.disk.file_status import is_file
+from quorate.infra.formats.safetensors_header import read_metadata
 from quorate.orchestrator.storage import kept_versions, keys, run_folder, snapshots
 from quorate.orchestrator.storage.journal import read_ends
 from quorate.orchestrator.storage.run_folder import ADAPTER, BEST, FOLDER, adapter_in, is_of_run_folder
 from quorate.orchestrator.storage.snapshots import Snapshot, StoredRun
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, SettingsError
-from quorate.schemas.short_names import owner_id
+from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.site_file import site_here
 
 if TYPE_CHECKING:
-    from quorate.workers.inference.adapter_file import Adapter
+    from quorate.learning.inference.adapter_file import Adapter
 
 LONGEST_NAME = 300
 """Characters of a name that a message shows."""
@@ -149,8 +149,8 @@ def _adapter(model: Path | Snapshot) -> "Adapter":
 
 def _identity(model: Path | Snapshot, wanted: Wanted) -> object:
     """All that decides the answers of a model; None for a run without one. Raises ConfigError for a damaged file."""
-    from quorate.workers.inference.adapter_file import of_group, shared_part  # noqa: PLC0415
-    from quorate.workers.tensors import fingerprint  # noqa: PLC0415
+    from quorate.compute.tensors import fingerprint  # noqa: PLC0415
+    from quorate.learning.inference.adapter_file import of_group, shared_part  # noqa: PLC0415
 
     if isinstance(model, Path) and not is_file(model):
         return None

@@ -6,7 +6,7 @@ So its result is that of a run that had as many versions from the start.
 
 import re
 
-from quorate.infra.blobs import BlobStore
+from quorate.infra.object_store.blobs import BlobStore
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import awaited
 from quorate.orchestrator.storage.commits import Commits

@@ -8,7 +8,7 @@ from typing import TypeVar
 import click
 import structlog
 
-from quorate.infra.blobs import BlobStore
+from quorate.infra.object_store.blobs import BlobStore
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.errors import BlobUnavailable, BusError, QuorateError, StoreUnavailable

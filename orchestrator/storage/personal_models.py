@@ -6,7 +6,7 @@ Those of simulated clients are copied from the store into the folder of the run.
 from collections.abc import Iterable
 from contextlib import suppress
 
-from quorate.infra.blobs import BlobStore
+from quorate.infra.object_store.blobs import BlobStore
 from quorate.schemas.errors import BlobCorrupt, BlobMissing
 from quorate.schemas.messages import OWN, BlobRef
 from quorate.schemas.report import Report

@@ -13,26 +13,26 @@ from typing import TYPE_CHECKING, Any
 import yaml
 from pydantic import ValidationError
 
-from quorate.infra import files
-from quorate.infra.file_status import exists, is_file
+from quorate.infra.disk import files
+from quorate.infra.disk.file_status import exists, is_file
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.storage.commits import LARGEST
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
 from quorate.orchestrator.storage.journal import read_beginning, read_ends
-from quorate.schemas._reliability import ReportedDoubt
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.evaluations import Evaluations
 from quorate.schemas.events import DescribedEvent, StartedEvent, facts_of, first
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events._reliability import ReportedDoubt
+from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event, home
 from quorate.schemas.splits import SplitRecord
 
 if TYPE_CHECKING:
-    from quorate.workers.inference.adapter_file import Adapter
-    from quorate.workers.tensors import Tensors
+    from quorate.compute.tensors import Tensors
+    from quorate.learning.inference.adapter_file import Adapter
 
 FOLDER = Path("runs")
 ADAPTER, REPORT = "adapter.safetensors", "report.json"
@@ -125,9 +125,9 @@ def adapter_file(
     run: str, experiment: Mapping[str, Any], events: list[Event], version: Version, group: str | None = None
 ) -> tuple[AdapterFacts, bytes]:
     """A version as an adapter file, and the facts in it. group: that of its only model."""
-    from quorate.workers.inference.adapter_file import flatten_groups, serialise  # noqa: PLC0415
-    from quorate.workers.linear.model_tensors import ModelTensors  # noqa: PLC0415
-    from quorate.workers.tensors import fingerprint  # noqa: PLC0415
+    from quorate.compute.tensors import fingerprint  # noqa: PLC0415
+    from quorate.learning.inference.adapter_file import flatten_groups, serialise  # noqa: PLC0415
+    from quorate.learning.linear.model_tensors import ModelTensors  # noqa: PLC0415
 
     described, tensors = first(events, DescribedEvent), flatten_groups(version.tensors)
     evaluations = Evaluations(events)
@@ -207,7 +207,7 @@ def best_in(folder: Path) -> Path:
 
 def checked_adapter(file: Path) -> "Adapter":
     """The adapter in a file, checked against the report and the journal beside it. Raises ConfigError."""
-    from quorate.workers.inference.adapter_file import read_adapter  # noqa: PLC0415
+    from quorate.learning.inference.adapter_file import read_adapter  # noqa: PLC0415
 
     found = read_adapter(file)
     facts = found.facts.model_dump(mode="json")

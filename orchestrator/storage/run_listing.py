@@ -7,7 +7,7 @@ from pathlib import Path
 
 import structlog
 
-from quorate.infra.file_status import exists, matching
+from quorate.infra.disk.file_status import exists, matching
 from quorate.orchestrator.storage.keys import is_run_name
 
 log = structlog.get_logger()

@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.infra import files, settings
+from quorate.infra import settings
+from quorate.infra.disk import files
 from quorate.infra.runtime import connect_blobs
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.storage import keys, personal_models, run_folder
@@ -21,14 +22,14 @@ from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobMissing, ConfigError
 from quorate.schemas.events import FinishedEvent, StartedEvent, first, of_type
 from quorate.schemas.experiment import Setting
+from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.messages import ALL, OWN
 from quorate.schemas.run_records import Commit, Event, home
-from quorate.schemas.short_names import owner_id
 from quorate.schemas.splits import SplitRecord
 
 if TYPE_CHECKING:
-    from quorate.workers.inference.adapter_file import Adapter
-    from quorate.workers.tensors import Tensors
+    from quorate.compute.tensors import Tensors
+    from quorate.learning.inference.adapter_file import Adapter
 
 MOST_LISTED = 12
 """Versions that an error message lists."""
@@ -63,7 +64,7 @@ class Snapshot:
 
     def adapter(self) -> "Adapter":
         """The model, as it would be read from its file."""
-        from quorate.workers.inference.adapter_file import Adapter, flatten_groups  # noqa: PLC0415
+        from quorate.learning.inference.adapter_file import Adapter, flatten_groups  # noqa: PLC0415
 
         return Adapter(self._adapter_file()[0], flatten_groups(self.tensors))
 

@@ -4,7 +4,7 @@ from contextlib import suppress
 
 from pydantic import ValidationError
 
-from quorate.infra.state import WAITING, StateStore
+from quorate.infra.state_store.state import WAITING, StateStore
 from quorate.schemas.errors import ConfigError, StoreError
 from quorate.schemas.events import WaitingEvent, first
 from quorate.schemas.run_records import Event

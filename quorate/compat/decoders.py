@@ -7,9 +7,9 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image
 
-from quorate.workers.pixels import decoding
-from quorate.workers.pixels.decoding_processes import Decoder, with_pillow
-from quorate.workers.pixels.image_transform import FILTERS, Box, Bytes, resize_with_pillow
+from quorate.pixels import decoding
+from quorate.pixels.decoding_processes import Decoder, with_pillow
+from quorate.pixels.image_transform import FILTERS, Box, Bytes, resize_with_pillow
 
 Floats, Integers = npt.NDArray[np.float64], npt.NDArray[np.int32]
 Pixels = npt.NDArray[np.uint32]

@@ -10,24 +10,24 @@ from pathlib import Path
 from typing import Any, Self
 
 from quorate.compat.tables import ImageIndex
-from quorate.orchestrator.discovery.propose import columns, folders, huggingface, split_lists, tables
-from quorate.orchestrator.discovery.propose.columns import MOST_OPTIONS, ROLE_NAMES, divide_alike, label_rank
-from quorate.orchestrator.discovery.propose.files import Files
-from quorate.orchestrator.discovery.propose.given_table import table_family
-from quorate.orchestrator.discovery.propose.search import readings_of
-from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.discovery.reading import Reading as NewReading
+from quorate.data.findings import Finding, note
+from quorate.data.reading.data_params import data_of, recipe_of
+from quorate.data.reading.file_tree import FileTree
+from quorate.data.reading.layouts import match_layout
+from quorate.data.reading.part_names import part_named
+from quorate.data.reading.path_patterns import Fields
+from quorate.data.reading.recipe import Recipe
+from quorate.data.reading.tables import plain
+from quorate.data.train_test_split import PARTS
+from quorate.discovery.propose import columns, folders, huggingface, split_lists, tables
+from quorate.discovery.propose.columns import MOST_OPTIONS, ROLE_NAMES, divide_alike, label_rank
+from quorate.discovery.propose.files import Files
+from quorate.discovery.propose.given_table import table_family
+from quorate.discovery.propose.search import readings_of
+from quorate.discovery.reading import Choices
+from quorate.discovery.reading import Reading as NewReading
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.findings import Finding, note
-from quorate.workers.data.reading.data_params import data_of, recipe_of
-from quorate.workers.data.reading.file_tree import FileTree
-from quorate.workers.data.reading.layouts import match_layout
-from quorate.workers.data.reading.part_names import part_named
-from quorate.workers.data.reading.path_patterns import Fields
-from quorate.workers.data.reading.recipe import Recipe
-from quorate.workers.data.reading.tables import plain
-from quorate.workers.data.train_test_split import PARTS
 
 Members = Sequence[tuple[columns.Columns, Fields]]
 

@@ -3,23 +3,23 @@
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
+from quorate.compute.tensors import Tensors
+from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.orchestrator.engine.registration import CheckedDescriptions
 from quorate.orchestrator.experiment.fold_rules import against_folds
-from quorate.orchestrator.reports.html.pictures import Labelled, tested_images
-from quorate.orchestrator.reports.plain_text import _findings
 from quorate.orchestrator.storage import model_lookup
 from quorate.orchestrator.storage.run_folder import best_in, find_folder
 from quorate.orchestrator.storage.snapshots import Snapshot
-from quorate.schemas.class_scores import Predictions, Threshold, _pooled
+from quorate.reports.html.pictures import Labelled, tested_images
+from quorate.reports.plain_text import _findings
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Task, _is_since
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.report import Report
+from quorate.schemas.scores.class_scores import Predictions, Threshold, _pooled
+from quorate.schemas.scores.thresholds import ThresholdTest, decisions
 from quorate.schemas.splits import SplitRecord
-from quorate.schemas.thresholds import ThresholdTest, decisions
-from quorate.workers.linear.model_tensors import ModelTensors
-from quorate.workers.tensors import Tensors
 
 
 def of_test_splits(

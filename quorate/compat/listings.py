@@ -6,20 +6,20 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from quorate.data import findings
+from quorate.data.images import NO_DOMAIN, Images, ListedImage, OnUnreadable, Part
+from quorate.data.reading import file_tree
+from quorate.data.reading.cells import valid_name
+from quorate.data.reading.class_folders import Expected, find_in_class_folders
+from quorate.data.reading.image_index import ImageIndex
+from quorate.data.reading.join import JoinedTable
+from quorate.data.reading.layouts import FoundImages, find_by_layout, matching_files, split_names
+from quorate.data.reading.loader import load_images
+from quorate.data.reading.part_names import part_named
+from quorate.data.reading.path_patterns import Fields, class_name
+from quorate.data.reading.recipe import Recipe
+from quorate.data.reading.tables import Join
 from quorate.schemas.errors import DataError
-from quorate.workers.data import findings
-from quorate.workers.data.images import NO_DOMAIN, Images, ListedImage, OnUnreadable, Part
-from quorate.workers.data.reading import file_tree
-from quorate.workers.data.reading.cells import valid_name
-from quorate.workers.data.reading.class_folders import Expected, find_in_class_folders
-from quorate.workers.data.reading.image_index import ImageIndex
-from quorate.workers.data.reading.join import JoinedTable
-from quorate.workers.data.reading.layouts import FoundImages, find_by_layout, matching_files, split_names
-from quorate.workers.data.reading.loader import load_images
-from quorate.workers.data.reading.part_names import part_named
-from quorate.workers.data.reading.path_patterns import Fields, class_name
-from quorate.workers.data.reading.recipe import Recipe
-from quorate.workers.data.reading.tables import Join
 
 Places = Mapping[str, Sequence[str]] | None
 

@@ -2,11 +2,11 @@
 
 from pathlib import Path
 
+from quorate.cli.run import print_result
 from quorate.infra import logs
-from quorate.orchestrator.api import launcher
-from quorate.orchestrator.cli.run import print_result
+from quorate.infra.terminal.formatting import print_error
 from quorate.orchestrator.experiment.loader import read_experiment
-from quorate.orchestrator.formatting import print_error
+from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.report import Report
 

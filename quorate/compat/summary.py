@@ -5,17 +5,17 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from quorate.compat.discovery import Reading, new_reading
-from quorate.orchestrator.discovery.check.all_findings import _unreadable
-from quorate.orchestrator.discovery.check.data_warnings import data_warnings
-from quorate.orchestrator.discovery.check.leak_checks import shared_groups
-from quorate.orchestrator.discovery.check.trial import Trial
-from quorate.orchestrator.discovery.show.summary import reading_lines
-from quorate.orchestrator.formatting import counted, listed
+from quorate.data.class_names import name_findings
+from quorate.data.findings import Finding
+from quorate.data.images import Images
+from quorate.data.splitting.owners import Owners
+from quorate.discovery.check.all_findings import _unreadable
+from quorate.discovery.check.data_warnings import data_warnings
+from quorate.discovery.check.leak_checks import shared_groups
+from quorate.discovery.check.trial import Trial
+from quorate.discovery.show.summary import reading_lines
+from quorate.infra.terminal.formatting import counted, listed
 from quorate.schemas.experiment import Data
-from quorate.workers.class_names import name_findings
-from quorate.workers.data.findings import Finding
-from quorate.workers.data.images import Images
-from quorate.workers.data.owners import Owners
 
 FEW_NAMES = 4
 

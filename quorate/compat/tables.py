@@ -6,21 +6,21 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from quorate.data.datasets.csv import Csv
+from quorate.data.images import Images, OnUnreadable
+from quorate.data.reading import image_index
+from quorate.data.reading.fields import MAIN
+from quorate.data.reading.file_tree import list_files
+from quorate.data.reading.layouts import match_layout
+from quorate.data.reading.loader import load_images
+from quorate.data.reading.old_keys import TARGETS, ColumnKey, Titles, default_titles, find_in_table
+from quorate.data.reading.other_sources import refuse_url
+from quorate.data.reading.path_patterns import Fields, literal
+from quorate.data.reading.table_paths import TablePaths
+from quorate.data.reading.tables import check_column, plain
 from quorate.infra.formats.tables import Table
 from quorate.schemas.errors import DataError
 from quorate.schemas.objective import Objective
-from quorate.workers.data.images import Images, OnUnreadable
-from quorate.workers.data.reading import image_index
-from quorate.workers.data.reading.fields import MAIN
-from quorate.workers.data.reading.file_tree import list_files
-from quorate.workers.data.reading.layouts import match_layout
-from quorate.workers.data.reading.loader import load_images
-from quorate.workers.data.reading.old_keys import TARGETS, ColumnKey, Titles, default_titles, find_in_table
-from quorate.workers.data.reading.other_sources import refuse_url
-from quorate.workers.data.reading.path_patterns import Fields, literal
-from quorate.workers.data.reading.table_paths import TablePaths
-from quorate.workers.data.reading.tables import check_column, plain
-from quorate.workers.datasets.csv import Csv
 
 Column = ColumnKey
 CHECKED_FIRST = 1000

@@ -3,7 +3,7 @@
 import torch
 import torch.nn.functional as F
 
-from quorate.workers.models.tiny import MEAN, STD
+from quorate.models.tiny import MEAN, STD
 
 SIZE = 32
 

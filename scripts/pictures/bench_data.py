@@ -14,9 +14,9 @@ from pathlib import Path
 
 import numpy as np
 
-from quorate.infra.files import whole_folder
+from quorate.data.train_test_split import PARTS, grouped
+from quorate.infra.disk.files import whole_folder
 from quorate.schemas.base import derive, digest
-from quorate.workers.data.train_test_split import PARTS, grouped
 from scripts.pictures.bench_things import THINGS
 from scripts.pictures.credits import as_csv, table
 from scripts.pictures.manifest import sets_for

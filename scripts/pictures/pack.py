@@ -1,4 +1,4 @@
-"""Pack the pictures of the demo into workers/datasets/icons.zip, with their credits.
+"""Pack the pictures of the demo into quorate/data/datasets/icons.zip, with their credits.
 
     python -m scripts.pictures.pack --data data/pictures
 
@@ -18,15 +18,15 @@ import torch
 import torch.nn.functional as F
 from PIL import Image
 
+from quorate.infra.plugins import load
 from quorate.schemas.base import Choice
-from quorate.workers.plugins import load
 from scripts.pictures.bench_things import THINGS
 from scripts.pictures.credits import as_csv
 from scripts.pictures.manifest import sets_for
 from scripts.pictures.teams import drawings, pictures
 from scripts.pictures.things import EMOJI
 
-PACKED = Path(__file__).parents[2] / "workers/datasets/icons.zip"
+PACKED = Path(__file__).parents[2] / "quorate/data/datasets/icons.zip"
 
 FAMILIES = {
     "bootstrap": "bi",
@@ -80,7 +80,7 @@ def main() -> None:
 
 def confused(data: Path) -> dict[str, str]:
     """The names of the things that `small` often takes for others. Left and right it can never tell apart."""
-    clip = load("quorate.workers.models", Choice(name="small"))
+    clip = load("quorate.models", Choice(name="small"))
     things = sorted({thing for thing in THINGS.values() if not thing.endswith((" left", " right"))})
     texts = F.normalize(clip.encode_texts([f"a picture of a {thing}" for thing in things]), dim=1)
     right = defaultdict(list)

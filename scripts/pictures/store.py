@@ -1,4 +1,4 @@
-"""Write the finished CLIP `small` to workers/models/weights: small.safetensors, small.json and small.txt.
+"""Write the finished CLIP `small` to quorate/models/weights: small.safetensors, small.json and small.txt.
 
     python -m scripts.pictures.store --data data/pictures
 
@@ -12,7 +12,7 @@ from pathlib import Path
 import torch
 from safetensors.torch import save
 
-from quorate.workers.models._bundled import WEIGHTS
+from quorate.models._bundled import WEIGHTS
 from scripts.pictures import captions
 from scripts.pictures.captions import END, START
 from scripts.pictures.model import image_features, new_model

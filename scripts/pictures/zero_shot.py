@@ -15,8 +15,8 @@ import torch.nn.functional as F
 from numpy.typing import NDArray
 from PIL import Image
 
+from quorate.infra.plugins import load
 from quorate.schemas.base import Choice
-from quorate.workers.plugins import load
 from scripts.pictures.things import CLASSES, Things, things
 
 PROMPT = "a picture of a {}"
@@ -44,7 +44,7 @@ def main() -> None:
 
 def hits(name: str, pictures: Things) -> NDArray[np.bool_]:
     """Which pictures are nearest to the text of their own class."""
-    clip = load("quorate.workers.models", Choice(name=name))
+    clip = load("quorate.models", Choice(name=name))
     texts = F.normalize(clip.encode_texts([PROMPT.format(thing) for thing in CLASSES]), dim=1)
     images = torch.stack([clip.preprocess(Image.fromarray(image)) for image in pictures.images])
     nearest = (clip.encode_images(images) @ texts.T).argmax(dim=1).tolist()

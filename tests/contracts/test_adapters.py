@@ -5,19 +5,19 @@ import math
 import pytest
 import torch
 
+from quorate.compute.tensors import fingerprint, generator
+from quorate.infra.plugins import load, names
+from quorate.learning.adapters.residual import Bottleneck
+from quorate.learning.method import Examples, Method
+from quorate.learning.readout import Cosine
+from quorate.learning.setting import Setting
+from quorate.learning.training import accuracy
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import PluginError
 from quorate.schemas.messages import ALL
-from quorate.workers.adapters.residual import Bottleneck
-from quorate.workers.method import Examples, Method
-from quorate.workers.plugins import load, names
-from quorate.workers.readout import Cosine
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import fingerprint, generator
-from quorate.workers.training import accuracy
 from tests.support.toys import client, examples, experiment, pictured, setting
 
-PACKAGE = "quorate.workers.adapters"
+PACKAGE = "quorate.learning.adapters"
 
 
 @pytest.fixture(params=names(PACKAGE))
@@ -67,7 +67,7 @@ def test_what_travels_is_trainable_float32_and_never_the_class_texts(name: str, 
 @pytest.mark.parametrize("method_name", ["fedavg", "fedprox", "centralised"])
 def test_a_round_over_it_lowers_the_loss(method_name: str, name: str, of: Setting) -> None:
     params = {"adapter": name, "epochs": 5, "lr": 0.01}
-    method: Method = load("quorate.workers.methods", Choice(name=method_name, params=params))
+    method: Method = load("quorate.learning.methods", Choice(name=method_name, params=params))
     incoming = method.init(of).tensors[ALL]
     cached = method.traits.cached
     update = method.train(client(of, "a", incoming, cached=cached))
@@ -98,13 +98,13 @@ def test_unknown_params_are_refused(name: str) -> None:
 )
 def test_an_adapter_that_cannot_be_is_one_line(adapter: object, says: str) -> None:
     with pytest.raises(PluginError) as caught:
-        load("quorate.workers.methods", Choice(name="fedavg", params={"adapter": adapter}))
+        load("quorate.learning.methods", Choice(name="fedavg", params={"adapter": adapter}))
     assert says in str(caught.value) and len(str(caught.value)) < 500
 
 
 def test_the_default_adapter_is_the_linear_head(of: Setting) -> None:
     default, named = (
-        load("quorate.workers.methods", Choice(name="fedavg", params=params)).init(of).tensors[ALL]
+        load("quorate.learning.methods", Choice(name="fedavg", params=params)).init(of).tensors[ALL]
         for params in ({}, {"adapter": {"name": "linear"}})
     )
     assert fingerprint(default) == fingerprint(named)

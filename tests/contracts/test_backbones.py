@@ -16,13 +16,13 @@ import torch
 from PIL import Image
 from safetensors.torch import load_file, save_file
 
+from quorate.compute import device
+from quorate.infra.plugins import load, names
+from quorate.models import _clip, _prompt_embeddings, _reproducible, _weights
+from quorate.models.tiny import Tiny
+from quorate.pixels.decoding import MAX_ASPECT_RATIO
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, PluginError
-from quorate.workers import device
-from quorate.workers.models import _clip, _prompt_embeddings, _reproducible, _weights
-from quorate.workers.models.tiny import Tiny
-from quorate.workers.pixels.decoding import MAX_ASPECT_RATIO
-from quorate.workers.plugins import load, names
 from tests.support.mini_clip import MINI, mini
 
 __all__ = ["mini"]
@@ -36,9 +36,9 @@ def choice(name: str, mini: Path) -> Choice:
     return Choice(name=name, params=params.get(name, {}))
 
 
-@pytest.fixture(scope="module", params=names("quorate.workers.models"))
+@pytest.fixture(scope="module", params=names("quorate.models"))
 def backbone(request: pytest.FixtureRequest, mini: Path) -> Any:
-    return load("quorate.workers.models", choice(request.param, mini))
+    return load("quorate.models", choice(request.param, mini))
 
 
 @pytest.fixture
@@ -54,12 +54,12 @@ def images(backbone: Any, count: int) -> torch.Tensor:
 
 
 def test_all_kinds_are_there() -> None:
-    assert {"tiny", "small", "open_clip"} <= set(names("quorate.workers.models"))
+    assert {"tiny", "small", "open_clip"} <= set(names("quorate.models"))
 
 
-@pytest.mark.parametrize("name", names("quorate.workers.models"))
+@pytest.mark.parametrize("name", names("quorate.models"))
 def test_fingerprint_is_the_same_each_time_and_builds_no_model(name: str, mini: Path) -> None:
-    one, other = (load("quorate.workers.models", choice(name, mini)) for _ in range(2))
+    one, other = (load("quorate.models", choice(name, mini)) for _ in range(2))
     assert one.fingerprint == other.fingerprint
     assert len(bytes.fromhex(one.fingerprint)) == 32
     assert one.dim > 0
@@ -151,27 +151,27 @@ def test_scale_is_what_cosines_are_multiplied_by(backbone: Any) -> None:
 
 def test_tiny_fits_in_the_repository() -> None:
     assert (WEIGHTS / "tiny.safetensors").stat().st_size <= 8_000_000
-    assert load("quorate.workers.models", Choice(name="tiny")).dim == 128
+    assert load("quorate.models", Choice(name="tiny")).dim == 128
 
 
 def test_tiny_is_the_one_of_earlier_releases() -> None:
     fingerprint = "23919f8f474443cb242f98eb650bb18b1501f90cf77b40381ce8fd563eedf6ba"
-    assert load("quorate.workers.models", Choice(name="tiny")).fingerprint == fingerprint
+    assert load("quorate.models", Choice(name="tiny")).fingerprint == fingerprint
 
 
 def test_small_fits_in_the_repository() -> None:
     assert sum(path.stat().st_size for path in WEIGHTS.glob("small.*")) <= 12_000_000
-    assert load("quorate.workers.models", Choice(name="small")).dim == 256
+    assert load("quorate.models", Choice(name="small")).dim == 256
 
 
 @pytest.mark.parametrize("name", ["tiny", "small"])
 def test_bundled_ones_take_no_params(name: str) -> None:
     with pytest.raises(PluginError, match="size"):
-        load("quorate.workers.models", Choice(name=name, params={"size": 3}))
+        load("quorate.models", Choice(name=name, params={"size": 3}))
 
 
 def test_small_names_the_words_that_it_has_not_learnt() -> None:
-    small = load("quorate.workers.models", Choice(name="small"))
+    small = load("quorate.models", Choice(name="small"))
     assert small.unknown(["car", "Ice_cream", "t-shirt", "pizza", "chair"]) == []
     assert small.unknown(["car", "zeppelins", "blue zorb", "7"]) == ["zeppelins", "blue zorb", "7"]
     assert "_model" not in vars(small)
@@ -191,7 +191,7 @@ def of_file(weights: Path, model: str = "mini") -> Any:
 
 
 def open_clip_of(**params: Any) -> Any:
-    return load("quorate.workers.models", Choice(name="open_clip", params=params))
+    return load("quorate.models", Choice(name="open_clip", params=params))
 
 
 def refused(weights: Path, model: str = "mini") -> str:
@@ -316,7 +316,7 @@ def test_a_tag_alone_is_of_no_model() -> None:
     ],
 )
 def test_wrong_name_or_tag_is_answered_with_the_right_one(model: str, tag: str, says: str) -> None:
-    found = load("quorate.workers.models", Choice(name="open_clip", params={"model": model, "pretrained": tag}))
+    found = load("quorate.models", Choice(name="open_clip", params={"model": model, "pretrained": tag}))
     with pytest.raises(ConfigError, match=says):
         found.encode_texts(["x"])
 
@@ -329,7 +329,7 @@ def test_weights_that_cannot_be_downloaded_are_not_replaced_by_random_ones(
     monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path))
     params = {"model": "ViT-B-32", "pretrained": "laion2b_s34b_b79k"}
     with pytest.raises(ConfigError, match=r"weights of ViT-B-32 .*offline mode is enabled.*backbone\.params\.weights"):
-        load("quorate.workers.models", Choice(name="open_clip", params=params)).encode_texts(["x"])
+        load("quorate.models", Choice(name="open_clip", params=params)).encode_texts(["x"])
 
 
 def test_that_a_download_is_tried_again_is_told_once(
@@ -349,7 +349,7 @@ def test_that_a_download_is_tried_again_is_told_once(
     monkeypatch.setattr(open_clip, "download_pretrained", fail)
     params = {"model": "ViT-B-32", "pretrained": "laion2b_s34b_b79k"}
     with structlog.testing.capture_logs() as said, pytest.raises(ConfigError, match="no network"):
-        load("quorate.workers.models", Choice(name="open_clip", params=params)).encode_texts(["x"])
+        load("quorate.models", Choice(name="open_clip", params=params)).encode_texts(["x"])
     assert [(line["log_level"], line["model"], line["where"]) for line in said] == [
         ("error", "ViT-B-32", "laion/CLIP-ViT-B-32-laion2B-s34B-b79K/")
     ]

@@ -9,16 +9,16 @@ import torch
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from quorate.compute.tensors import Tensors, pack
+from quorate.infra.plugins import load, names
+from quorate.learning.method import Update
+from quorate.learning.pipeline import RESIDUAL, Codec, Label, encode_update, of_method, open_update, write_update
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import CodecError, PluginError
 from quorate.schemas.messages import BlobRef
-from quorate.workers.method import Update
-from quorate.workers.pipeline import RESIDUAL, Codec, Label, encode_update, of_method, open_update, write_update
-from quorate.workers.plugins import load, names
-from quorate.workers.tensors import Tensors, pack
 from tests.support.toys import client, setting
 
-PACKAGE = "quorate.workers.codecs"
+PACKAGE = "quorate.learning.codecs"
 LABEL = Label("a", 12.5, {"loss": 0.25}, None, 3)
 
 

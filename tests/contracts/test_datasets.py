@@ -5,14 +5,14 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from quorate.data.images import Images
+from quorate.infra.plugins import load, names
+from quorate.pixels.image_files import decode
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import PluginError
-from quorate.workers.data.images import Images
-from quorate.workers.pixels.image_files import decode
-from quorate.workers.plugins import load, names
 from tests.support.toys import paint, parquet, table
 
-PACKAGE = "quorate.workers.datasets"
+PACKAGE = "quorate.data.datasets"
 
 
 def _params(name: str, root: Path) -> dict[str, object]:

@@ -6,29 +6,29 @@ from pathlib import Path
 import pytest
 import torch
 
+from quorate.compute.tensors import fingerprint
+from quorate.data.encoding.features import Features
+from quorate.infra.plugins import load, names
+from quorate.learning.inference.adapter_file import Adapter
+from quorate.learning.inference.classifier import attached
+from quorate.learning.setting import agree
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Model, Setting
 from quorate.schemas.messages import ALL
-from quorate.workers.data.features import Features
-from quorate.workers.inference.adapter_file import Adapter
-from quorate.workers.inference.classifier import attached
-from quorate.workers.plugins import load, names
-from quorate.workers.setting import agree
-from quorate.workers.tensors import fingerprint
 from tests.support.toys import experiment
 
-METHODS = [Choice(name=name) for name in names("quorate.workers.methods")]
-ADAPTERS = [Choice(name="fedavg", params={"adapter": name}) for name in names("quorate.workers.adapters")]
+METHODS = [Choice(name=name) for name in names("quorate.learning.methods")]
+ADAPTERS = [Choice(name="fedavg", params={"adapter": name}) for name in names("quorate.learning.adapters")]
 
 
 @pytest.mark.parametrize("method", [*METHODS, *ADAPTERS], ids=lambda c: "-".join([c.name, *c.params.values()]))
 def test_the_program_gives_the_probabilities_of_the_model_and_holds_no_path(method: Choice, tmp_path: Path) -> None:
     model = Model(backbone=Choice(name="tiny"), prompts=("a picture of a {}",), classes=("cat", "dog", "tree"))
     asked = experiment(method=method, model=model)
-    features = Features(load("quorate.workers.models", model.backbone), tmp_path)
+    features = Features(load("quorate.models", model.backbone), tmp_path)
     of = agree(Setting(experiment=asked, classes=model.classes, fingerprint=features.backbone.fingerprint), features)
-    plugin, noise = load("quorate.workers.methods", method), torch.Generator().manual_seed(0)
+    plugin, noise = load("quorate.learning.methods", method), torch.Generator().manual_seed(0)
     tensors = {k: t + 0.1 * torch.randn(t.shape, generator=noise) for k, t in plugin.init(of).tensors[ALL].items()}
     facts = AdapterFacts(
         method=method, classes=of.classes, prompts=model.prompts, backbone=model.backbone, run="r", version=0,

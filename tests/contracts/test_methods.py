@@ -6,19 +6,19 @@ from pathlib import Path
 import pytest
 import torch
 
+from quorate.compute.tensors import fingerprint, pack, unpack
+from quorate.infra.plugins import about, load, names
+from quorate.learning.method import Method, State, Update
+from quorate.learning.pipeline import of_method
+from quorate.learning.readout import Cosine
+from quorate.learning.setting import Setting
+from quorate.learning.training import accuracy
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import PluginError
 from quorate.schemas.messages import ALL
-from quorate.workers.method import Method, State, Update
-from quorate.workers.pipeline import of_method
-from quorate.workers.plugins import about, load, names
-from quorate.workers.readout import Cosine
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import fingerprint, pack, unpack
-from quorate.workers.training import accuracy
 from tests.support.toys import client, examples, experiment, setting
 
-PACKAGE = "quorate.workers.methods"
+PACKAGE = "quorate.learning.methods"
 OUTSIDE = "outside_method:Nudge"
 SIZES = {"a": 40, "b": 33, "c": 7}
 SOURCE = '''
@@ -28,10 +28,10 @@ import torch
 from torch import nn
 
 from quorate.schemas.base import Frozen
-from quorate.workers.adapters.linear import LinearHead
-from quorate.workers.method import Client, Method, Update
-from quorate.workers.setting import Setting
-from quorate.workers.training import Recipe, local_update
+from quorate.learning.adapters.linear import LinearHead
+from quorate.learning.method import Client, Method, Update
+from quorate.learning.setting import Setting
+from quorate.learning.training import Recipe, local_update
 
 
 class Nudge(Method):

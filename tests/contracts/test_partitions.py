@@ -7,12 +7,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from quorate.data.images import Images
+from quorate.infra.plugins import load, names
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError, PluginError
-from quorate.workers.data.images import Images
-from quorate.workers.plugins import load, names
 
-PACKAGE = "quorate.workers.partitions"
+PACKAGE = "quorate.data.partitions"
 PARAMS: dict[str, dict[str, object]] = {
     "by_domain": {"clients_per_domain": 2},
     "dirichlet": {"clients": 5, "alpha": 0.3},

@@ -9,12 +9,12 @@ import pytest
 import redis
 from redis._parsers.base import BaseParser
 
-from quorate.infra.celery_bus import CeleryBus
 from quorate.infra.clock import WallClock
 from quorate.infra.local.local_servers import S3, Redis
-from quorate.infra.redis_state import RedisState, client, is_transient, refusal
-from quorate.infra.redis_stream import RedisStream
+from quorate.infra.queues.celery_bus import CeleryBus
 from quorate.infra.runtime import connect
+from quorate.infra.state_store.redis_state import RedisState, client, is_transient, refusal
+from quorate.infra.state_store.redis_stream import RedisStream
 from quorate.schemas.errors import BusError, StoreUnavailable
 from tests.stack.servers import eventually, settings
 from tests.support.toys import Office, experiment

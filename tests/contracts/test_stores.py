@@ -16,14 +16,14 @@ import pytest
 import urllib3
 from pydantic import SecretStr
 
-from quorate.infra import blobs as worker
-from quorate.infra.blobs import BlobStore, FileBlobs, readable, upload_target
 from quorate.infra.clock import WallClock
 from quorate.infra.local.local_servers import S3, Redis
+from quorate.infra.object_store import blobs as worker
+from quorate.infra.object_store.blobs import BlobStore, FileBlobs, readable, upload_target
 from quorate.infra.runtime import connect_blobs
 from quorate.infra.settings import Settings
-from quorate.infra.state import FileState, StateStore
-from quorate.infra.stream import START, FileStream, Stream
+from quorate.infra.state_store.state import FileState, StateStore
+from quorate.infra.state_store.stream import START, FileStream, Stream
 from quorate.schemas.base import digest
 from quorate.schemas.errors import (
     BlobCorrupt,
@@ -60,7 +60,7 @@ def _no_link(source: str, target: Path) -> None:
 
 @pytest.fixture(params=BOTH)
 def state(request: pytest.FixtureRequest, tmp_path: Path, run: str) -> Iterator[StateStore]:
-    from quorate.infra.redis_state import RedisState
+    from quorate.infra.state_store.redis_state import RedisState
 
     on_redis = request.param == "real"
     found = RedisState(request.getfixturevalue("redis_server").url) if on_redis else FileState(tmp_path / "state")
@@ -73,7 +73,7 @@ def state(request: pytest.FixtureRequest, tmp_path: Path, run: str) -> Iterator[
 def stream(request: pytest.FixtureRequest, tmp_path: Path) -> Stream:
     if request.param == "file":
         return FileStream(tmp_path / "state", WallClock())
-    from quorate.infra.redis_stream import RedisStream
+    from quorate.infra.state_store.redis_stream import RedisStream
 
     return RedisStream(request.getfixturevalue("redis_server").url, WallClock())
 
@@ -246,7 +246,9 @@ class TestS3Grants:
         s3 = connect_blobs(s3_settings(s3_server))
         steady = time.monotonic
         for minutes in (-30, 30):  # as if this process had slept, or the store's clock had been set back
-            monkeypatch.setattr("quorate.infra.s3_clock.time.monotonic", lambda by=minutes: steady() + 60 * by)
+            monkeypatch.setattr(
+                "quorate.infra.object_store.s3_clock.time.monotonic", lambda by=minutes: steady() + 60 * by
+            )
             _everything_works(s3, key)
 
     def test_grants_name_the_endpoint_that_workers_see(self, s3_server: S3, key: str) -> None:
@@ -372,7 +374,7 @@ def test_a_flag_in_files_is_never_a_file_of_another_run(tmp_path: Path) -> None:
 class TestRedisState:
     @pytest.fixture
     def redis(self, redis_server: Redis) -> StateStore:
-        from quorate.infra.redis_state import RedisState
+        from quorate.infra.state_store.redis_state import RedisState
 
         return RedisState(redis_server.url)
 
@@ -396,7 +398,7 @@ class TestRedisState:
     def test_a_lease_that_a_clock_left_for_hours_ends_like_any_other(
         self, redis: StateStore, run: str, redis_server: Redis
     ) -> None:
-        from quorate.infra.redis_state import client, key
+        from quorate.infra.state_store.redis_state import client, key
 
         redis.acquire(run, "a", 600)
         client(redis_server.url).pexpire(key(run, "lease"), 3_600_000)  # the server's clock went back by an hour
@@ -413,14 +415,14 @@ class TestRedisState:
         assert redis.beating("another-run", ["v1.a.1"]) == set()
 
     def test_an_empty_server_answers_missing(self, redis: StateStore, run: str, redis_server: Redis) -> None:
-        from quorate.infra.redis_state import client, key
+        from quorate.infra.state_store.redis_state import client, key
 
         redis.acquire(run, "a", 60)
         client(redis_server.url).delete(key(run, "lease"))
         assert redis.save(run, "a", 60) == "missing"
 
     def test_nobody_there_is_a_store_error(self, tmp_path: Path) -> None:
-        from quorate.infra.redis_state import RedisState
+        from quorate.infra.state_store.redis_state import RedisState
 
         with pytest.raises(StoreError, match="QUORATE_STATE"):
             RedisState(f"unix://{tmp_path}/none.sock")
@@ -477,7 +479,7 @@ class TestStream:
 
 def _life(server: Redis, hours: float) -> Stream:
     """A stream as a loop reads it whose machine's clock is so many hours ahead."""
-    from quorate.infra.redis_stream import RedisStream
+    from quorate.infra.state_store.redis_stream import RedisStream
 
     clock = WallClock()
     clock._offset += 3600 * hours
@@ -488,17 +490,19 @@ def _life(server: Redis, hours: float) -> Stream:
 class TestRedisStream:
     @pytest.fixture
     def redis(self, redis_server: Redis) -> Stream:
-        from quorate.infra.redis_stream import RedisStream
+        from quorate.infra.state_store.redis_stream import RedisStream
 
         return RedisStream(redis_server.url, WallClock())
 
     def test_a_read_wakes_up_at_the_first_entry(
         self, run: str, redis_server: Redis, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        from quorate.infra.redis_stream import RedisStream
+        from quorate.infra.state_store.redis_stream import RedisStream
 
-        monkeypatch.setattr("quorate.infra.redis_stream.BLOCK_S", 3600.0)
-        monkeypatch.setattr("quorate.infra.redis_state.SOCKET_TIMEOUT_S", 120.0)  # ends a read that sleeps on
+        monkeypatch.setattr("quorate.infra.state_store.redis_stream.BLOCK_S", 3600.0)
+        monkeypatch.setattr(
+            "quorate.infra.state_store.redis_state.SOCKET_TIMEOUT_S", 120.0
+        )  # ends a read that sleeps on
         reader, writer = (RedisStream(redis_server.url, WallClock()) for _ in range(2))
         with ThreadPoolExecutor(1) as pool:
             waiting = pool.submit(reader.read, run, START, stream_clock(reader) + 3600)
@@ -523,7 +527,7 @@ class TestRedisStream:
     def test_a_foreign_entry_is_carried_and_does_not_break_the_reader(
         self, redis: Stream, run: str, redis_server: Redis
     ) -> None:
-        from quorate.infra.redis_state import client, key
+        from quorate.infra.state_store.redis_state import client, key
 
         client(redis_server.url).xadd(key(run, "stream"), {b"author": b"manifest", b"rubbish": b"\xff\xfe"})
         redis.append(run, "manifest", "good")
@@ -538,7 +542,7 @@ class TestRedisStream:
     def test_a_moment_that_no_loop_has_written_is_not_believed(
         self, redis: Stream, run: str, redis_server: Redis, at: str
     ) -> None:
-        from quorate.infra.redis_state import client, key
+        from quorate.infra.state_store.redis_state import client, key
 
         client(redis_server.url).xadd(key(run, "stream"), {"author": "decision", "body": "{}", "at": at})
         (read,) = redis.read(run, START, 0.0)
@@ -560,7 +564,7 @@ class TestRedisStream:
         assert begun <= entries[0].at and entries[-1].at <= stream_clock(first)
 
     def test_a_stray_report_makes_no_stream_that_stays(self, redis: Stream, run: str, redis_server: Redis) -> None:
-        from quorate.infra.redis_state import client, key
+        from quorate.infra.state_store.redis_state import client, key
 
         server = client(redis_server.url)
         redis.append(run, "manifest", "stray")
@@ -570,7 +574,7 @@ class TestRedisStream:
         assert int(server.ttl(key(run, "stream"))) == -1
 
     def test_a_key_of_another_type_is_a_store_error(self, redis: Stream, run: str, redis_server: Redis) -> None:
-        from quorate.infra.redis_state import client, key
+        from quorate.infra.state_store.redis_state import client, key
 
         client(redis_server.url).set(key(run, "stream"), "text")
         with pytest.raises(StoreError):

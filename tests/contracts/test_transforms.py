@@ -3,13 +3,13 @@
 import pytest
 import torch
 
+from quorate.compute.tensors import Tensors, fingerprint
+from quorate.infra.plugins import load, names
+from quorate.learning.pipeline import Transform
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import PluginError
-from quorate.workers.pipeline import Transform
-from quorate.workers.plugins import load, names
-from quorate.workers.tensors import Tensors, fingerprint
 
-PACKAGE = "quorate.workers.transforms"
+PACKAGE = "quorate.learning.transforms"
 PARAMS: dict[str, dict[str, object]] = {"clip": {"norm": 2.0}, "momentum": {}}
 
 

@@ -11,7 +11,9 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.plugins import load
+from quorate.learning.pipeline import open_update
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.selectors.adafl import AdaFL
 from quorate.orchestrator.selectors.uniform import Uniform
@@ -19,8 +21,6 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
-from quorate.workers.pipeline import open_update
-from quorate.workers.plugins import load
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run, stopped
 from tests.support.small_runs import SLOW, SYNC, events, small
@@ -122,7 +122,7 @@ def test_who_has_a_higher_score_is_asked_more_often() -> None:
 
 # --- whole runs
 
-RAW = load("quorate.workers.codecs", Choice(name="raw"))
+RAW = load("quorate.learning.codecs", Choice(name="raw"))
 
 
 def known(root: Path) -> Mapping[str, Any]:

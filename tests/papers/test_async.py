@@ -12,7 +12,11 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.infra.blobs import FileBlobs
+from quorate.compute.tensors import Tensors
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.learning.method import State
+from quorate.learning.methods.fedavg import FedAvg
+from quorate.learning.pipeline import Label, write_update
 from quorate.orchestrator.aggregators.mean import Mean
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
@@ -25,10 +29,6 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.experiment import Experiment, Rounds
 from quorate.schemas.messages import ALL, BlobRef
 from quorate.schemas.run_records import Accepted, Commit, Event
-from quorate.workers.method import State
-from quorate.workers.methods.fedavg import FedAvg
-from quorate.workers.pipeline import Label, write_update
-from quorate.workers.tensors import Tensors
 from tests.support.embedded import run
 from tests.support.toys import experiment, paint
 

@@ -7,21 +7,21 @@ import pytest
 import torch
 from torch.nn import functional
 
+from quorate.compute.tensors import Tensors, fingerprint, norm
+from quorate.data.encoding.features import Features
+from quorate.data.splitting.owners import Owner, read_owners
+from quorate.infra.plugins import load
+from quorate.learning.method import Client, Examples
+from quorate.learning.methods.fedavg import FedAvg
+from quorate.learning.methods.fedprox import FedProx
+from quorate.learning.methods.local_only import LocalOnly
+from quorate.learning.setting import agree
 from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.schemas import experiment as schema
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import PluginError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
-from quorate.workers.data.features import Features
-from quorate.workers.data.owners import Owner, read_owners
-from quorate.workers.method import Client, Examples
-from quorate.workers.methods.fedavg import FedAvg
-from quorate.workers.methods.fedprox import FedProx
-from quorate.workers.methods.local_only import LocalOnly
-from quorate.workers.plugins import load
-from quorate.workers.setting import agree
-from quorate.workers.tensors import Tensors, fingerprint, norm
 from tests.support.embedded import run
 from tests.support.toys import ToyBackbone, client, experiment, paint, setting
 
@@ -78,7 +78,7 @@ def test_the_more_mu_the_nearer_the_client_stays() -> None:
 @pytest.mark.parametrize("mu", [-1, "near", float("nan"), float("inf")])
 def test_an_impossible_mu_is_refused(mu: object) -> None:
     with pytest.raises(PluginError, match="fedprox: mu: "):
-        load("quorate.workers.methods", Choice(name="fedprox", params={"mu": mu}))
+        load("quorate.learning.methods", Choice(name="fedprox", params={"mu": mu}))
 
 
 # --- everybody alone

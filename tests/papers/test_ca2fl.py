@@ -8,7 +8,11 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.infra.blobs import FileBlobs
+from quorate.compute.tensors import Tensors, unpack
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.plugins import load
+from quorate.learning.method import kept_by
+from quorate.learning.pipeline import open_update
 from quorate.orchestrator.aggregators.ca2fl import Ca2fl, CalibratedFold
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits
@@ -17,10 +21,6 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
 from quorate.schemas.run_records import Commit
-from quorate.workers.method import kept_by
-from quorate.workers.pipeline import open_update
-from quorate.workers.plugins import load
-from quorate.workers.tensors import Tensors, unpack
 from tests.support.crashes import assert_survives_crashes, operations
 from tests.support.embedded import Fuse, Killed, run, stopped
 from tests.support.small_runs import SLOW, SYNC, small
@@ -129,7 +129,7 @@ def known(made: Experiment, root: Path, version: int) -> tuple[Commit, Tensors, 
     """At a commit: the commit, its model, the sum that is kept, and everybody's last counted update."""
     commits, last = stopped(made, root, version)
     assert last.server is not None
-    codec = load("quorate.workers.codecs", Choice(name="fp16"))
+    codec = load("quorate.learning.codecs", Choice(name="fp16"))
     said = {client: open_update(commits.blobs.get(a.update), codec)[0] for client, a in last.table.items()}
     model = commits.get_model(last.models[version][ALL])
     return last, model, kept_by(commits.get_model(last.server), ALL), said

@@ -10,18 +10,18 @@ import torch
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from quorate.compute.tensors import Tensors
+from quorate.infra.plugins import load
+from quorate.learning.codecs.cvlc import BITS, COUNTS, LENGTHS, RANGES, SHAPE, filled, objective, plan, position_bits
+from quorate.learning.method import Update
+from quorate.learning.pipeline import RESIDUAL, Codec, encode_update
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import CodecError, PluginError
-from quorate.workers.codecs.cvlc import BITS, COUNTS, LENGTHS, RANGES, SHAPE, filled, objective, plan, position_bits
-from quorate.workers.method import Update
-from quorate.workers.pipeline import RESIDUAL, Codec, encode_update
-from quorate.workers.plugins import load
-from quorate.workers.tensors import Tensors
 from tests.support.toys import client, setting
 
 
 def cvlc(**params: Any) -> Codec:
-    codec: Codec = load("quorate.workers.codecs", Choice(name="cvlc", params=params))
+    codec: Codec = load("quorate.learning.codecs", Choice(name="cvlc", params=params))
     return codec
 
 

@@ -8,11 +8,11 @@ import torch
 from sklearn.linear_model import LogisticRegression
 from torch.nn.functional import normalize
 
+from quorate.compute.tensors import fingerprint
+from quorate.infra.plugins import load
+from quorate.learning.conditioning import DAMPING, whitened
+from quorate.learning.method import Examples
 from quorate.schemas.base import Choice
-from quorate.workers.conditioning import DAMPING, whitened
-from quorate.workers.method import Examples
-from quorate.workers.plugins import load
-from quorate.workers.tensors import fingerprint
 from tests.support.federation import Federation, Owners, pooled
 from tests.support.toys import experiment, setting
 
@@ -50,7 +50,7 @@ def icons(classes: int = 60, dim: int = 64) -> Scene:
 def federation(scene: Scene, method: str, defaults: str = "0.4", **params: object) -> Federation:
     texts, owners = scene
     of = replace(setting(experiment(defaults=defaults), classes=len(texts)), texts=texts, dim=texts.shape[1], scale=100)
-    return Federation(load("quorate.workers.methods", Choice(name=method, params=params)), of, owners)
+    return Federation(load("quorate.learning.methods", Choice(name=method, params=params)), of, owners)
 
 
 def logistic_regression(owners: Owners) -> float:

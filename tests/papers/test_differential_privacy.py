@@ -6,13 +6,13 @@ import pytest
 import torch
 from scipy import stats
 
+from quorate.compute.tensors import norm
+from quorate.learning.privacy import clipping, fixed_point, noise
 from quorate.orchestrator.privacy.budget import Budget, epsilon
 from quorate.orchestrator.privacy.masked_sum import unmasked_sum
 from quorate.orchestrator.privacy.mechanism import CLIP
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.privacy import AdaptiveClip, Privacy, Terms
-from quorate.workers.privacy import clipping, fixed_point, noise
-from quorate.workers.tensors import norm
 from tests.support.protected_round import QUIET, Round, random_update
 
 RARE = 1e-9

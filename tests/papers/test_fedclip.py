@@ -8,18 +8,18 @@ import pytest
 import torch
 from torch.nn import functional
 
+from quorate.compute.tensors import Tensors, generator
+from quorate.data.encoding.features import Features
+from quorate.data.train_test_split import permuted
+from quorate.infra.plugins import load
+from quorate.learning.adapters.gate import AttentionGate
+from quorate.learning.adapters.linear import LinearHead
+from quorate.learning.method import Client, Examples, Method
+from quorate.learning.methods.fedclip import PRESETS, FedClip
+from quorate.learning.readout import Cosine
+from quorate.learning.setting import Setting
+from quorate.learning.training import Recipe, accuracy, batches, contrastive, fit, local_update
 from quorate.schemas.base import Choice
-from quorate.workers.adapters.gate import AttentionGate
-from quorate.workers.adapters.linear import LinearHead
-from quorate.workers.data.features import Features
-from quorate.workers.data.train_test_split import permuted
-from quorate.workers.method import Client, Examples, Method
-from quorate.workers.methods.fedclip import PRESETS, FedClip
-from quorate.workers.plugins import load
-from quorate.workers.readout import Cosine
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors, generator
-from quorate.workers.training import Recipe, accuracy, batches, contrastive, fit, local_update
 from tests.support.toys import ToyBackbone, client, examples, experiment, paint, setting
 
 PAPER = Choice(name="fedclip", params={"preset": "paper"})
@@ -205,12 +205,12 @@ def test_a_client_with_one_image_sends_nothing_new_under_the_paper_preset() -> N
 def test_the_paper_weighs_clients_equally_and_the_default_by_images() -> None:
     of = setting()
     for preset, weight in (("paper", 1.0), ("default", 40.0)):
-        method: Method = load("quorate.workers.methods", Choice(name="fedclip", params={"preset": preset}))
+        method: Method = load("quorate.learning.methods", Choice(name="fedclip", params={"preset": preset}))
         assert method.train(client(of, "a", method.init(of).tensors["all"])).weight == weight
 
 
 def test_a_round_of_all_clients_is_the_mean_of_their_models() -> None:
-    method: Method = load("quorate.workers.methods", PAPER)
+    method: Method = load("quorate.learning.methods", PAPER)
     of = setting()
     state = method.init(of)
     incoming = state.tensors["all"]

@@ -9,16 +9,16 @@ import pytest
 import torch
 from pydantic import ValidationError
 
-from quorate.infra.blobs import FileBlobs
+from quorate.compute.tensors import Tensors, fingerprint
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.plugins import load
+from quorate.learning.method import Examples, Merged
+from quorate.learning.methods.feddf import FedDF
+from quorate.learning.training import accuracy, fit
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
-from quorate.workers.method import Examples, Merged
-from quorate.workers.methods.feddf import FedDF
-from quorate.workers.plugins import load
-from quorate.workers.tensors import Tensors, fingerprint
-from quorate.workers.training import accuracy, fit
 from tests.support.embedded import run
 from tests.support.small_runs import SYNC, events, small
 from tests.support.toys import examples, experiment, paint, setting
@@ -34,7 +34,7 @@ ADAPTERS = {"heads": {"adapter": "linear", "clients": ["flat-0", "noisy-0"]}, "g
 def feddf(**params: Any) -> FedDF:
     teaching = {"steps": 200, "teach_lr": 0.02, "teach_batch": 32}
     made: FedDF = load(
-        "quorate.workers.methods", Choice(name="feddf", params={"adapters": ADAPTERS, **teaching, **params})
+        "quorate.learning.methods", Choice(name="feddf", params={"adapters": ADAPTERS, **teaching, **params})
     )
     return made
 

@@ -7,12 +7,12 @@ import torch
 from pydantic import ValidationError
 from torch.nn import functional
 
+from quorate.infra.plugins import load
+from quorate.learning.methods.fedins import FedIns, Pool
+from quorate.learning.readout import Cosine
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
-from quorate.workers.methods.fedins import FedIns, Pool
-from quorate.workers.plugins import load
-from quorate.workers.readout import Cosine
 from tests.support.toys import client, examples, experiment, setting
 
 OF = setting(experiment(seed=3), classes=4)
@@ -20,7 +20,7 @@ X, Y = examples(OF, 60, 7).x, examples(OF, 60, 7).y
 
 
 def fedins(**params: Any) -> FedIns:
-    made: FedIns = load("quorate.workers.methods", Choice(name="fedins", params={"slots": 6, "chosen": 2, **params}))
+    made: FedIns = load("quorate.learning.methods", Choice(name="fedins", params={"slots": 6, "chosen": 2, **params}))
     return made
 
 

@@ -8,10 +8,10 @@ import pytest
 import torch
 from torch import nn
 
+from quorate.learning.adapters._scaled_layers import widths
+from quorate.learning.methods.fedins import FedIns, TowerPool
+from quorate.learning.readout import Cosine
 from quorate.schemas.messages import ALL
-from quorate.workers.adapters._scaled_layers import widths
-from quorate.workers.methods.fedins import FedIns, TowerPool
-from quorate.workers.readout import Cosine
 from tests.support.toys import client, setting
 
 OF = setting()

@@ -8,18 +8,18 @@ import pytest
 import torch
 from torch.nn import functional
 
+from quorate.compute.tensors import Tensors, fingerprint, pack, size
+from quorate.infra.plugins import load, names
+from quorate.learning.method import Client, Examples, State, Update
+from quorate.learning.methods.fedlalr import FIRST, SECOND, AmsGrad, FedLalr, largest_ratio
+from quorate.learning.pipeline import encode_update
+from quorate.learning.setting import Setting
 from quorate.orchestrator.aggregators.mean import Mean
 from quorate.orchestrator.engine.update_checks import form_mismatch
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, PluginError
 from quorate.schemas.messages import ALL
-from quorate.workers.method import Client, Examples, State, Update
-from quorate.workers.methods.fedlalr import FIRST, SECOND, AmsGrad, FedLalr, largest_ratio
-from quorate.workers.pipeline import encode_update
-from quorate.workers.plugins import load, names
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors, fingerprint, pack, size
 from tests.support.small_runs import SYNC, small
 from tests.support.toys import client, examples, paint, setting
 
@@ -210,9 +210,9 @@ def test_no_gradients_lead_beyond_the_largest_ratio_and_some_reach_it(betas: tup
             assert abs(m) / math.sqrt(v) == pytest.approx(largest_ratio(beta1, beta2), rel=1e-6)
 
 
-@pytest.mark.parametrize("codec", names("quorate.workers.codecs"))
+@pytest.mark.parametrize("codec", names("quorate.learning.codecs"))
 def test_every_codec_leaves_a_floor_under_v(codec: str) -> None:
-    of, lalr, coder = setting(), method(epochs=2), load("quorate.workers.codecs", Choice(name=codec))
+    of, lalr, coder = setting(), method(epochs=2), load("quorate.learning.codecs", Choice(name=codec))
     state, most = lalr.init(of), largest_ratio(BETA1, BETA2)
     private: dict[str, Tensors] = {}
     for base in range(4):
@@ -246,7 +246,7 @@ def test_a_change_of_v_that_was_lost_on_the_way_is_why_there_is_a_floor() -> Non
 @pytest.mark.parametrize("betas", [[0.9, 0.8], [0.9, 0.81], [0.5, 0.0]])
 def test_betas_without_a_bound_are_refused(betas: list[float]) -> None:
     with pytest.raises(PluginError, match="the square of"):
-        load("quorate.workers.methods", Choice(name="fedlalr", params={"betas": betas}))
+        load("quorate.learning.methods", Choice(name="fedlalr", params={"betas": betas}))
 
 
 # --- in a run

@@ -7,15 +7,15 @@ import numpy as np
 import pytest
 import torch
 
-from quorate.infra.blobs import FileBlobs
+from quorate.compute.tensors import fingerprint, unpack
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.plugins import load
+from quorate.learning.method import Merged, State
+from quorate.learning.methods.fedmd import KIND, FedMD
 from quorate.orchestrator.aggregators.mean import Mean
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Choice
 from quorate.schemas.messages import ALL
-from quorate.workers.method import Merged, State
-from quorate.workers.methods.fedmd import KIND, FedMD
-from quorate.workers.plugins import load
-from quorate.workers.tensors import fingerprint, unpack
 from tests.support.embedded import run
 from tests.support.small_runs import SYNC, small
 from tests.support.toys import client, examples, experiment, paint, setting
@@ -25,7 +25,7 @@ ADAPTERS = {"heads": {"adapter": "linear", "clients": ["flat-0", "noisy-0"]}, "g
 
 
 def fedmd(**params: Any) -> FedMD:
-    made: FedMD = load("quorate.workers.methods", Choice(name="fedmd", params={"images": 20, **params}))
+    made: FedMD = load("quorate.learning.methods", Choice(name="fedmd", params={"images": 20, **params}))
     return made
 
 

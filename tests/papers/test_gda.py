@@ -5,12 +5,12 @@ import pytest
 import torch
 from torch.nn import functional
 
+from quorate.learning.method import Client, Examples
+from quorate.learning.methods.gda import Gda
+from quorate.learning.setting import Setting
+from quorate.learning.training import accuracy
 from quorate.orchestrator.aggregators.mean import Mean
 from quorate.schemas.messages import ALL
-from quorate.workers.method import Client, Examples
-from quorate.workers.methods.gda import Gda
-from quorate.workers.setting import Setting
-from quorate.workers.training import accuracy
 from tests.support.toys import examples, setting
 
 

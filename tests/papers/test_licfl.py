@@ -5,22 +5,22 @@ import math
 import pytest
 import torch
 
+from quorate.compute.tensors import Tensors, fingerprint
+from quorate.infra.plugins import load
+from quorate.learning.method import State
+from quorate.learning.methods._fedopt import RULES
+from quorate.learning.methods.licfl import Licfl
 from quorate.orchestrator.aggregators.mean import Mean
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL, VISITORS
-from quorate.workers.method import State
-from quorate.workers.methods._fedopt import RULES
-from quorate.workers.methods.licfl import Licfl
-from quorate.workers.plugins import load
-from quorate.workers.tensors import Tensors, fingerprint
 from tests.support.planted_rows import planted
 
 MEAN = Mean(Mean.Params())
 
 
 def licfl(**params: object) -> Licfl:
-    made: Licfl = load("quorate.workers.methods", Choice(name="licfl", params=params))
+    made: Licfl = load("quorate.learning.methods", Choice(name="licfl", params=params))
     return made
 
 
@@ -89,7 +89,7 @@ def test_visitors_get_the_unweighted_mean_of_the_cohorts_models() -> None:
 
 def test_with_one_cohort_and_plain_averaging_it_is_federated_averaging_bit_for_bit() -> None:
     sent, method = updates(planted(2, 4)), licfl(cohorts=1)
-    plain = load("quorate.workers.methods", Choice(name="fedavg"))
+    plain = load("quorate.learning.methods", Choice(name="fedavg"))
     ours = theirs = beginning()
     for n in range(3):
         ours = merged(method, ours, ALL if n == 0 else "cohort-0", sent)

@@ -7,11 +7,11 @@ import torch
 from sklearn.linear_model import LogisticRegression
 from torch.nn import functional
 
+from quorate.compute.tensors import generator
+from quorate.learning.method import Client, Examples, added
+from quorate.learning.methods.logistic import Logistic, proximal_logits
+from quorate.learning.training import accuracy
 from quorate.schemas.messages import ALL
-from quorate.workers.method import Client, Examples, added
-from quorate.workers.methods.logistic import Logistic, proximal_logits
-from quorate.workers.tensors import generator
-from quorate.workers.training import accuracy
 from tests.support import toys
 
 ONE = {"penalties": [0.3], "whitened_penalties": [], "priors": [0]}

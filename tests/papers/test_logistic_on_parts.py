@@ -7,16 +7,16 @@ import torch
 from sklearn.linear_model import LogisticRegression
 from torch.nn import functional
 
+from quorate.compute.tensors import generator
+from quorate.data.encoding._statistics import UnitParts
+from quorate.learning.linear import own_model
+from quorate.learning.linear.admm import VARIANCE_FLOOR
+from quorate.learning.linear.model_tensors import ModelTensors
+from quorate.learning.linear.own_model import fit_alone
+from quorate.learning.linear.visitors import visitors_model
+from quorate.learning.method import Client, Examples, added
+from quorate.learning.methods.logistic import Logistic
 from quorate.schemas.messages import ALL
-from quorate.workers.data._statistics import UnitParts
-from quorate.workers.linear import own_model
-from quorate.workers.linear.admm import VARIANCE_FLOOR
-from quorate.workers.linear.model_tensors import ModelTensors
-from quorate.workers.linear.own_model import fit_alone
-from quorate.workers.linear.visitors import visitors_model
-from quorate.workers.method import Client, Examples, added
-from quorate.workers.methods.logistic import Logistic
-from quorate.workers.tensors import generator
 from tests.support import toys
 
 DIM, STATISTICS, CLASSES = 16, (24,) * 4, 3
@@ -126,7 +126,7 @@ def test_impossible_moments_of_the_statistics_are_refused():
 @pytest.mark.parametrize("few", [1024, 30], ids=["all images give axes", "a sample does"])
 def test_an_owner_alone_gains_as_much_from_the_statistics_as_scikit_learn(monkeypatch, few):
     monkeypatch.setattr(own_model, "_FEW", few)
-    monkeypatch.setattr("quorate.workers.linear.inputs.AXES_FROM", few)
+    monkeypatch.setattr("quorate.learning.linear.inputs.AXES_FROM", few)
     train, val, test = drawn(400, 2), drawn(130, 9), drawn(3000, 3)
     own = fit_alone(train, val, functional.normalize(setting().texts))
     best = max(accuracy(pooled(train, test, penalty), test) for penalty in (0.3, 0.03, 0.003))

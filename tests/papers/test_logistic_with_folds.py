@@ -6,12 +6,12 @@ import pytest
 import torch
 from torch.nn import functional
 
+from quorate.compute.tensors import generator
+from quorate.learning.linear import folds, sketch, stand_ins
+from quorate.learning.method import Client, Examples
+from quorate.learning.methods import logistic
+from quorate.learning.methods.logistic import Logistic
 from quorate.schemas.messages import ALL
-from quorate.workers.linear import folds, sketch, stand_ins
-from quorate.workers.method import Client, Examples
-from quorate.workers.methods import logistic
-from quorate.workers.methods.logistic import Logistic
-from quorate.workers.tensors import generator
 from tests.support import toys
 
 CLASSES, DIM, COUNT = 3, 16, 100

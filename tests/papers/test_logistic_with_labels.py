@@ -7,14 +7,14 @@ import torch
 from sklearn.linear_model import LogisticRegression
 from torch.nn import functional
 
+from quorate.compute.tensors import generator
+from quorate.learning.linear.losses import proximal_log_odds
+from quorate.learning.linear.own_model import fit_alone
+from quorate.learning.method import Client, Examples, added
+from quorate.learning.methods.logistic import Logistic
+from quorate.learning.objectives import is_right, log_odds, loss
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import UNKNOWN
-from quorate.workers.linear.losses import proximal_log_odds
-from quorate.workers.linear.own_model import fit_alone
-from quorate.workers.method import Client, Examples, added
-from quorate.workers.methods.logistic import Logistic
-from quorate.workers.objectives import is_right, log_odds, loss
-from quorate.workers.tensors import generator
 from tests.support import toys
 
 LABELS, DIM = 3, 16

@@ -8,20 +8,20 @@ import pytest
 import torch
 from torch import nn
 
+from quorate.compute.tensors import Tensors, fingerprint, generator, size
+from quorate.infra.plugins import load
+from quorate.learning.adapters import _image_tower
+from quorate.learning.adapters._image_tower import matrices, parameter_name
+from quorate.learning.adapters.gate import AttentionGate
+from quorate.learning.method import Method
+from quorate.learning.readout import Cosine
+from quorate.learning.setting import Setting
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
 from quorate.schemas.run_records import Event
-from quorate.workers.adapters import _image_tower
-from quorate.workers.adapters._image_tower import matrices, parameter_name
-from quorate.workers.adapters.gate import AttentionGate
-from quorate.workers.method import Method
-from quorate.workers.plugins import load
-from quorate.workers.readout import Cosine
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors, fingerprint, generator, size
 from tests.support.embedded import run, runtime
 from tests.support.small_runs import SYNC, small
 from tests.support.toys import TOY, client, examples, experiment, paint, pictured, setting
@@ -31,7 +31,7 @@ OF = setting(experiment(seed=3))
 
 
 def fedavg(adapter: str, **params: object) -> Method:
-    made: Method = load("quorate.workers.methods", Choice(name="fedavg", params={
+    made: Method = load("quorate.learning.methods", Choice(name="fedavg", params={
         "adapter": {"name": adapter, "params": params}, "lr": 0.01, "weight_decay": 0.0,
     }))  # fmt: skip
     return made
@@ -173,8 +173,7 @@ def test_a_run_trains_inside_the_bundled_tower_and_twice_gives_the_same_bytes(
     moved: Tensors = one.tensors["all"]
     assert size(moved) > 1_000_000 if adapter == "tower" else size(moved) < 300_000
     before = {
-        parameter_name(k): p
-        for k, p in load("quorate.workers.models", Choice(name="tiny")).image_tower().named_parameters()
+        parameter_name(k): p for k, p in load("quorate.models", Choice(name="tiny")).image_tower().named_parameters()
     }
     still = [name for name, t in moved.items() if torch.equal(t, before.get(name, torch.zeros_like(t)))]
     assert not still and (adapter == "lora" or moved.keys() == before.keys())

@@ -11,7 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.plugins import load
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.selectors.oort import HIGHEST, Oort
@@ -20,7 +21,6 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Choice
 from quorate.schemas.messages import BlobRef, ClientResult
 from quorate.schemas.run_records import Accepted, OpenTask
-from quorate.workers.plugins import load
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run
 from tests.support.small_runs import FEDBUFF, QUORUM, SLOW, SYNC, events, small

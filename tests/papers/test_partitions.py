@@ -7,9 +7,9 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
+from quorate.data.images import Images
+from quorate.infra.plugins import load
 from quorate.schemas.base import Choice
-from quorate.workers.data.images import Images
-from quorate.workers.plugins import load
 
 Counts = NDArray[np.int64]
 """Images by client and class, int64 (clients, classes)."""
@@ -19,9 +19,7 @@ def _counted(name: str, labels: list[int], seed: int = 0, **params: object) -> C
     held = np.array(labels, dtype=np.int64)
     paths, domains = tuple(Path(f"{i}.png") for i in range(len(held))), ("x",) * len(held)
     images = Images(paths, held, domains, tuple(f"class-{i}" for i in range(int(held.max()) + 1)))
-    parts = load("quorate.workers.partitions", Choice(name=name, params=params)).split(
-        images, np.random.default_rng(seed)
-    )
+    parts = load("quorate.data.partitions", Choice(name=name, params=params)).split(images, np.random.default_rng(seed))
     assert list(parts) == [f"client-{i}" for i in range(len(parts))]
     assert sorted(np.concatenate(list(parts.values())).tolist()) == list(range(len(held)))
     return np.array([np.bincount(held[p], minlength=len(images.classes)) for p in parts.values()])

@@ -9,18 +9,18 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.infra.blobs import FileBlobs
+from quorate.compute.tensors import Tensors, fingerprint, unpack
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.plugins import load
+from quorate.learning.method import Client, Examples, Merged
+from quorate.learning.methods._distillation import distil, divergence, mean_logits
+from quorate.learning.methods.perada import PerAda
+from quorate.learning.training import fit, local_update
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
-from quorate.workers.method import Client, Examples, Merged
-from quorate.workers.methods._distillation import distil, divergence, mean_logits
-from quorate.workers.methods.perada import PerAda
-from quorate.workers.plugins import load
-from quorate.workers.tensors import Tensors, fingerprint, unpack
-from quorate.workers.training import fit, local_update
 from tests.support.embedded import run
 from tests.support.small_runs import SYNC, events, small
 from tests.support.toys import client, examples, experiment, paint, setting
@@ -30,7 +30,7 @@ TEACHING = {"steps": 30, "teach_lr": 0.02, "teach_batch": 32}
 
 
 def perada(**params: Any) -> PerAda:
-    made: PerAda = load("quorate.workers.methods", Choice(name="perada", params={"adapter": "gate", **params}))
+    made: PerAda = load("quorate.learning.methods", Choice(name="perada", params={"adapter": "gate", **params}))
     return made
 
 
@@ -247,7 +247,7 @@ def planned(images: Path, params: dict[str, Any] | None = None, **changes: Any) 
 
 
 def test_no_label_of_a_public_image_is_read(images: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    from quorate.workers.datasets.folder import Folder
+    from quorate.data.datasets.folder import Folder
 
     class Nobodys(Folder):
         class Params(Folder.Params):

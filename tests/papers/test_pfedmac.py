@@ -8,13 +8,13 @@ import pytest
 import torch
 from torch import nn
 
+from quorate.compute.tensors import Tensors, fingerprint, pack
+from quorate.learning.codecs.sparse import Sparse
+from quorate.learning.method import Client, Update
+from quorate.learning.methods.pfedmac import PFedMac, largest
 from quorate.orchestrator.aggregators.mean import Mean
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
-from quorate.workers.codecs.sparse import Sparse
-from quorate.workers.method import Client, Update
-from quorate.workers.methods.pfedmac import PFedMac, largest
-from quorate.workers.tensors import Tensors, fingerprint, pack
 from tests.support.toys import client, setting
 
 

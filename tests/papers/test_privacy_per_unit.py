@@ -10,20 +10,20 @@ import pytest
 import torch
 from dp_accounting.pld import PLDAccountant
 
-from quorate.orchestrator.api.functions import read
+from quorate.api.functions import read
+from quorate.compute.tensors import generator, norm
+from quorate.data.images import Images
+from quorate.data.train_test_split import with_independent_parts
+from quorate.learning.method import NOISE, Examples
+from quorate.learning.methods.clipped_logistic import ALONG, BIAS, GRADIENT, OFFSETS, ClippedLogistic
+from quorate.learning.privacy.units import clipped_sum
+from quorate.learning.training import accuracy
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.errors import ConfigError, MaskRefused
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import Privacy
-from quorate.workers.data.images import Images
-from quorate.workers.data.train_test_split import with_independent_parts
-from quorate.workers.method import NOISE, Examples
-from quorate.workers.methods.clipped_logistic import ALONG, BIAS, GRADIENT, OFFSETS, ClippedLogistic
-from quorate.workers.privacy.units import clipped_sum
-from quorate.workers.tensors import generator, norm
-from quorate.workers.training import accuracy
 from tests.support.protected_round import Round
 from tests.support.toys import client, examples, experiment, setting
 

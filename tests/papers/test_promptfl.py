@@ -8,14 +8,14 @@ import pytest
 import torch
 from torch.nn import functional
 
+from quorate.compute.tensors import fingerprint, generator
+from quorate.learning.adapters.prompt import Prompt, Prompted
+from quorate.learning.methods.promptfl import PromptFl
+from quorate.learning.readout import Cosine
+from quorate.learning.setting import Setting
+from quorate.models.tiny import Tiny
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
-from quorate.workers.adapters.prompt import Prompt, Prompted
-from quorate.workers.methods.promptfl import PromptFl
-from quorate.workers.models.tiny import Tiny
-from quorate.workers.readout import Cosine
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import fingerprint, generator
 from tests.support.embedded import run
 from tests.support.toys import client, examples, experiment, paint, setting
 

@@ -9,18 +9,18 @@ import torch
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from quorate.compute.tensors import Tensors, pack, unpack
+from quorate.learning.codecs.raw import Raw
+from quorate.learning.method import Client, Examples, State, Update
+from quorate.learning.methods._moments import HIGH, LOW, moments
+from quorate.learning.methods.ridge import Ridge
+from quorate.learning.pipeline import Label, encode_update, open_update, write_update
+from quorate.learning.setting import Setting
 from quorate.orchestrator.aggregators.mean import Mean
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
-from quorate.workers.codecs.raw import Raw
-from quorate.workers.method import Client, Examples, State, Update
-from quorate.workers.methods._moments import HIGH, LOW, moments
-from quorate.workers.methods.ridge import Ridge
-from quorate.workers.pipeline import Label, encode_update, open_update, write_update
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors, pack, unpack
 from tests.support.embedded import run, runtime
 from tests.support.toys import examples, experiment, paint, setting
 

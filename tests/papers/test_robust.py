@@ -9,15 +9,15 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.infra.blobs import FileBlobs
+from quorate.compute.tensors import Tensors
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.plugins import load
+from quorate.learning.method import KEPT, Update
+from quorate.learning.pipeline import Codec, encode_update, of_method
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import AggregationError, ConfigError
-from quorate.workers.method import KEPT, Update
-from quorate.workers.pipeline import Codec, encode_update, of_method
-from quorate.workers.plugins import load
-from quorate.workers.tensors import Tensors
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run
 from tests.support.small_runs import SLOW, SYNC, events, small
@@ -158,7 +158,7 @@ def test_tensors_belong_together_by_name_in_whatever_order_they_come() -> None:
 def sent(momentum: Any, updates: list[torch.Tensor], codec: str = "raw") -> list[torch.Tensor]:
     """What a client's updates become on their way, one after the other."""
     one, private, found = client(setting(), "a", {}), Tensors(), []
-    coder: Codec = load("quorate.workers.codecs", Choice(name=codec))
+    coder: Codec = load("quorate.learning.codecs", Choice(name=codec))
     for x in updates:
         encoded = encode_update(one, Update({"w": x}, 1.0), private=private, codec=coder, transforms=[momentum])
         private = encoded.private
@@ -168,7 +168,7 @@ def sent(momentum: Any, updates: list[torch.Tensor], codec: str = "raw") -> list
 
 
 def momentum(beta: float) -> Any:
-    return load("quorate.workers.transforms", Choice(name="momentum", params={"beta": beta}))
+    return load("quorate.learning.transforms", Choice(name="momentum", params={"beta": beta}))
 
 
 def test_momentum_by_hand() -> None:

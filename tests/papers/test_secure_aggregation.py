@@ -8,13 +8,13 @@ import pytest
 import torch
 import urllib3
 
+from quorate.learning.privacy import fixed_point, masks
 from quorate.orchestrator.privacy.key_holder import FILE, KeyHolder
 from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder, connect
 from quorate.orchestrator.privacy.key_holder_server import KeyHolderServer
 from quorate.orchestrator.privacy.masked_sum import sealed_seed, unmasked_sum
 from quorate.schemas.errors import CodecError, MaskRefused, SettingsError, StoreError, StoreUnavailable
 from quorate.schemas.privacy import MAX_SUMMANDS, Enrolment, MaskRequest, Terms
-from quorate.workers.privacy import fixed_point, masks
 from quorate.workers.privacy.protected_update import MASKED, SEALED
 from tests.support.protected_round import QUIET, Round, random_update
 

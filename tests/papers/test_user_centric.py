@@ -8,15 +8,15 @@ from pathlib import Path
 import pytest
 import torch
 
-from quorate.infra.blobs import FileBlobs
+from quorate.compute.tensors import Tensors, fingerprint, generator, norm
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.learning.method import Examples, State
+from quorate.learning.methods._clustering import by_silhouette
+from quorate.learning.methods.user_centric import MIXING, NOISE, PROBED, UserCentric, mixing, stream_weights
+from quorate.learning.setting import Setting
 from quorate.orchestrator.aggregators.mean import Mean
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.messages import ALL, VISITORS
-from quorate.workers.method import Examples, State
-from quorate.workers.methods._clustering import by_silhouette
-from quorate.workers.methods.user_centric import MIXING, NOISE, PROBED, UserCentric, mixing, stream_weights
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors, fingerprint, generator, norm
 from tests.support.embedded import run
 from tests.support.planted_groups import CLIENTS, MODES, SYNC, listed, mean, planted
 from tests.support.small_runs import events

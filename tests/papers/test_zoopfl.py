@@ -8,12 +8,12 @@ import pytest
 import torch
 from torch.nn import functional
 
+from quorate.compute.tensors import fingerprint
+from quorate.learning.method import Client, Examples, State, Update
+from quorate.learning.methods.zoopfl import ZooPFL, as_rows, coordinate_gradient, random_gradient
+from quorate.learning.readout import Cosine
+from quorate.learning.training import accuracy
 from quorate.schemas.messages import ALL
-from quorate.workers.method import Client, Examples, State, Update
-from quorate.workers.methods.zoopfl import ZooPFL, as_rows, coordinate_gradient, random_gradient
-from quorate.workers.readout import Cosine
-from quorate.workers.tensors import fingerprint
-from quorate.workers.training import accuracy
 from tests.support.toys import TOY, client, examples, experiment, pictured, setting
 
 OF = setting(experiment(seed=3))

@@ -18,20 +18,20 @@ from PIL import Image
 from safetensors.torch import load_file
 
 import quorate
-from quorate.orchestrator.api.functions import read
-from quorate.orchestrator.discovery.show.new_experiment import DOWNLOAD
+from quorate.api.functions import read
+from quorate.data.encoding.features import Features
+from quorate.data.shapes import generator
+from quorate.discovery.show.new_experiment import DOWNLOAD
+from quorate.learning.class_texts import PUBLISHED
+from quorate.learning.setting import agree
+from quorate.models._inner_blocks import WithStatistics
+from quorate.models._recommended import REVISION
+from quorate.models.open_clip import OpenClip
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.export._card_limits import IN_FLOAT32
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL
-from quorate.workers.class_texts import PUBLISHED
-from quorate.workers.data.features import Features
-from quorate.workers.data.shapes import generator
-from quorate.workers.models._inner_blocks import WithStatistics
-from quorate.workers.models._recommended import REVISION
-from quorate.workers.models.open_clip import OpenClip
-from quorate.workers.setting import agree
+from quorate.use.export._card_limits import IN_FLOAT32
 
 pytestmark = pytest.mark.published
 CLASSES = ("boat", "butterfly")
@@ -63,7 +63,7 @@ def siglip() -> Iterator[OpenClip]:
         time.sleep(60)
         backbone.check_weights()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("quorate.workers.device.has_fast_bf16", lambda _: False)  # the tolerances below are for fp32
+        patch.setattr("quorate.compute.device.has_fast_bf16", lambda _: False)  # the tolerances below are for fp32
         patch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
         yield backbone
 
@@ -99,7 +99,7 @@ def test_auto_is_near_fp32_and_texts_have_the_bits_of_a_full_batch(
     siglip: OpenClip, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert torch.equal(siglip.encode_texts(TEXTS[3:4]), siglip.encode_texts(TEXTS[:4])[3:])
-    monkeypatch.setattr("quorate.workers.device.has_fast_bf16", lambda _: True)
+    monkeypatch.setattr("quorate.compute.device.has_fast_bf16", lambda _: True)
     auto = OpenClip(OpenClip.Params(repo=PUBLISHED, precision="auto"))
     rounded, exact = (Features(clip, Path("other-cache")).images([Path(NEW[0])]).features for clip in (auto, siglip))
     error = (rounded - exact).norm()
@@ -185,7 +185,7 @@ def test_lora_changes_every_matrix_and_predicts() -> None:
 def test_a_model_inside_a_tower_starts_as_zero_shot_and_has_gradients(
     siglip: OpenClip, name: str, params: dict[str, object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("quorate.workers.methods.fedins.SPREAD", 0.0)  # its scales and shifts start with noise
+    monkeypatch.setattr("quorate.learning.methods.fedins.SPREAD", 0.0)  # its scales and shifts start with noise
     experiment = read({"sites": ["a"], "model": PUBLISHED, "method": {"name": name, "params": params}}, None, {})
     features, method = Features(siglip, Path("cache")), plan(experiment).method
     setting = agree(Setting(experiment=experiment, classes=CLASSES, fingerprint=siglip.fingerprint), features)

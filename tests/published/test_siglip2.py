@@ -15,9 +15,9 @@ import transformers
 from PIL import Image
 
 import quorate
+from quorate.data.shapes import generator
+from quorate.models.open_clip import OpenClip
 from quorate.schemas.errors import ConfigError
-from quorate.workers.data.shapes import generator
-from quorate.workers.models.open_clip import OpenClip
 
 pytestmark = pytest.mark.published
 NAME = "google/siglip2-base-patch16-224"
@@ -37,7 +37,7 @@ def siglip() -> Iterator[OpenClip]:
         time.sleep(60)
         backbone.check_weights()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("quorate.workers.device.has_fast_bf16", lambda _: False)  # the tolerances below are for fp32
+        patch.setattr("quorate.compute.device.has_fast_bf16", lambda _: False)  # the tolerances below are for fp32
         patch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
         yield backbone
 

@@ -11,9 +11,6 @@ import torch
 from PIL import Image
 from pydantic import PositiveInt
 from torch import nn
-
-from schemas.base import Choice, Frozen
-from schemas.errors import ConfigError, DataError
 from workers.data.images import Images, read_folder
 from workers.local import Fit, LocalMethod
 from workers.method import KEPT, Client, Examples, Merged, Method, State, Traits, Update, kept_by
@@ -24,6 +21,9 @@ from workers.readout import Cosine
 from workers.setting import Setting
 from workers.tensors import Tensors, generator
 from workers.training import Recipe, accuracy, fit, local_update
+
+from schemas.base import Choice, Frozen
+from schemas.errors import ConfigError, DataError
 
 
 class Shift(nn.Module):

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.state import FileState
+from quorate.infra.state_store.state import FileState
 from quorate.schemas.errors import ConfigError, LeaseLost
 from tests.support.toys import experiment, paint
 

@@ -7,13 +7,13 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from quorate.workers.pixels.decoding import decode
-from quorate.workers.pixels.image_transform import ImageTransform
+from quorate.pixels.decoding import decode
+from quorate.pixels.image_transform import ImageTransform
 from tests.support.odd_images import picture, saved
 
 
 @pytest.mark.filterwarnings("ignore:.* is now quorate:DeprecationWarning")
-@pytest.mark.parametrize("package", ["quorate.workers.data", "quorate.workers.pixels"])
+@pytest.mark.parametrize("package", ["quorate.data", "quorate.pixels"])
 def test_the_former_decoder_gives_the_pixels_of_pillow(package: str) -> None:
     fast, resampling = import_module(f"{package}.fast_decoding"), import_module(f"{package}.resampling")
     image = Image.fromarray(picture())

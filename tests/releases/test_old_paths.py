@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from quorate import old_paths
-from quorate.workers.method import Method
-from quorate.workers.plugins import names, plugin_class
+from quorate.infra.plugins import names, plugin_class
+from quorate.learning.method import Method
 
 HERE = Path(__file__).parent
 MODULES = (HERE / "modules.txt").read_text().split()
@@ -53,7 +53,7 @@ def test_an_old_name_gives_the_same_classes_and_plugins() -> None:
 def test_a_module_runs_under_its_old_name(tmp_path: Path) -> None:
     words = [sys.executable, "-m", "orchestrator.cli", "version"]
     ran = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=True)
-    assert ran.stderr == "warning: orchestrator.cli.__main__ is now quorate.orchestrator.cli.__main__\n"
+    assert ran.stderr == "warning: orchestrator.cli.__main__ is now quorate.cli.__main__\n"
 
 
 PROJECT = """
@@ -86,6 +86,23 @@ def test_the_product_imports_no_wrapper_and_no_old_path() -> None:
     root = HERE.parents[1]
     files = [
         *root.glob("quorate/*.py"),
+        *(
+            file
+            for name in (
+                "quorate/compute",
+                "quorate/pixels",
+                "quorate/models",
+                "quorate/data",
+                "quorate/learning",
+                "quorate/reports",
+                "quorate/status",
+                "quorate/discovery",
+                "quorate/use",
+                "quorate/api",
+                "quorate/cli",
+            )
+            for file in root.glob(f"{name}/**/*.py")
+        ),
         *(file for name in old_paths.PACKAGES for file in root.glob(f"{name}/**/*.py")),
     ]
     assert {file: found for file in files if (found := old_imports(file.read_text()))} == {}

@@ -7,13 +7,13 @@ import click
 import pytest
 import yaml
 
+from quorate.cli import app
 from quorate.infra import settings
-from quorate.orchestrator.cli import app
+from quorate.learning.method import Traits
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.monitoring import prometheus
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ClientResult, Description, Split, TaskFailure
-from quorate.workers.method import Traits
 from tests.support.embedded import run as run_here
 from tests.support.toys import paint
 

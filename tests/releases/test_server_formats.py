@@ -15,7 +15,7 @@ import pytest
 import uvicorn
 from prometheus_client.parser import text_string_to_metric_families
 
-from quorate.orchestrator.cli.app import quorate
+from quorate.cli.app import quorate
 from tests.stack.servers import eventually
 from tests.support.format_runs import runs
 from tests.support.formats import assert_recorded, shape_of

@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 from safetensors.torch import load_file, save_file
 
+from quorate.data.reading import class_folders as image_folders
 from quorate.schemas.report import Report
-from quorate.workers.data.reading import class_folders as image_folders
 from tests.support import embedded
 from tests.support.command_line import Quorate, quorate
 from tests.support.isolation import share_drawings
@@ -25,7 +25,7 @@ from tests.support.toys import experiment, paint
 __all__ = ["quorate"]
 
 SAMPLE = Path(__file__).with_name("format1.tar.xz")
-WEIGHTS = Path(__file__).parents[2] / "workers" / "models" / "weights" / "tiny.safetensors"
+WEIGHTS = Path(__file__).parents[2] / "quorate" / "models" / "weights" / "tiny.safetensors"
 ADAPTER = "568919b42bd66830de5a9f76e4f7366ea3fb6c05ddde438782ca0632b9149f88"
 
 

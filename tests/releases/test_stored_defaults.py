@@ -15,8 +15,8 @@ from click.testing import CliRunner
 from safetensors.torch import load_file
 
 import quorate
-from quorate.orchestrator.api.launcher import launch
-from quorate.orchestrator.cli.audit import audit
+from quorate.cli.audit import audit
+from quorate.orchestrator.launching.launcher import launch
 from tests.support.isolation import share_drawings
 
 pytestmark = pytest.mark.parametrize(

@@ -19,7 +19,7 @@ import pytest
 from safetensors.torch import load_file
 
 import quorate
-from quorate.workers.models.open_clip import OpenClip
+from quorate.models.open_clip import OpenClip
 from tests.support.objectives import command
 from tests.support.site_federation import TOY
 
@@ -35,7 +35,7 @@ def expected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
         sample.extractall(tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
-    monkeypatch.setattr("quorate.workers.device.has_fast_bf16", lambda _: False)
+    monkeypatch.setattr("quorate.compute.device.has_fast_bf16", lambda _: False)
     return json.loads(Path("expected.json").read_text())
 
 

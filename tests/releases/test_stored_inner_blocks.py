@@ -16,7 +16,7 @@ from click.testing import CliRunner
 from safetensors.torch import load_file
 
 import quorate
-from quorate.orchestrator.cli.app import quorate as program
+from quorate.cli.app import quorate as program
 
 WHOSE = {"owners": {}, "visitors": {"group": "visitors"}, "north": {"client": "north-0"}}
 

@@ -23,10 +23,10 @@ from typing import Any
 import pytest
 from PIL import Image
 
+from quorate.data.images import NO_CLASS, Images
+from quorate.data.splitting.owners import owners_of, read_images
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.images import NO_CLASS, Images
-from quorate.workers.data.owners import owners_of, read_images
 from tests.support.capabilities import needs_case, needs_raw_names
 
 RECORD = Path(__file__).with_name("readings_of_0_17.jsonl.xz")

@@ -29,8 +29,8 @@ def expected(tmp_path, monkeypatch):
         sample.extractall(tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
-    monkeypatch.setattr("quorate.workers.device.has_fast_bf16", lambda _: False)
-    monkeypatch.setattr("quorate.workers.plugins.absolute_paths", lambda _, params, __: dict(params))  # as stored
+    monkeypatch.setattr("quorate.compute.device.has_fast_bf16", lambda _: False)
+    monkeypatch.setattr("quorate.infra.plugins.absolute_paths", lambda _, params, __: dict(params))  # as stored
     return json.loads(Path("expected.json").read_text())
 
 
@@ -41,7 +41,7 @@ def is_inspected(*overrides):
 @pytest.mark.parametrize(("name", "removed"), [("finished", "cache"), ("exported", "vit")])
 def test_a_model_answers_as_it_did(expected, monkeypatch, name, removed):
     shutil.rmtree(removed)
-    monkeypatch.delattr("quorate.workers.models._int8.quantised")
+    monkeypatch.delattr("quorate.models._int8.quantised")
     found = quorate.load(name).predict_proba(expected["images"])
     np.testing.assert_allclose(found, expected["probabilities"], rtol=0.01)
 

@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from quorate.workers.device import CPU
+from quorate.compute.device import CPU
 from quorate.workers.execution import worker
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.worker import TaskOutput

@@ -13,10 +13,10 @@ import torch
 from PIL import Image
 
 import quorate
-from quorate.orchestrator.export._self_check import _take_copied_modules
-from quorate.orchestrator.status_line import Status
-from quorate.orchestrator.use.adapting import adaptation
+from quorate.infra.terminal.status_line import Status
 from quorate.schemas.errors import ConfigError, DataError
+from quorate.use.adapting import adaptation
+from quorate.use.export._self_check import _take_copied_modules
 from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.scenes import draw_scenes, scenes_experiment
 from tests.support.site_federation import command

@@ -9,8 +9,8 @@ import pytest
 from PIL import Image
 
 import quorate
-from quorate.orchestrator.use.adapting.shares import class_shares
 from quorate.schemas.errors import ConfigError
+from quorate.use.adapting.shares import class_shares
 from tests.support.site_federation import command
 
 pytestmark = pytest.mark.slow

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from quorate.infra.blobs import FileBlobs
+from quorate.cli.app import quorate
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.audit import auditor as audits
 from quorate.orchestrator.audit.auditor import audit, audit_folder
-from quorate.orchestrator.cli.app import quorate
 from quorate.orchestrator.storage import keys, run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import canonical

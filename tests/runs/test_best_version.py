@@ -8,14 +8,14 @@ from click.testing import CliRunner
 from torch import nn
 
 import quorate
-from quorate.orchestrator.cli.app import quorate as cli
+from quorate.cli.app import quorate as cli
+from quorate.learning.method import Method, Update
+from quorate.learning.readout import Cosine
 from quorate.orchestrator.engine import validation
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.run_records import Candidate, Validation
-from quorate.workers.method import Method, Update
-from quorate.workers.readout import Cosine
 from tests.support.crashes import counted_run, facts, places, resumed
 from tests.support.embedded import run
 from tests.support.small_runs import SLOW, SYNC, small

@@ -14,13 +14,13 @@ import pytest
 import torch
 
 import quorate
+from quorate.infra.plugins import load
+from quorate.learning.methods._black_box import BlackBox, Querying, black_box
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data, SiteData
 from quorate.workers.execution.site import Site
 from quorate.workers.governance.ledger import Ledger
-from quorate.workers.methods._black_box import BlackBox, Querying, black_box
-from quorate.workers.plugins import load
 from tests.support.toys import paint, setting
 from tests.support.worker_bench import Bench
 
@@ -132,7 +132,7 @@ def test_a_wrong_name_is_refused_before_any_query(service: Service) -> None:
         "tests.support.toys:COLOURS": "cannot be called",
     }.items():
         with pytest.raises(ConfigError, match=words):
-            load("quorate.workers.methods", Choice(**zoopfl(name))).init(setting())
+            load("quorate.learning.methods", Choice(**zoopfl(name))).init(setting())
 
 
 def test_a_site_uses_only_the_black_boxes_that_it_lists(service: Service, tmp_path: Path) -> None:

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.blobs import FileBlobs
-from quorate.infra.state import FileState
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.state_store.state import FileState
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.experiment.loader import plan

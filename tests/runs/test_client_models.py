@@ -9,14 +9,14 @@ import numpy as np
 import pytest
 
 import quorate
-from quorate.orchestrator.cli.app import quorate as command
+from quorate.cli.app import quorate as command
+from quorate.compute.tensors import unpack
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
 from quorate.workers.execution.site import Site, read_site
 from quorate.workers.execution.worker import Worker
-from quorate.workers.tensors import unpack
 from tests.support.embedded import ignore, runtime
 from tests.support.toys import experiment, paint
 

@@ -8,16 +8,16 @@ import pytest
 from PIL import Image
 
 import quorate
+from quorate.data.splitting.run_split import SiteRecords
 from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.experiment.fold_rules import against_folds
 from quorate.orchestrator.experiment.loader import parse_experiment, plan
 from quorate.orchestrator.storage.model_lookup import Wanted, in_store
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting, SiteData
-from quorate.workers.data.run_split import SiteRecords
-from quorate.workers.execution import alone
 from quorate.workers.execution.resources import Resources
 from quorate.workers.governance.approvals import Approvals, as_agreed, experiment_hash
+from quorate.workers.scoring import alone
 from tests.support import late_site
 from tests.support.crashes import assert_survives_crashes
 from tests.support.objectives import command

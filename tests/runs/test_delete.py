@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 from safetensors.torch import load_file
 
-from quorate.infra.blobs import FileBlobs
 from quorate.infra.local.own_servers import OwnServers
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.site_access import write_environment
-from quorate.infra.state import FileState
+from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.service.spool import Ending, Spool, Submission
 from quorate.orchestrator.storage import _deletion, _used_names, run_folder
 from quorate.orchestrator.storage.snapshots import StoredRun
@@ -319,6 +319,6 @@ def test_the_copy_of_a_version_goes_even_if_the_disk_was_full_after_its_first_fi
         Path(path).write_bytes(data)
 
     with monkeypatch.context() as patch, pytest.raises(OSError, match="No space"):
-        patch.setattr("quorate.infra.files.write_whole", only_one)
+        patch.setattr("quorate.infra.disk.files.write_whole", only_one)
         snapshot.write(Path("runs"))
     assert command("delete", "jan", "--yes").exit_code == 0 and not Path("runs/jan@1").exists()

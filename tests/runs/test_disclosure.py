@@ -13,26 +13,26 @@ from click.testing import CliRunner
 from pydantic import BaseModel
 
 import quorate
-from quorate.infra.state import FileState, claim_name
-from quorate.orchestrator.cli.app import quorate as command
+from quorate.cli.app import quorate as command
+from quorate.infra.plugins import load, names
+from quorate.infra.state_store.state import FileState, claim_name
+from quorate.learning.pipeline import Label
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
-from quorate.orchestrator.export import model_card
 from quorate.orchestrator.privacy.budget import Budget
-from quorate.schemas._paired import Asked
 from quorate.schemas.activity import Activity
 from quorate.schemas.base import Choice
 from quorate.schemas.disclosure import DISCLOSURES, POOL_ONLY, TRAINING, disclosures, markdown_table
 from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.messages import ALL, ClientSlot, Description, Manifest, TaskFailure
 from quorate.schemas.privacy import Privacy
+from quorate.schemas.scores._paired import Asked
+from quorate.use.export import model_card
 from quorate.workers.celery_worker import default_node
 from quorate.workers.execution.failures import public_message
 from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.execution.site import Claim, Site, claimed, site_secret
 from quorate.workers.governance.kept_results import KeptResults
-from quorate.workers.pipeline import Label
-from quorate.workers.plugins import load, names
 from tests.support.card_data import DESCRIBED, SPLIT, event, told
 from tests.support.late_site import go
 from tests.support.toys import client, experiment, paint, setting
@@ -80,9 +80,9 @@ def test_the_list_has_exactly_the_fields_of_all_messages() -> None:
     assert set(possible(messages)) | questions == {field for field in declared if field[0] != "metrics"}
 
 
-@pytest.mark.parametrize("name", names("quorate.workers.methods"))
+@pytest.mark.parametrize("name", names("quorate.learning.methods"))
 def test_the_list_has_the_metrics_of_every_method(name: str) -> None:
-    method, of = load("quorate.workers.methods", Choice(name=name)), setting(experiment())
+    method, of = load("quorate.learning.methods", Choice(name=name)), setting(experiment())
     update = method.train(client(of, "a", method.init(of).tensors[ALL]))
     assert {("metrics", metric) for metric in update.metrics} <= listed(TRAINING.fields)
 

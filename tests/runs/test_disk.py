@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 import structlog
 
-from quorate.infra.blobs import FileBlobs
 from quorate.infra.clock import VirtualClock
-from quorate.infra.state import FileState
-from quorate.infra.stream import START, FileStream
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.state_store.state import FileState
+from quorate.infra.state_store.stream import START, FileStream
 from quorate.schemas.errors import BlobError, QuorateError, StoreError
 from tests.support.crashes import facts
 from tests.support.embedded import run

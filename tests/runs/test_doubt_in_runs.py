@@ -14,14 +14,14 @@ import torch
 from PIL import Image
 
 import quorate
-from quorate.orchestrator.api.functions import read
-from quorate.orchestrator.export._self_check import _take_copied_modules
+from quorate.api.functions import read
+from quorate.data.splitting.owners import read_owners
+from quorate.learning.inference.adapter_file import read_adapter
+from quorate.learning.methods.logistic import Logistic
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL, _is_since
-from quorate.workers.data.owners import read_owners
-from quorate.workers.execution._certifying import certifying_places, choosing_places
-from quorate.workers.inference.adapter_file import read_adapter
-from quorate.workers.methods.logistic import Logistic
+from quorate.use.export._self_check import _take_copied_modules
+from quorate.workers.scoring._certifying import certifying_places, choosing_places
 from tests.support.export_formats import assert_export_as_recorded
 from tests.support.site_federation import TOY, Federation, command
 

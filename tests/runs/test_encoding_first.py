@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 import quorate
-from quorate.infra.bus import POOL
+from quorate.data.encoding import features
+from quorate.infra.queues.bus import POOL
 from quorate.orchestrator.engine.startup_tasks import ABSENT_S
 from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.messages import STARTING, Task
-from quorate.workers.data import features
 from quorate.workers.execution import cache_filler, targets
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker

@@ -12,10 +12,10 @@ from PIL import Image
 from sklearn import metrics
 
 import quorate
-from quorate.orchestrator.api.functions import read
-from quorate.orchestrator.reports._evaluation_text import sentences
-from quorate.orchestrator.reports.html import pictures
+from quorate.api.functions import read
 from quorate.orchestrator.storage.run_folder import read_split
+from quorate.reports._evaluation_text import sentences
+from quorate.reports.html import pictures
 from quorate.schemas.errors import ConfigError, DataError
 from tests.support.api_experiments import TOY
 from tests.support.dicom_files import dicom

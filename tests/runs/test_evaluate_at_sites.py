@@ -8,11 +8,11 @@ import pytest
 from pydantic import ValidationError
 
 import quorate
-from quorate.infra.blobs import FileBlobs
+from quorate.cli import _evaluate_at_sites
+from quorate.infra.formats.safetensors_header import read_metadata
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import Runtime
-from quorate.infra.safetensors_header import read_metadata
-from quorate.orchestrator.api import launcher
-from quorate.orchestrator.cli import _evaluate_at_sites
+from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.service.spool import Service, Spool
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import PluginError, RunFailed

@@ -10,8 +10,8 @@ import pytest
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import TYPES, Facts, facts_of
+from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.run_records import Event
-from quorate.schemas.totals import Totals
 from tests.support.embedded import run
 from tests.support.small_runs import MODES, SYNC, small
 from tests.support.summary_events import make_event

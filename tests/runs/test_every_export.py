@@ -14,10 +14,10 @@ import numpy as np
 import pytest
 
 import quorate
-from quorate.orchestrator.api.functions import read
+from quorate.api.functions import read
+from quorate.infra.plugins import names
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.shipped import shipped_files
-from quorate.workers.plugins import names
 from tests.support.toys import paint, table
 
 IMAGE = "images/flat/blue/000.png"
@@ -56,7 +56,7 @@ def check_export(result: quorate.Result, to: Path, monkeypatch: pytest.MonkeyPat
     np.testing.assert_allclose([found], result.predict_proba(IMAGE), atol=5e-3)
 
 
-@pytest.mark.parametrize("adapter", names("quorate.workers.adapters"))
+@pytest.mark.parametrize("adapter", names("quorate.learning.adapters"))
 def test_an_adapter_is_exported(adapter: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     method = {"name": "fedavg", "params": {"adapter": adapter, "epochs": 1}}
     result = quorate.run("synchronous", verbose=False, method=method, **shortened("synchronous"))

@@ -15,8 +15,8 @@ from typing import NamedTuple
 import pytest
 from click.testing import CliRunner
 
+from quorate.cli.app import quorate
 from quorate.infra.formats.yaml_files import Document
-from quorate.orchestrator.cli.app import quorate
 from quorate.orchestrator.experiment import loader
 from quorate.orchestrator.experiment.loader import parse_experiment
 from quorate.schemas.base import Choice

@@ -13,17 +13,17 @@ import torch
 from PIL import Image
 
 import quorate
-from quorate.orchestrator.export.bundle import load_arguments
+from quorate.data.encoding.backbone_input import read_input
+from quorate.data.encoding.lazy_images import LazyImages
+from quorate.infra.plugins import load
+from quorate.learning.inference.adapter_file import read_adapter
+from quorate.learning.setting import agree
+from quorate.pixels.decoding import decode
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Model, Setting
-from quorate.workers.data.backbone_input import read_input
-from quorate.workers.data.lazy_images import LazyImages
+from quorate.use.export.bundle import load_arguments
 from quorate.workers.execution.resources import Resources
-from quorate.workers.inference.adapter_file import read_adapter
-from quorate.workers.pixels.decoding import decode
-from quorate.workers.plugins import load
-from quorate.workers.setting import agree
 from tests.support.dicom_files import SECRET, dicom
 from tests.support.transformers_clip import save_clip
 
@@ -50,7 +50,7 @@ def run(model, **changes):
 
 
 def backbone(**model):
-    return load("quorate.workers.models", Model.model_validate(model).backbone)
+    return load("quorate.models", Model.model_validate(model).backbone)
 
 
 def test_without_a_fit_nothing_changes_and_the_backbones_own_shares_its_cache():

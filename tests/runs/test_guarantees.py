@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan

@@ -5,12 +5,12 @@ from collections import Counter
 import pytest
 import torch
 
-from quorate.infra.blobs import FileBlobs
-from quorate.orchestrator.api.functions import read
+from quorate.api.functions import read
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.learning.privacy import fixed_point
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import ConfigError
-from quorate.workers.privacy import fixed_point
 from tests.support.crashes import counted_run, places, resumed
 from tests.support.embedded import run, stopped
 from tests.support.small_runs import SYNC, events, small

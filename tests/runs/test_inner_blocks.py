@@ -13,17 +13,17 @@ from PIL import Image
 from torch.nn import functional
 
 import quorate
-from quorate.orchestrator.api.functions import read
-from quorate.orchestrator.cli.run import print_result
-from quorate.orchestrator.export import bundle
+from quorate.api.functions import read
+from quorate.cli.run import print_result
+from quorate.data.encoding.features import Features
+from quorate.learning.inference.adapter_file import Adapter, of_group, read_adapter
+from quorate.learning.methods.logistic import Logistic
+from quorate.models._inner_blocks import InnerBlocks, WithStatistics, inner_blocks
+from quorate.models.open_clip import OpenClip
+from quorate.models.small import Small
 from quorate.orchestrator.storage import lease
 from quorate.schemas.errors import ConfigError
-from quorate.workers.data.features import Features
-from quorate.workers.inference.adapter_file import Adapter, of_group, read_adapter
-from quorate.workers.methods.logistic import Logistic
-from quorate.workers.models._inner_blocks import InnerBlocks, WithStatistics, inner_blocks
-from quorate.workers.models.open_clip import OpenClip
-from quorate.workers.models.small import Small
+from quorate.use.export import bundle
 from tests.support.crashes import assert_survives_crashes
 from tests.support.export_formats import assert_export_as_recorded
 from tests.support.mini_clip import save_with_inner_blocks

@@ -15,10 +15,10 @@ import torch
 from PIL import Image
 
 import quorate
-from quorate.orchestrator.api.functions import read
-from quorate.orchestrator.api.image_inputs import encoded
+from quorate.api.functions import read
+from quorate.api.image_inputs import encoded
+from quorate.pixels.decoding import decode
 from quorate.schemas.errors import DataError
-from quorate.workers.pixels.decoding import decode
 from tests.support.toys import paint
 
 EXPERIMENT = {

@@ -9,11 +9,11 @@ import numpy as np
 import pytest
 
 import quorate
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.reports.html import pictures
+from quorate.reports.html import pictures
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from tests.support.embedded import ignore

@@ -7,8 +7,9 @@ import pytest
 from rich.console import Console
 from structlog.testing import capture_logs
 
-from quorate.infra.state import FileState
-from quorate.orchestrator.api.functions import read
+from quorate.api.functions import read
+from quorate.infra import activity
+from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine import awaited_clients, stragglers
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.run_state import RunState
@@ -23,7 +24,6 @@ from quorate.schemas.activity import Activity, Work
 from quorate.schemas.messages import BlobRef, Manifest, Ref, Task
 from quorate.schemas.rounds import LONGEST_TASK_S, Rounds
 from quorate.schemas.run_records import OpenTask
-from quorate.workers import activity
 from quorate.workers.execution import heartbeat
 from tests.stack.servers import eventually
 from tests.support.hospitals import BACKBONE, SITES, Federation

@@ -5,11 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from quorate.data.encoding import features
+from quorate.data.encoding.encoding_progress import Step, reporting_to
 from quorate.orchestrator.engine.startup_tasks import ABSENT_S
 from quorate.schemas.errors import StillEncoding
 from quorate.schemas.experiment import Data, SiteData
-from quorate.workers.data import features
-from quorate.workers.data.encoding_progress import Step, reporting_to
 from quorate.workers.execution import cache_filler
 from quorate.workers.execution.site import Site
 from tests.support.hospitals import BACKBONE, Federation, Trouble, federated, painted

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 import torch
 
-from quorate.infra.blobs import FileBlobs
+from quorate.compute.tensors import fingerprint
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.learning.method import KEPT
 from quorate.orchestrator.engine.groups import lag
 from quorate.orchestrator.storage.commits import Commits
-from quorate.workers.method import KEPT
-from quorate.workers.tensors import fingerprint
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run
 from tests.support.planted_groups import CLIENTS, MODES, SYNC, listed, mean, planted

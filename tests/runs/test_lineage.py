@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.orchestrator.export import _card_lineage
-from quorate.orchestrator.reports import site_results
 from quorate.orchestrator.storage import _used_names
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.reports import site_results
+from quorate.use.export import _card_lineage
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.site_federation import Federation, command
 from tests.support.toys import paint

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 import torch
 
+from quorate.learning.method import Client, Update
+from quorate.learning.methods.fedclip import FedClip
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment
-from quorate.workers.method import Client, Update
-from quorate.workers.methods.fedclip import FedClip
 from tests.support.embedded import run
 from tests.support.toys import experiment, paint
 

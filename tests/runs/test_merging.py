@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.experiment import Experiment
 from tests.support.embedded import run

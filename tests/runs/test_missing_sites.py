@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 
 import quorate
-from quorate.orchestrator.api import launcher
-from quorate.orchestrator.export import model_card
-from quorate.orchestrator.reports.html import data, page
-from quorate.orchestrator.reports.run_catalog import saved_timeline
+from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.service.spool import Service, Spool, Submission
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.reports.html import data, page
+from quorate.reports.run_catalog import saved_timeline
 from quorate.schemas.decisions import SETTLED
+from quorate.use.export import model_card
 from tests.support.card_data import told
 from tests.support.format_runs import printed
 from tests.support.formats import assert_recorded, shape_of

@@ -11,12 +11,12 @@ import torch
 from PIL import Image
 
 import quorate
+from quorate.data import packed_images
+from quorate.infra.plugins import load
 from quorate.orchestrator.storage.journal import read_journal
-from quorate.orchestrator.use.client_model import chosen
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
-from quorate.workers.data import packed_images
-from quorate.workers.plugins import load
+from quorate.use.client_model import chosen
 from tests.support.late_site import Broker, go
 from tests.support.toys import COLOURS, TOY, ToyBackbone, paint, setting
 
@@ -81,10 +81,10 @@ def test_each_client_predicts_with_its_own_adapter_and_backbone(name: str, clien
 def test_another_backbone_must_exist_be_allowed_and_have_the_same_weights_everywhere() -> None:
     mixed = Choice(name="feddf", params={"adapters": ADAPTERS})
     with pytest.raises(ConfigError, match="no models plugin 'tini'"):
-        load("quorate.workers.methods", Choice(name="fedmd", params={"adapters": {"all": {"backbone": "tini"}}}))
+        load("quorate.learning.methods", Choice(name="fedmd", params={"adapters": {"all": {"backbone": "tini"}}}))
     with pytest.raises(ConfigError, match="list it under `plugins:`"):
-        load("quorate.workers.methods", mixed, allowed=PLUGINS[:1])
-    kind = load("quorate.workers.methods", mixed).variant("coarse")
+        load("quorate.learning.methods", mixed, allowed=PLUGINS[:1])
+    kind = load("quorate.learning.methods", mixed).variant("coarse")
     tensors = kind.build(setting(), "coarse", torch.Generator()).state_dict()
     with pytest.raises(ConfigError, match="adapter coarse here is 111111111111, the run's is 000000000000"):
         kind.restore(replace(setting(), fingerprint="1" * 64), "coarse", tensors)

@@ -4,8 +4,8 @@ import pytest
 import torch
 
 import quorate
-from quorate.workers import device
-from quorate.workers.models import _int8
+from quorate.compute import device
+from quorate.models import _int8
 from tests.support.hospitals import Bus, Federation, federated
 from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.toys import paint

@@ -10,14 +10,14 @@ import pytest
 from starlette.testclient import TestClient
 
 import quorate
-from quorate.infra.safetensors_header import read_metadata
-from quorate.orchestrator.api.functions import read
-from quorate.orchestrator.cli import serve
-from quorate.orchestrator.export import bundle
+from quorate.api.functions import read
+from quorate.cli import serve
+from quorate.infra.formats.safetensors_header import read_metadata
 from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.orchestrator.use.scoring.at_sites import experiment_for
 from quorate.schemas.errors import ConfigError
+from quorate.use.export import bundle
+from quorate.use.scoring.at_sites import experiment_for
 from tests.support.embedded import stopped
 from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.site_federation import Federation, command

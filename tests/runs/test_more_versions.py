@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 import quorate
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.audit.auditor import audit_folder
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.orchestrator.api.functions import read
+from quorate.api.functions import read
 from quorate.schemas.errors import ConfigError
 from tests.support.hospitals import BACKBONE, SITES, Federation, assert_sites_survive_crashes, federated, painted
 from tests.support.small_runs import events

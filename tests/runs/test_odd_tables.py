@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 import quorate
+from quorate.data.splitting.owners import read_owners
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Data
-from quorate.workers.data.owners import read_owners
 from tests.support.toys import paint, parquet, table
 
 

@@ -9,11 +9,11 @@ import torch
 from click.testing import CliRunner
 
 import quorate
-from quorate.orchestrator.cli.app import quorate as cli
+from quorate.cli.app import quorate as cli
+from quorate.learning.inference import onnx_model
+from quorate.learning.methods.zero_shot import ZeroShot
+from quorate.learning.readout import Cosine
 from quorate.schemas.errors import ConfigError
-from quorate.workers.inference import onnx_model
-from quorate.workers.methods.zero_shot import ZeroShot
-from quorate.workers.readout import Cosine
 from tests.support.export_formats import assert_export_as_recorded
 from tests.support.scenes import draw_scenes, scenes_experiment
 from tests.support.transformers_clip import save_clip

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.use.labelled.source import read_labelled
+from quorate.discovery.reading import Choices
 from quorate.schemas.errors import DataError
+from quorate.use.labelled.source import read_labelled
 from tests.support.api_experiments import TOY
 from tests.support.layouts import found, photos, table
 from tests.support.site_federation import command
@@ -71,7 +71,7 @@ def test_the_files_that_macos_and_excel_add_are_no_unused_tables():
 
 
 def test_init_can_look_for_corrections_without_loading_torch():
-    code = "import sys, quorate.orchestrator.use.review.checked; sys.exit('torch' in sys.modules)"
+    code = "import sys, quorate.use.review.checked; sys.exit('torch' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
 

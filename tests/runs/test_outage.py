@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.state import FileState
+from quorate.infra.state_store.state import FileState
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import outages, run_folder

@@ -8,10 +8,10 @@ import pytest
 from PIL import Image
 
 import quorate
+from quorate.learning.inference.adapter_file import read_adapter
+from quorate.learning.linear import personal_model
 from quorate.orchestrator.storage.journal import read_journal
-from quorate.schemas.evaluations import Evaluations
-from quorate.workers.inference.adapter_file import read_adapter
-from quorate.workers.linear import personal_model
+from quorate.schemas.from_events.evaluations import Evaluations
 from tests.support.site_federation import Federation
 
 FRAMES = 20

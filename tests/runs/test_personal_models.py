@@ -11,14 +11,14 @@ import pytest
 from sklearn import metrics
 
 import quorate
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.use.client_model import chosen
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
+from quorate.use.client_model import chosen
 from quorate.workers.execution import client_tasks, private_state
 from tests.support.embedded import ignore
 from tests.support.objectives import RecordedSite, command

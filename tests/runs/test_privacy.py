@@ -9,6 +9,8 @@ import pytest
 import torch
 from scipy import stats
 
+from quorate.compute.tensors import norm, unpack
+from quorate.learning.pipeline import read_label
 from quorate.orchestrator.audit.event_rules import History
 from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.experiment.loader import plan, read_experiment
@@ -23,9 +25,7 @@ from quorate.schemas.errors import AggregationError, ConfigError
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.privacy import Terms
 from quorate.schemas.run_records import OpenTask
-from quorate.workers.pipeline import read_label
 from quorate.workers.privacy.protected_update import MASKED, SEALED
-from quorate.workers.tensors import norm, unpack
 from tests.support.crashes import assert_survives_crashes, counted_run, places
 from tests.support.embedded import Fuse, Killed, run, runtime, stopped
 from tests.support.small_runs import SLOW, SYNC, events, small

@@ -9,13 +9,15 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.infra.blobs import FileBlobs
+from quorate.compute.tensors import fingerprint, unpack
 from quorate.infra.clock import VirtualClock
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import Runtime
-from quorate.infra.state import FileState
-from quorate.infra.stream import FileStream
+from quorate.infra.state_store.state import FileState
+from quorate.infra.state_store.stream import FileStream
+from quorate.learning.methods.clipped_logistic import BIAS, GRADIENT, OFFSETS
+from quorate.learning.privacy import masks
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.export import _card_privacy
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.run import execute
@@ -26,12 +28,11 @@ from quorate.schemas.errors import MaskRefused, StoreError
 from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.messages import BlobRef, Description, Task
 from quorate.schemas.privacy import MaskRequest, Protection, SealedSeed, Terms
+from quorate.use.export import _card_privacy
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
-from quorate.workers.methods.clipped_logistic import BIAS, GRADIENT, OFFSETS
-from quorate.workers.privacy import answers, masks
+from quorate.workers.privacy import answers
 from quorate.workers.privacy.protected_update import MASKED
-from quorate.workers.tensors import fingerprint, unpack
 from tests.support.embedded import Fuse, Fused, Killed, ignore, run
 from tests.support.run_audit import whole
 from tests.support.small_runs import events, small

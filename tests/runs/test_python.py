@@ -16,7 +16,7 @@ import yaml
 from PIL import Image
 
 import quorate
-from quorate.orchestrator.api import html
+from quorate.api import html
 from quorate.schemas.errors import ConfigError, DataError, LeaseLost, RunFailed
 from quorate.schemas.experiment import Experiment
 from tests.support.api_experiments import TOY, experiment

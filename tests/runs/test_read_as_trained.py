@@ -6,18 +6,18 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.reports._evaluation_text import next_step, result
+from quorate.data.reading.data_params import recipe_of
+from quorate.discovery.reading import Choices
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.orchestrator.use.adapting.adaptation import adapt
-from quorate.orchestrator.use.labelled.for_model import labelled_for
-from quorate.orchestrator.use.labelled.source import model_names
-from quorate.orchestrator.use.labelled.trained_reading import Trained, TrainedReading
-from quorate.orchestrator.use.open_model import open_model
+from quorate.reports._evaluation_text import next_step, result
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.reading.data_params import recipe_of
+from quorate.use.adapting.adaptation import adapt
+from quorate.use.labelled.for_model import labelled_for
+from quorate.use.labelled.source import model_names
+from quorate.use.labelled.trained_reading import Trained, TrainedReading
+from quorate.use.open_model import open_model
 from tests.support import toys
 from tests.support.api_experiments import TOY
 from tests.support.layouts import expand, photos, table

@@ -13,14 +13,14 @@ from unicodedata import normalize
 import numpy as np
 import pytest
 
-from quorate.orchestrator.discovery.propose.fields import PathFields
-from quorate.orchestrator.discovery.propose.groups import SUBJECT_PATTERNS
-from quorate.orchestrator.discovery.propose.layout_roles import group_pattern
-from quorate.orchestrator.use.predicting.group_names import by_pattern
+from quorate.data.reading.review_tables import review_columns
+from quorate.data.splitting.owners import read_images
+from quorate.discovery.propose.fields import PathFields
+from quorate.discovery.propose.groups import SUBJECT_PATTERNS
+from quorate.discovery.propose.layout_roles import group_pattern
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.owners import read_images
-from quorate.workers.data.reading.review_tables import review_columns
+from quorate.use.predicting.group_names import by_pattern
 from tests.support.capabilities import needs_case
 from tests.support.layouts import expand, found, photos, table, texts
 from tests.support.scans import scans

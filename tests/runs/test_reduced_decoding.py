@@ -12,11 +12,11 @@ import torch
 from PIL import Image
 
 import quorate
-from quorate.workers.data.backbone_input import read_input
-from quorate.workers.data.features import Features
-from quorate.workers.inference._from_bytes import pixels_of
-from quorate.workers.models.open_clip import OpenClip
-from quorate.workers.pixels.decoding_processes import DecodingProcesses
+from quorate.data.encoding.backbone_input import read_input
+from quorate.data.encoding.features import Features
+from quorate.learning.inference._from_bytes import pixels_of
+from quorate.models.open_clip import OpenClip
+from quorate.pixels.decoding_processes import DecodingProcesses
 from tests.support.mini_clip import save_with_inner_blocks
 
 LARGE, SMALL = Path("images/cat/0.jpg"), Path("images/cat/1.jpg")

@@ -4,9 +4,9 @@ from math import inf
 
 import pytest
 
-from quorate.orchestrator.api import launcher
 from quorate.orchestrator.engine.registration import refusal
 from quorate.orchestrator.engine.startup_tasks import DOOMED_S
+from quorate.orchestrator.launching import launcher
 from tests.support.hospitals import (
     PENDING,
     REFUSES,

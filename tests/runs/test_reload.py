@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.engine import admission
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Frozen

@@ -12,10 +12,10 @@ from PIL import Image
 import quorate
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.loader import read_experiment
-from quorate.orchestrator.export import _card_lineage
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.splits import SplitChanges, SplitRecord
+from quorate.use.export import _card_lineage
 from quorate.workers.execution.run_data import split_fields
 from tests.support.api_experiments import TOY, asked
 from tests.support.crashes import assert_survives_crashes

@@ -5,11 +5,11 @@ import json
 import pytest
 
 import quorate
-from quorate.orchestrator.export import model_card
-from quorate.orchestrator.reports import _sections
-from quorate.orchestrator.reports._tables import Rows
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
+from quorate.reports import _sections
+from quorate.reports._tables import Rows
+from quorate.use.export import model_card
 from tests.support.site_federation import TOY, command
 from tests.support.toys import paint
 

@@ -6,13 +6,13 @@ import re
 import pytest
 
 import quorate
-from quorate.orchestrator.formatting import percent
-from quorate.orchestrator.reports import _sections, short_report
-from quorate.orchestrator.reports.screen import HEIGHT
-from quorate.orchestrator.reports.verdict import verdicts
-from quorate.schemas._paired import Difference
-from quorate.schemas._scored import Estimate
-from quorate.schemas.benefit import Change, Question
+from quorate.infra.terminal.formatting import percent
+from quorate.reports import _sections, short_report
+from quorate.reports.screen import HEIGHT
+from quorate.reports.verdict import verdicts
+from quorate.schemas.scores._paired import Difference
+from quorate.schemas.scores._scored import Estimate
+from quorate.schemas.scores.benefit import Change, Question
 from tests.support.findings import FINDINGS, LOGISTIC, Hospitals, write_table
 from tests.support.format_runs import printed
 
@@ -98,7 +98,7 @@ def test_lists_notebooks_and_the_page_show_the_auc(result):
 
 
 def test_a_picture_is_not_wrong_for_a_label_that_is_unknown(result):
-    from quorate.orchestrator.reports.html import pictures
+    from quorate.reports.html import pictures
 
     shown = result._pictures(True)
     of_south = [picture for picture in shown if not picture.label.is_known("star")]

@@ -11,14 +11,14 @@ import click
 import pytest
 import yaml
 
+from quorate.data.splitting.owners import read_owners
+from quorate.discovery.reading import Choices
 from quorate.infra.formats.yaml_files import read_mapping
-from quorate.orchestrator.discovery.reading import Choices
 from quorate.orchestrator.experiment.loader import read_experiment
-from quorate.orchestrator.use.labelled.source import read_labelled
-from quorate.orchestrator.use.review import data_section, saved_file
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.owners import read_owners
+from quorate.use.labelled.source import read_labelled
+from quorate.use.review import data_section, saved_file
 from tests.support.api_experiments import TOY, asked
 from tests.support.formats import assert_recorded
 from tests.support.site_federation import command, site_in
@@ -223,7 +223,7 @@ def test_a_saved_file_does_not_overrule_the_spreadsheet():
 
 
 def test_groups_from_two_folder_levels_do_not_look_like_a_change(monkeypatch):
-    monkeypatch.setattr("quorate.orchestrator.cli.review.run", click.Command("run", callback=lambda **_: None))
+    monkeypatch.setattr("quorate.cli.review.run", click.Command("run", callback=lambda **_: None))
     files = sorted(paint(Path("all"), domains=("flat", "noisy", "striped")).rglob("*.png"))
     rows = [f"{p},{int(p.parent.name == 'amber')},{int(p.parent.name == 'blue')}\n" for p in files]
     Path("own.csv").write_text("path,amber,blue\n" + "".join(rows))
@@ -283,7 +283,7 @@ def division(source):
     ],
 )
 def test_the_table_gives_the_same_owners_groups_and_split(pattern, kind, hold_out, counts, monkeypatch):
-    monkeypatch.setattr("quorate.orchestrator.cli.review.run", click.Command("run", callback=lambda **_: None))
+    monkeypatch.setattr("quorate.cli.review.run", click.Command("run", callback=lambda **_: None))
     paint(Path("all"), domains=(owners := ("flat", "noisy", "striped")))
     for n, path in enumerate(sorted(Path("all").rglob("*.png"))):
         owner, label = path.parts[1:3]

@@ -8,14 +8,15 @@ import pytest
 import yaml
 
 import quorate
-from quorate.orchestrator.export import model_card
-from quorate.orchestrator.reports import _evaluation_text, reviews, short_report
-from quorate.orchestrator.reports.verdict import verdicts
+from quorate.data.splitting.owners import read_owners
+from quorate.data.splitting.split_gaps import review_counts
+from quorate.orchestrator.outcome import reviews
+from quorate.reports import _evaluation_text, short_report
+from quorate.reports.verdict import verdicts
 from quorate.schemas.experiment import Data
 from quorate.schemas.messages import Description
-from quorate.schemas.review import Review, ReviewCounts
-from quorate.workers.data.owners import read_owners
-from quorate.workers.data.split_gaps import review_counts
+from quorate.schemas.scores.review import Review, ReviewCounts
+from quorate.use.export import model_card
 from tests.support.card_data import DESCRIBED, event, told
 from tests.support.findings import LOGISTIC, write_table
 from tests.support.late_site import go

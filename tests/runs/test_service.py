@@ -9,7 +9,7 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from quorate.orchestrator.cli.app import quorate
+from quorate.cli.app import quorate
 from quorate.orchestrator.service import follower, loop_process
 from quorate.orchestrator.service.spool import Progress, Service, Spool, Submission
 from quorate.orchestrator.service.supervisor import FIRST_S, LONGEST_S, MAX_CRASHES, OUTAGE, Supervisor
@@ -218,5 +218,5 @@ def test_a_loop_is_restarted_ever_later_and_given_up_only_for_crashes(spool, cod
 
 @pytest.mark.slow
 def test_only_submit_and_the_loops_load_torch():
-    modules = ", ".join(f"quorate.orchestrator.cli.{name}" for name in ("service", "watch", "runs", "cancel", "finish"))
+    modules = ", ".join(f"quorate.cli.{name}" for name in ("service", "watch", "runs", "cancel", "finish"))
     subprocess.run([sys.executable, "-c", f"import sys, {modules}; assert 'torch' not in sys.modules"], check=True)

@@ -10,9 +10,9 @@ import yaml
 import quorate
 from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.use.scoring import at_sites
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import Manifest, to_loop
+from quorate.use.scoring import at_sites
 from tests.support.crashes import assert_survives_crashes
 from tests.support.findings import FINDINGS, LOGISTIC, Hospitals, draw, write_table
 from tests.support.site_federation import ledger_of

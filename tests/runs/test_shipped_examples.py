@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import quorate
-from quorate.orchestrator.api.functions import read
+from quorate.api.functions import read
 from quorate.orchestrator.experiment.shipped import shipped_files
 from quorate.schemas.experiment import Data
 from tests.support.toys import paint, parquet

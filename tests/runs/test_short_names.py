@@ -7,10 +7,10 @@ import pytest
 from click.testing import CliRunner
 
 import quorate
-from quorate.orchestrator.api.functions import read
-from quorate.orchestrator.cli.app import quorate as command
+from quorate.api.functions import read
+from quorate.cli.app import quorate as command
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.short_names import owner_id, short_names, shortened
+from quorate.schemas.from_events.short_names import owner_id, short_names, shortened
 from tests.support.layouts import photos
 
 IDS = ["line-0-0", "north-0"]

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 import yaml
 
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
@@ -101,7 +101,7 @@ def test_a_killed_command_is_resumed_and_its_history_passes_the_audit(tmp_path: 
     reports = [Report.model_validate_json(p.communicate()[0]) for p in (resumed, whole_run)]
     assert reports[0].adapter_sha256 == reports[1].adapter_sha256 and reports[0].ledger == reports[1].ledger
     env = {**os.environ, "PYTHONPATH": str(ROOT), "QUORATE_BLOBS": "file:blobs"}
-    audit = [sys.executable, "-m", "quorate.orchestrator.cli.app", "audit", "long"]
+    audit = [sys.executable, "-m", "quorate.cli.app", "audit", "long"]
     said = subprocess.run(
         audit, cwd=tmp_path / "a", env=env, capture_output=True, text=True, check=False, timeout=WITHIN_S
     )

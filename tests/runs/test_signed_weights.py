@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.infra.stream import SignedEntry
+from quorate.infra.state_store.stream import SignedEntry
 from tests.support.stage import Stage
 
 

@@ -10,11 +10,11 @@ import torch
 from PIL import Image
 
 import quorate
+from quorate.compute import device
+from quorate.compute.tensors import unpack
+from quorate.infra.plugins import names
+from quorate.learning import training_device
 from quorate.schemas.run_records import Event
-from quorate.workers import device
-from quorate.workers.execution import training_device
-from quorate.workers.plugins import names
-from quorate.workers.tensors import unpack
 from tests.support.objectives import ABLE, TEXTS
 from tests.support.protected_round import QUIET
 from tests.support.scenes import draw_scenes, scenes_experiment
@@ -37,7 +37,7 @@ THROUGH_A_TOWER: list[tuple[str, dict[str, Any]]] = [
     ("fedmd", {"adapters": ADAPTERS, "images": 8, "side": 4}),
 ]
 CASES: list[tuple[str, dict[str, Any]]] = [
-    *((name, {}) for name in names("quorate.workers.methods")),
+    *((name, {}) for name in names("quorate.learning.methods")),
     *THROUGH_A_TOWER,
     ("fedavg", {"adapter": "residual"}),
     ("fedclip", {"preset": "paper"}),

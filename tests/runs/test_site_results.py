@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.orchestrator.reports.site_results import own_scores
 from quorate.orchestrator.storage import run_folder
+from quorate.reports.site_results import own_scores
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.workers.governance import kept_results

@@ -9,9 +9,10 @@ import torch
 import yaml
 
 import quorate
+from quorate.discovery.show.new_experiment import PHOTOS, training_texts
 from quorate.infra import memory, settings
 from quorate.infra.sites import calls
-from quorate.orchestrator.discovery.show.new_experiment import PHOTOS, training_texts
+from quorate.learning.methods.logistic import Logistic
 from quorate.orchestrator.engine import startup
 from quorate.orchestrator.engine.first_estimate import checked_estimate
 from quorate.orchestrator.experiment import fold_rules, preflight
@@ -22,7 +23,6 @@ from quorate.schemas.messages import Split
 from quorate.schemas.splits import EarlierRun
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site_result import split_of
-from quorate.workers.methods.logistic import Logistic
 from tests.support.site_federation import TOY, Federation, command
 from tests.support.toys import experiment, paint
 

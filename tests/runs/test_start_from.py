@@ -11,9 +11,13 @@ import torch
 from click.testing import CliRunner
 
 import quorate
+from quorate.cli.app import quorate as command
+from quorate.compute.tensors import Tensors, fingerprint
 from quorate.infra import settings
-from quorate.infra.blobs import FileBlobs
-from quorate.orchestrator.cli.app import quorate as command
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.plugins import load, names
+from quorate.learning.inference.adapter_file import Adapter, flatten_groups
+from quorate.learning.method import SOLVER, Method, State
 from quorate.orchestrator.experiment import preflight, starting_model
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.run_folder import SPLIT, read_split
@@ -22,10 +26,6 @@ from quorate.schemas.base import Choice, canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL, VISITORS
-from quorate.workers.inference.adapter_file import Adapter, flatten_groups
-from quorate.workers.method import SOLVER, Method, State
-from quorate.workers.plugins import load, names
-from quorate.workers.tensors import Tensors, fingerprint
 from tests.support import embedded
 from tests.support.api_experiments import TOY, asked
 from tests.support.toys import experiment as toy_experiment
@@ -192,7 +192,7 @@ def started(
 def test_a_run_knows_when_version_0_is_not_the_reported_model(
     changes: dict[str, Any], assignment: dict[str, str], reason: str
 ) -> None:
-    experiment, method = OF.experiment, load("quorate.workers.methods", OF.experiment.method)
+    experiment, method = OF.experiment, load("quorate.learning.methods", OF.experiment.method)
     tensors = flatten_groups({group: {"w": torch.zeros(1)} for group in ("ab" if "groups" in changes else [ALL])})
     facts = {
         "method": experiment.method, "classes": OF.classes, "prompts": experiment.model.prompts or ("a {}",),
@@ -205,9 +205,9 @@ def test_a_run_knows_when_version_0_is_not_the_reported_model(
     assert any(starting_model._lost_inner_blocks(adapter, experiment, method)) == ("inner_blocks" in changes)
 
 
-@pytest.mark.parametrize("name", sorted(set(names("quorate.workers.methods")) - {"local_only", "zero_shot"}))
+@pytest.mark.parametrize("name", sorted(set(names("quorate.learning.methods")) - {"local_only", "zero_shot"}))
 def test_every_method_goes_on_from_its_own_model(name: str) -> None:
-    method: Method = load("quorate.workers.methods", Choice(name=name))
+    method: Method = load("quorate.learning.methods", Choice(name=name))
     models = {g: {k: t + 1 for k, t in model.items()} for g, model in method.init(OF).tensors.items()}
     fresh = {k: t for k, t in flatten_groups(method.init(OF).tensors).items() if k.startswith(SOLVER)}
     assert fingerprint(flatten_groups(started(method, models).tensors)) == fingerprint(flatten_groups(models) | fresh)
@@ -217,7 +217,7 @@ def test_every_method_goes_on_from_its_own_model(name: str) -> None:
 
 
 def test_groups_start_from_the_model_for_everybody_and_moments_anew() -> None:
-    method: Method = load("quorate.workers.methods", Choice(name="fedlalr"))
+    method: Method = load("quorate.learning.methods", Choice(name="fedlalr"))
     initial = method.init(OF).tensors[ALL]
     head = {name: t + 1 for name, t in initial.items() if "moment" not in name}
     cohorts = {ALL: {k: t + 9 for k, t in head.items()}, "cohort-1": head, VISITORS: head}
@@ -226,6 +226,6 @@ def test_groups_start_from_the_model_for_everybody_and_moments_anew() -> None:
 
 
 def test_a_model_whose_fixed_part_follows_from_the_seed_needs_that_seed() -> None:
-    method: Method = load("quorate.workers.methods", Choice(name="tripleplay"))
+    method: Method = load("quorate.learning.methods", Choice(name="tripleplay"))
     with pytest.raises(ConfigError, match="only means something with its seed, 4"):
         started(method, method.init(OF).tensors, seed=4)

@@ -5,15 +5,15 @@ from math import inf
 
 import pytest
 
-from quorate.infra.state import FileState
-from quorate.orchestrator.api.functions import read
+from quorate.api.functions import read
+from quorate.infra import plugins
+from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import canonical
 from quorate.schemas.decisions import ON_REQUEST, SETTLED
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import START_S, Experiment, Setting
-from quorate.workers import plugins
 from quorate.workers.governance._run_files import has_seen_end
 from tests.support.embedded import Killed, run
 from tests.support.hospitals import BACKBONE, PENDING, SITES, Federation, Trouble, assert_sites_survive_crashes, painted

@@ -9,14 +9,14 @@ import torch
 from PIL import Image
 
 import quorate
-from quorate.orchestrator.reports.verdict import verdicts
+from quorate.compute.tensors import pack
+from quorate.reports.verdict import verdicts
 from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.messages import ClientResult, Manifest, to_loop
 from quorate.schemas.policy import Policy
-from quorate.workers.execution import _own_models, _questions
 from quorate.workers.execution.site import Site
 from quorate.workers.governance.withheld_scores import allowed_part
-from quorate.workers.tensors import pack
+from quorate.workers.scoring import _own_models, _questions
 from tests.support.site_federation import TOY, Federation, command, ledger_of, site_in
 from tests.support.toys import COLOURS, paint
 from tests.support.worker_bench import Bench

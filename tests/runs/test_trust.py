@@ -11,16 +11,16 @@ import pytest
 from PIL import Image
 
 import quorate
-from quorate.orchestrator.export import model_card
-from quorate.orchestrator.reports._trust import trust_at
-from quorate.orchestrator.reports.site_results import evaluations_up_to, journal
+from quorate.learning.linear.own_model import OutOfTime
+from quorate.orchestrator.outcome._trust import trust_at
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage._deletion import site_files
 from quorate.orchestrator.storage.journal import read_journal
-from quorate.schemas.evaluations import Evaluations
-from quorate.workers.execution import _copy_search
+from quorate.reports.site_results import evaluations_up_to, journal
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.use.export import model_card
 from quorate.workers.governance.kept_results import KeptResults
-from quorate.workers.linear.own_model import OutOfTime
+from quorate.workers.scoring import _copy_search
 from tests.support.site_federation import TOY, Federation, command
 from tests.support.toys import paint
 

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.blobs import FileBlobs
-from quorate.infra.bus import LocalBus
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.queues.bus import LocalBus
 from quorate.infra.runtime import Runtime
-from quorate.infra.stream import Entry, FileStream
+from quorate.infra.state_store.stream import Entry, FileStream
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.engine import scheduler
 from quorate.orchestrator.engine.loop import Loop

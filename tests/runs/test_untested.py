@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.orchestrator.export import _card_sections
-from quorate.orchestrator.reports import short_report
-from quorate.orchestrator.reports.verdict import verdicts
-from quorate.schemas.untested import Gaps, SiteTest, Untested
+from quorate.reports import short_report
+from quorate.reports.verdict import verdicts
+from quorate.schemas.scores.untested import Gaps, SiteTest, Untested
+from quorate.use.export import _card_sections
 from tests.support.findings import LOGISTIC
 from tests.support.findings import draw as draw_findings
 from tests.support.patients import BY_PATIENT, boats_and_fish, draw, experiment, said, write_csv

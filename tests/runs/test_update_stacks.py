@@ -7,18 +7,18 @@ from pathlib import Path
 import pytest
 import torch
 
-from quorate.infra import blobs
+from quorate.compute.tensors import metadata, pack, unpack
+from quorate.infra.object_store import blobs
+from quorate.learning.codecs.raw import Raw
+from quorate.learning.pipeline import Label
+from quorate.learning.update_stack import Row, open_stack, write_stack
 from quorate.orchestrator.engine import stacks
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage import keys
 from quorate.schemas.errors import CodecError
 from quorate.schemas.messages import Description, knows_stacks
-from quorate.workers.codecs.raw import Raw
 from quorate.workers.execution import client_tasks, description
-from quorate.workers.pipeline import Label
-from quorate.workers.tensors import metadata, pack, unpack
-from quorate.workers.update_stack import Row, open_stack, write_stack
 from tests.support import late_site
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import ignore, run, runtime, stopped

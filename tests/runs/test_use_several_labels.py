@@ -14,12 +14,12 @@ from PIL import Image
 from sklearn import metrics
 
 import quorate
-from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.use import open_model
-from quorate.orchestrator.use.labelled.source import read_labelled
-from quorate.orchestrator.use.review import suspects
+from quorate.data.label_matrix import label_matrix
+from quorate.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError
-from quorate.workers.data.label_matrix import label_matrix
+from quorate.use import open_model
+from quorate.use.labelled.source import read_labelled
+from quorate.use.review import suspects
 from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.serving import served
 from tests.support.site_federation import command

@@ -15,14 +15,14 @@ from prometheus_client.parser import text_string_to_metric_families
 from rich.console import Console
 
 from quorate import __version__
+from quorate.api.findings import Findings
+from quorate.cli import site_checks
 from quorate.infra.access.key_folder import KeyFolder
-from quorate.infra.disk_space import room_if_full
+from quorate.infra.disk.disk_space import room_if_full
 from quorate.infra.settings import Settings
 from quorate.infra.site_access import UP_FOLDER, write_environment
 from quorate.infra.sites import status
 from quorate.infra.sites.status import SiteStatus
-from quorate.orchestrator.api.findings import Findings
-from quorate.orchestrator.cli import site_checks
 from quorate.orchestrator.engine import awaited_clients
 from quorate.orchestrator.engine.events import _first_warnings
 from quorate.orchestrator.engine.task_state import TaskState
@@ -30,11 +30,11 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.actions import actions
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.orchestrator.monitoring.prometheus import Metrics
-from quorate.orchestrator.reports import site_runs
 from quorate.orchestrator.service import follower, overview
 from quorate.orchestrator.service.loop_process import Feed
 from quorate.orchestrator.service.spool import Progress, Spool, Submission
 from quorate.orchestrator.storage.lease import Lease
+from quorate.reports import site_runs
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import Refused
 from quorate.schemas.events import Trouble

@@ -9,9 +9,9 @@ from huggingface_hub import constants
 
 import quorate
 from quorate.infra import settings
+from quorate.models import _recommended
+from quorate.models.open_clip import OpenClip
 from quorate.schemas.errors import ConfigError
-from quorate.workers.models import _recommended
-from quorate.workers.models.open_clip import OpenClip
 from tests.support.site_federation import Federation, command, site_in
 from tests.support.transformers_clip import save_clip
 

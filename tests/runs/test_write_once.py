@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.errors import ConfigError, SettingsError

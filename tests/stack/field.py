@@ -24,9 +24,9 @@ import yaml
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.free_ports import free_port
 from quorate.infra.local.local_servers import S3, Redis, answers, valkey
-from quorate.infra.redis_state import key
 from quorate.infra.runtime import Runtime, connect
-from quorate.infra.stream import START
+from quorate.infra.state_store.redis_state import key
+from quorate.infra.state_store.stream import START
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.audit.auditor import audit
 from quorate.orchestrator.storage import keys
@@ -126,7 +126,7 @@ class Field:
         return self._orchestrator(["--resume", name], env)
 
     def _orchestrator(self, arguments: list[str], env: Mapping[str, str] | None) -> Process:
-        command = [sys.executable, "-m", "quorate.orchestrator.cli.app", "run", *arguments, "--json"]
+        command = [sys.executable, "-m", "quorate.cli.app", "run", *arguments, "--json"]
         return self.begin("orchestrator", command, self.env | dict(env or {}))
 
     def experiment(

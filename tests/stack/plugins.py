@@ -9,15 +9,15 @@ from typing import Any
 
 import torch
 
+from quorate.compute.tensors import Tensors
+from quorate.data.images import Images, read_folder
+from quorate.infra.plugins import load
+from quorate.learning.method import Client, Merged, Update
+from quorate.learning.methods.fedclip import FedClip
+from quorate.learning.methods.feddf import FedDF
+from quorate.learning.methods.logistic import Logistic
+from quorate.learning.methods.perada import PerAda
 from quorate.schemas.base import Choice, Frozen
-from quorate.workers.data.images import Images, read_folder
-from quorate.workers.method import Client, Merged, Update
-from quorate.workers.methods.fedclip import FedClip
-from quorate.workers.methods.feddf import FedDF
-from quorate.workers.methods.logistic import Logistic
-from quorate.workers.methods.perada import PerAda
-from quorate.workers.plugins import load
-from quorate.workers.tensors import Tensors
 from tests.support.toys import ToyBackbone
 
 FORGOTTEN_S = 540.0
@@ -155,7 +155,7 @@ class Told:
 
     def __new__(cls, params: Params) -> Any:
         """The method itself, with another `train`."""
-        method = load("quorate.workers.methods", params.method)
+        method = load("quorate.learning.methods", params.method)
         train = method.train
 
         def told(client: Client) -> Update:

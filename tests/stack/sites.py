@@ -12,7 +12,7 @@ from tests.support.fork_server import start
 from tests.support.toys import paint
 
 ROOT = Path(__file__).parents[2]
-CLI = [sys.executable, "-m", "quorate.orchestrator.cli.app"]
+CLI = [sys.executable, "-m", "quorate.cli.app"]
 
 
 def exported(path: Path) -> dict[str, str]:

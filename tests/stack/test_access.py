@@ -12,20 +12,20 @@ import pytest
 import redis
 from click.testing import CliRunner
 
+from quorate.cli.app import quorate
 from quorate.infra.access.keyring import LiveKeyring
 from quorate.infra.access.permissions import inbox
 from quorate.infra.access.signatures import WorkerKey
 from quorate.infra.access.signed_stream import ANSWERS_PER_S, SignedStream
 from quorate.infra.access.worker_stores import Inbox, SiteState
-from quorate.infra.bus import KEYS, queue
-from quorate.infra.celery_bus import CeleryBus
 from quorate.infra.clock import WallClock
 from quorate.infra.local.free_ports import free_port
 from quorate.infra.local.local_servers import start_redis, valkey
-from quorate.infra.redis_state import RedisState, client
-from quorate.infra.redis_stream import RedisStream
-from quorate.infra.stream import REFUSED, START, Entry, SignedEntry
-from quorate.orchestrator.cli.app import quorate
+from quorate.infra.queues.bus import KEYS, queue
+from quorate.infra.queues.celery_bus import CeleryBus
+from quorate.infra.state_store.redis_state import RedisState, client
+from quorate.infra.state_store.redis_stream import RedisStream
+from quorate.infra.state_store.stream import REFUSED, START, Entry, SignedEntry
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator

@@ -14,12 +14,12 @@ from pathlib import Path
 import pytest
 import redis
 
-from quorate.infra.bus import POOL
 from quorate.infra.celery_app import KEYS, TASK, make_app
 from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.local_servers import S3, Redis, start_redis
-from quorate.infra.redis_state import key
+from quorate.infra.queues.bus import POOL
 from quorate.infra.runtime import connect, connect_blobs
+from quorate.infra.state_store.redis_state import key
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits
@@ -36,7 +36,7 @@ from tests.support.run_audit import whole
 from tests.support.toys import experiment, paint
 
 pytestmark = pytest.mark.stack
-CLI = [sys.executable, "-m", "quorate.orchestrator.cli.app"]
+CLI = [sys.executable, "-m", "quorate.cli.app"]
 ROOT = Path(__file__).parents[2]
 ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0}
 

@@ -24,7 +24,6 @@ from quorate.infra.access.permissions import inbox
 from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.free_ports import free_port
 from quorate.infra.local.local_servers import weed
-from quorate.infra.redis_state import client
 from quorate.infra.runtime import connect
 from quorate.infra.settings import read
 from quorate.infra.site_access import read_environment
@@ -32,6 +31,7 @@ from quorate.infra.sites.certificates import private_certificate
 from quorate.infra.sites.events import EVENTS
 from quorate.infra.sites.invitation import Invitation, read_invitation
 from quorate.infra.sites.joining import CREDENTIALS, JOIN, NewKey, check_connection
+from quorate.infra.state_store.redis_state import client
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import StoreUnavailable

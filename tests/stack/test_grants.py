@@ -13,14 +13,14 @@ from uuid import uuid4
 
 import pytest
 
-from quorate.infra import blobs as worker
-from quorate.infra import tls
-from quorate.infra.blobs import readable, upload_target
 from quorate.infra.local import local_servers
 from quorate.infra.local.child_process import start, wait_for
 from quorate.infra.local.free_ports import free_port
-from quorate.infra.s3_blobs import S3Blobs
-from quorate.infra.s3_signing import Signer
+from quorate.infra.network import tls
+from quorate.infra.object_store import blobs as worker
+from quorate.infra.object_store.blobs import readable, upload_target
+from quorate.infra.object_store.s3_blobs import S3Blobs
+from quorate.infra.object_store.s3_signing import Signer
 from quorate.infra.sites.address import HostPort
 from quorate.infra.sites.gateway import HEALTH, Gateway
 from quorate.orchestrator.storage import keys

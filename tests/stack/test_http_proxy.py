@@ -11,8 +11,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from quorate.infra import presigned, proxy
 from quorate.infra.local.local_servers import S3, Redis
+from quorate.infra.network import proxy
+from quorate.infra.object_store import presigned
 from quorate.infra.runtime import connect, connect_blobs
 from quorate.infra.settings import read
 from quorate.orchestrator import run as runs

@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.blobs import BlobStore, FileBlobs
+from quorate.compute.tensors import unpack
 from quorate.infra.celery_app import make_app
+from quorate.infra.object_store.blobs import BlobStore, FileBlobs
+from quorate.learning.pipeline import RESIDUAL
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Manifest, attempt_id
-from quorate.workers.pipeline import RESIDUAL
-from quorate.workers.tensors import unpack
 from tests.stack.field import Field, stage, undisturbed
 from tests.stack.processes import Process, sessions
 from tests.stack.servers import eventually, shown_on

@@ -17,7 +17,7 @@ from tests.support.run_audit import whole
 from tests.support.toys import paint
 
 pytestmark = pytest.mark.stack
-CLI = [sys.executable, "-m", "quorate.orchestrator.cli.app"]
+CLI = [sys.executable, "-m", "quorate.cli.app"]
 ROOT = Path(__file__).parents[2]
 WITHIN_S = 120.0
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.experiment import Experiment

@@ -22,10 +22,10 @@ from quorate.infra.local.free_ports import free_ports
 from quorate.infra.local.local_servers import S3, Redis, answers
 from quorate.infra.runtime import connect_blobs
 from quorate.orchestrator.monitoring.actions import Kind
-from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.lease import LEASE_S
-from quorate.schemas.timeline import RunTimeline
+from quorate.reports.run_catalog import RunCatalog
+from quorate.schemas.from_events.timeline import RunTimeline
 from tests.stack.servers import HANGS_S, environment, eventually, needed, settings
 from tests.support import dashboard
 from tests.support.fork_server import start
@@ -34,7 +34,7 @@ from tests.support.toys import paint
 
 pytestmark = pytest.mark.stack
 ROOT = Path(__file__).parents[2]
-CLI = [sys.executable, "-m", "quorate.orchestrator.cli.app"]
+CLI = [sys.executable, "-m", "quorate.cli.app"]
 WITHIN_S = 120.0
 MAY_BE_EMPTY = {
     "quorate_tasks_resent_total",

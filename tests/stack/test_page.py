@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, ViewportSize, expect
 
-from quorate.orchestrator.reports.html import page as pages
+from quorate.reports.html import page as pages
 from tests.support import fork_server
 from tests.support.page_data import EVENTS, FOLDED, HOSTILE, SECTIONS, renamed, told
 
 ROOT = Path(__file__).parents[2]
-QUORATE = [sys.executable, "-m", "quorate.orchestrator.cli.app"]
+QUORATE = [sys.executable, "-m", "quorate.cli.app"]
 FEW = ("--set", "rounds.versions=8", "--set", "data.params.per_class=10")
 LAPTOP = ViewportSize(width=1280, height=800)
 PHONE = ViewportSize(width=390, height=844)

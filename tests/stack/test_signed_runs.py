@@ -12,11 +12,11 @@ from quorate.infra.access.permissions import inbox
 from quorate.infra.access.signatures import WorkerKey
 from quorate.infra.access.worker_stores import Inbox
 from quorate.infra.local.child_process import Child, wait_for
-from quorate.infra.redis_state import client
 from quorate.infra.runtime import connect
 from quorate.infra.settings import Settings
 from quorate.infra.sites._classes import CLASSES
 from quorate.infra.sites.events import EVENTS
+from quorate.infra.state_store.redis_state import client
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan

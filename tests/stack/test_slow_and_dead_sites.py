@@ -18,7 +18,7 @@ from tests.support.run_audit import whole
 from tests.support.small_runs import events
 
 pytestmark = [pytest.mark.stack, pytest.mark.faults]
-CLI = [sys.executable, "-m", "quorate.orchestrator.cli.app"]
+CLI = [sys.executable, "-m", "quorate.cli.app"]
 METHOD = "tests.stack.plugins:Moody"
 ROUNDS = {"tolerance": 0.06, "min_updates": 3, "deadline_s": 8, "grace_s": 0.5}
 WITHIN_S = 240.0

@@ -18,11 +18,11 @@ from torch import nn
 from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.runtime import connect
+from quorate.learning.methods.fedclip import FedClip
+from quorate.learning.setting import Setting
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.run_folder import Outcome
-from quorate.workers.methods.fedclip import FedClip
-from quorate.workers.setting import Setting
 from tests.stack.proxy import CHUNK, Door
 from tests.stack.servers import environment, eventually, settings
 from tests.support.embedded import ignore

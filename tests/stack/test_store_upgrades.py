@@ -11,7 +11,7 @@ import pytest
 from quorate.infra.local._store_move import move_to_seaweedfs, runs_on_minio
 from quorate.infra.local.free_ports import free_ports
 from quorate.infra.local.local_servers import minio, start_s3, weed
-from quorate.infra.s3_blobs import S3Blobs
+from quorate.infra.object_store.s3_blobs import S3Blobs
 from quorate.infra.site_access import read_environment
 from quorate.schemas.errors import BlobError, SettingsError
 from tests.stack.servers import needed, needs_haproxy

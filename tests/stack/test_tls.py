@@ -10,9 +10,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from quorate.infra import presigned
 from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.local_servers import S3, Redis
+from quorate.infra.object_store import presigned
 from quorate.infra.runtime import connect, connect_blobs
 from quorate.infra.settings import Settings
 from quorate.orchestrator import run as runs

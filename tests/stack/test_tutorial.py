@@ -27,7 +27,7 @@ import pytest
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.local_servers import s3_program, valkey
 from quorate.infra.sites.gateway import haproxy
-from quorate.workers.models._recommended import REVISION, SIGLIP
+from quorate.models._recommended import REVISION, SIGLIP
 from tests.stack.network import HUB_NAME, Host, network
 from tests.stack.servers import eventually, needed, needs_haproxy
 from tests.support import fork_server

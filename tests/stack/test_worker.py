@@ -15,15 +15,15 @@ import pytest
 import redis
 import urllib3
 
-from quorate.infra.bus import KEYS, LARGEST, POOL
 from quorate.infra.celery_app import TASK, make_app
-from quorate.infra.celery_bus import CeleryBus
 from quorate.infra.clock import WallClock
 from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.free_ports import free_port
 from quorate.infra.local.local_servers import S3, Redis, answers, start_redis
+from quorate.infra.queues.bus import KEYS, LARGEST, POOL
+from quorate.infra.queues.celery_bus import CeleryBus
 from quorate.infra.runtime import Runtime, connect
-from quorate.infra.stream import START, Entry
+from quorate.infra.state_store.stream import START, Entry
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BusError, ConfigError, StoreError
 from quorate.schemas.experiment import Data, Experiment, Setting

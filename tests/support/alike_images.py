@@ -5,7 +5,7 @@ from pathlib import Path
 import numpy as np
 from PIL import Image
 
-from quorate.workers.data.images import NO_DOMAIN, Images, ListedImage, build_images
+from quorate.data.images import NO_DOMAIN, Images, ListedImage, build_images
 
 
 def scene(number: int, frame: int | None = None) -> Image.Image:

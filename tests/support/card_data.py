@@ -1,9 +1,9 @@
 """The facts of a model card, written by hand."""
 
-from quorate.orchestrator.export import model_card
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.report import Accuracies, Report
 from quorate.schemas.run_records import Event
+from quorate.use.export import model_card
 
 
 def event(name: str, client: str | None = None, version: int = 0, **facts: object) -> Event:

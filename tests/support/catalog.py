@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from quorate.infra.settings import Settings
-from quorate.orchestrator.reports.run_catalog import RunCatalog
+from quorate.reports.run_catalog import RunCatalog
 
 
 def archive(root: Path) -> RunCatalog:

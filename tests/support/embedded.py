@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from quorate.infra.blobs import FileBlobs
-from quorate.infra.bus import LocalBus
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.queues.bus import LocalBus
 from quorate.infra.runtime import Runtime
-from quorate.infra.state import FileState
-from quorate.infra.stream import FileStream
+from quorate.infra.state_store.state import FileState
+from quorate.infra.state_store.stream import FileStream
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits

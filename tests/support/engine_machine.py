@@ -8,6 +8,7 @@ from typing import Any
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
+from quorate.compute.tensors import unpack
 from quorate.infra.clock import VirtualClock
 from quorate.orchestrator.audit.auditor import audit
 from quorate.orchestrator.engine.loop import Loop
@@ -19,7 +20,6 @@ from quorate.schemas.errors import LeaseLost, QuorumError, StoreError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import OWN
 from quorate.schemas.run_records import Event, Final
-from quorate.workers.tensors import unpack
 from tests.support.world import HandClock, Killed, VirtualLease, World, commit_zero
 
 OUTCOMES = (

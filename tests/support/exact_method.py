@@ -3,9 +3,9 @@
 import torch
 from torch import nn
 
+from quorate.learning.method import Client, Method, Traits, Update
+from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen
-from quorate.workers.method import Client, Method, Traits, Update
-from quorate.workers.setting import Setting
 
 
 class Exact(Method):

@@ -6,11 +6,11 @@ from statistics import fmean
 
 import torch
 
+from quorate.learning.method import Client, Examples, Merged, Method
+from quorate.learning.setting import Setting
+from quorate.learning.training import accuracy
 from quorate.orchestrator.aggregators.mean import Mean
 from quorate.schemas.run_records import home
-from quorate.workers.method import Client, Examples, Merged, Method
-from quorate.workers.setting import Setting
-from quorate.workers.training import accuracy
 
 Owners = Mapping[str, tuple[Examples, Examples]]
 """Of each owner the examples to train on, and those to measure on."""

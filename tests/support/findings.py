@@ -7,12 +7,12 @@ import numpy as np
 import yaml
 from PIL import Image
 
-from quorate.infra.blobs import FileBlobs
 from quorate.infra.clock import VirtualClock
 from quorate.infra.formats.yaml_files import Document
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import Runtime
-from quorate.infra.state import FileState
-from quorate.infra.stream import FileStream
+from quorate.infra.state_store.state import FileState
+from quorate.infra.state_store.stream import FileStream
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import parse_experiment, plan
 from quorate.workers.execution.site import Site, read_site

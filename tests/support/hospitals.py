@@ -8,14 +8,14 @@ from math import inf
 from pathlib import Path
 from typing import Any
 
-from quorate.infra.blobs import FileBlobs
-from quorate.infra.bus import POOL
+from quorate.api.functions import read
 from quorate.infra.clock import Clock, VirtualClock
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.queues.bus import POOL
 from quorate.infra.runtime import Runtime
-from quorate.infra.state import FileState, claim_name
-from quorate.infra.stream import Entry, FileStream
+from quorate.infra.state_store.state import FileState, claim_name
+from quorate.infra.state_store.stream import Entry, FileStream
 from quorate.orchestrator import run as runs
-from quorate.orchestrator.api.functions import read
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome

@@ -40,7 +40,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
     """Let a test with the mark `gpu`, and its fixtures of any scope, choose the device as a user's process does."""
     if not item.get_closest_marker("gpu"):
         return (yield)
-    from quorate.workers.device import tested  # only here, because it imports torch
+    from quorate.compute.device import tested  # only here, because it imports torch
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("QUORATE_DEVICE", "auto")

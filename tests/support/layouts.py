@@ -15,15 +15,15 @@ import pytest
 from click.testing import CliRunner
 from PIL import Image
 
-from quorate.orchestrator.api import confirmation_page
-from quorate.orchestrator.cli.init import init
-from quorate.orchestrator.discovery.decision import DoubtfulReading
-from quorate.orchestrator.discovery.options import Question
+from quorate.api import confirmation_page
+from quorate.cli.init import init
+from quorate.data.findings import Finding
+from quorate.data.images import Images
+from quorate.data.splitting.owners import Owners, owners_of, read_images
+from quorate.discovery.decision import DoubtfulReading
+from quorate.discovery.options import Question
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.schemas.experiment import Experiment
-from quorate.workers.data.findings import Finding
-from quorate.workers.data.images import Images
-from quorate.workers.data.owners import Owners, owners_of, read_images
 
 VALUES = {"c": ("cat", "dog"), "o": ("berlin", "paris"), "s": ("train", "test"), "p": range(1, 7), "i": range(5)}
 """What a template's fields stand for: classes, owners, parts of a split, patients, and the images of each."""

@@ -13,7 +13,7 @@ from tests.support.fork_server import Forked
 from tests.support.toys import paint
 
 ROOT = Path(__file__).parents[2]
-RUN = [sys.executable, "-m", "quorate.orchestrator.cli.app", "run"]
+RUN = [sys.executable, "-m", "quorate.cli.app", "run"]
 WITHIN_S = 550.0
 """A process that has not ended by then hangs: on a busy machine 300 versions take a minute."""
 

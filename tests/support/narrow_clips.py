@@ -8,8 +8,8 @@ import open_clip
 import torch
 from safetensors.torch import save_file
 
-from quorate.workers.models.open_clip import OpenClip
-from quorate.workers.tensors import generator
+from quorate.compute.tensors import generator
+from quorate.models.open_clip import OpenClip
 
 TEXT = {"context_length": 20, "vocab_size": 49408, "width": 32, "heads": 2, "layers": 2}
 VISION = {

@@ -5,22 +5,22 @@ from pathlib import Path
 
 from click.testing import CliRunner
 
+from quorate.cli.app import quorate as cli
 from quorate.infra.clock import VirtualClock
-from quorate.infra.state import FileState
-from quorate.infra.stream import FileStream
-from quorate.orchestrator.cli.app import quorate as cli
+from quorate.infra.plugins import plugin_class
+from quorate.infra.state_store.state import FileState
+from quorate.infra.state_store.stream import FileStream
+from quorate.learning import methods
 from quorate.schemas.experiment import SiteData
-from quorate.workers import methods
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
-from quorate.workers.plugins import plugin_class
 
 TEXTS = ["a boat", "a fish beside a star", "a tree"]
 ABLE = [
     (objective, module.name)
     for module in pkgutil.iter_modules(methods.__path__)
     if not module.name.startswith("_")
-    for objective in plugin_class("quorate.workers.methods", module.name).traits.objectives[1:]
+    for objective in plugin_class("quorate.learning.methods", module.name).traits.objectives[1:]
 ]
 
 

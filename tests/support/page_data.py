@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from quorate.orchestrator.reports.html.data import PageData, page_data
-from quorate.orchestrator.reports.timeline import TimelineBuilder
+from quorate.reports.html.data import PageData, page_data
+from quorate.reports.timeline import TimelineBuilder
+from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.run_records import Event
-from quorate.schemas.timeline import RunTimeline
 
 HOSTILE = "<script>alert(1)</script>$\\frac{$ _' onload=\"x"
 SECTIONS = {"owners", "accuracy", "engine"}

@@ -9,12 +9,12 @@ from typing import Any, Literal
 import numpy as np
 import torch
 
+from quorate.compute.tensors import Tensors
+from quorate.data.images import Images, Indices
+from quorate.learning.method import Client, Merged, State, Update
+from quorate.learning.methods.fedclip import FedClip
+from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen
-from quorate.workers.data.images import Images, Indices
-from quorate.workers.method import Client, Merged, State, Update
-from quorate.workers.methods.fedclip import FedClip
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors
 
 
 class Only:

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import torch
 
+from quorate.compute.tensors import generator, norm
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.orchestrator.privacy.mechanism import Mechanism
 from quorate.schemas.messages import BlobRef, Ref, Task
 from quorate.workers.privacy.protected_update import Protect
-from quorate.workers.tensors import generator, norm
 from tests.support.toys import experiment
 
 BLOB = Ref(blob=BlobRef(key="", sha256="0" * 64, size=0))

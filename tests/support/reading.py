@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
+from quorate.data.images import Images
+from quorate.data.splitting.owners import read_images
 from quorate.schemas.experiment import Data
-from quorate.workers.data.images import Images
-from quorate.workers.data.owners import read_images
 
 
 def read_data(name: str, **params: object) -> Images:

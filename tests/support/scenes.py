@@ -5,8 +5,8 @@ import csv
 import numpy as np
 from PIL import Image
 
-from quorate.workers.data.shapes import generator
-from quorate.workers.data.shapes.styles import PAINTERS
+from quorate.data.shapes import generator
+from quorate.data.shapes.styles import PAINTERS
 
 THINGS = ("boat", "fish", "house", "star", "tree")
 

@@ -14,15 +14,15 @@ import torch
 from PIL import Image
 from prometheus_client.parser import text_string_to_metric_families
 
+from quorate.learning.inference._answer import Answer
+from quorate.learning.inference.classifier import Classifier
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.orchestrator.use.open_model import open_model
-from quorate.orchestrator.use.serving.app import make_app
-from quorate.orchestrator.use.serving.predictor import Predictor
-from quorate.orchestrator.use.serving.server import bound_socket, make_server, url_of
-from quorate.orchestrator.use.serving.uploads import Limits
-from quorate.workers.inference._answer import Answer
-from quorate.workers.inference.classifier import Classifier
+from quorate.use.open_model import open_model
+from quorate.use.serving.app import make_app
+from quorate.use.serving.predictor import Predictor
+from quorate.use.serving.server import bound_socket, make_server, url_of
+from quorate.use.serving.uploads import Limits
 from tests.support import embedded
 from tests.support.odd_images import saved
 from tests.support.toys import COLOURS, experiment, paint

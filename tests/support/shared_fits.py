@@ -23,7 +23,7 @@ def _shared_fits(request: pytest.FixtureRequest, _fitted: dict[object, Any]) -> 
     if request.path.name in REAL_FITS or "torch" not in sys.modules:
         yield
         return
-    from quorate.workers.execution import alone  # only here, because it imports torch
+    from quorate.workers.scoring import alone  # only here, because it imports torch
 
     fit = alone.fit_alone
 

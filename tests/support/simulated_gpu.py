@@ -14,7 +14,7 @@ import pytest
 import torch
 from torch.overrides import TorchFunctionMode
 
-from quorate.workers import device
+from quorate.compute import device
 
 CUDA = torch.device("cuda", 0)
 ACROSS_DEVICES = {"copy_", "__set__", "_has_compatible_shallow_copy_type", "_parse_to", "__deepcopy__"}

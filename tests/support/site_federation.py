@@ -6,13 +6,13 @@ from typing import Any
 import yaml
 from click.testing import CliRunner, Result
 
-from quorate.infra.blobs import FileBlobs
+from quorate.cli.app import quorate
 from quorate.infra.clock import VirtualClock
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import Runtime
-from quorate.infra.state import FileState
-from quorate.infra.stream import Author, Entry, FileStream
+from quorate.infra.state_store.state import FileState
+from quorate.infra.state_store.stream import Author, Entry, FileStream
 from quorate.orchestrator import run as runs
-from quorate.orchestrator.cli.app import quorate
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.messages import Task

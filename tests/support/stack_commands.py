@@ -11,7 +11,7 @@ from quorate.infra.local.child_process import wait_for
 from quorate.schemas.report import Report
 from tests.support.fork_server import run, start
 
-CLI = [sys.executable, "-m", "quorate.orchestrator.cli.app"]
+CLI = [sys.executable, "-m", "quorate.cli.app"]
 ROOT = Path(__file__).parents[2]
 WITHIN_S = 300.0
 

@@ -11,13 +11,13 @@ import numpy as np
 import torch
 from PIL import Image
 
-from quorate.infra.blobs import FileBlobs, readable, upload_target
+from quorate.infra.object_store.blobs import FileBlobs, readable, upload_target
+from quorate.learning import setting as worker_setting
+from quorate.learning.method import Client, Examples
 from quorate.schemas.base import Choice, Frozen, canonical, derive
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data, Experiment, Setting
 from quorate.schemas.messages import ALL, BlobRef, ClientSlot, Kind, Task
-from quorate.workers import setting as worker_setting
-from quorate.workers.method import Client, Examples
 
 COLOURS = {"amber": (230, 160, 20), "blue": (20, 60, 220), "green": (30, 170, 60)}
 """The classes of the toy images."""

@@ -13,7 +13,7 @@ from quorate.infra.local.local_servers import s3_program, valkey
 from tests.stack.servers import needed
 
 WITHIN_S = 300.0
-UP = [sys.executable, "-m", "quorate.orchestrator.cli.app", "up", "--workers", "1"]
+UP = [sys.executable, "-m", "quorate.cli.app", "up", "--workers", "1"]
 
 
 @contextmanager

@@ -12,11 +12,11 @@ import torch
 from PIL import Image
 from torch.nn import functional
 
-from quorate.workers.data.half_features import dense
-from quorate.workers.execution.scorer import Scorer
-from quorate.workers.inference.adapter_file import read_adapter
-from quorate.workers.methods.logistic import Logistic
-from quorate.workers.tensors import Tensors
+from quorate.compute.tensors import Tensors
+from quorate.data.encoding.half_features import dense
+from quorate.learning.inference.adapter_file import read_adapter
+from quorate.learning.methods.logistic import Logistic
+from quorate.workers.scoring.scorer import Scorer
 from tests.support.toys import ToyBackbone
 
 PAIRS = [(fold, (fold + 1) % 5) for fold in range(5)]

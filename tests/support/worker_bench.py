@@ -2,15 +2,15 @@
 
 from pathlib import Path
 
+from quorate.compute.tensors import Tensors, pack, unpack
 from quorate.infra.clock import VirtualClock
-from quorate.infra.state import FileState
-from quorate.infra.stream import START, FileStream
+from quorate.infra.state_store.state import FileState
+from quorate.infra.state_store.stream import START, FileStream
+from quorate.learning.codecs.raw import Raw
+from quorate.learning.pipeline import open_update
 from quorate.schemas.messages import ALL, BlobRef, Manifest, TaskFailure
-from quorate.workers.codecs.raw import Raw
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
-from quorate.workers.pipeline import open_update
-from quorate.workers.tensors import Tensors, pack, unpack
 from tests.support.toys import Office, ToyBackbone, experiment, paint
 
 CLASSES = ("amber", "blue", "green")

@@ -11,11 +11,13 @@ from typing import Any, Literal
 import torch
 from pydantic import SecretStr
 
-from quorate.infra.blobs import verified
+from quorate.compute.tensors import generator, pack, unpack
 from quorate.infra.clock import Clock, VirtualClock
+from quorate.infra.object_store.blobs import verified
 from quorate.infra.runtime import Runtime
-from quorate.infra.state import Answer
-from quorate.infra.stream import Author, Entry
+from quorate.infra.state_store.state import Answer
+from quorate.infra.state_store.stream import Author, Entry
+from quorate.learning.pipeline import Label, write_update
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
@@ -26,8 +28,6 @@ from quorate.schemas.errors import BlobCorrupt, BlobExists, BlobMissing, BusErro
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description, Grant, Manifest, Split, Task, TaskFailure
 from quorate.schemas.run_records import Commit, Event
-from quorate.workers.pipeline import Label, write_update
-from quorate.workers.tensors import generator, pack, unpack
 
 BEAT_S = 3.0
 

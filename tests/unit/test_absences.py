@@ -5,10 +5,11 @@ from typing import Any
 
 import pytest
 
-from quorate.orchestrator.reports import short_report, summary
-from quorate.orchestrator.reports.absences import sentences
-from quorate.orchestrator.reports.timeline import TimelineBuilder
-from quorate.schemas.evaluations import Evaluations
+from quorate.orchestrator.outcome import summary
+from quorate.orchestrator.outcome.absences import sentences
+from quorate.reports import short_report
+from quorate.reports.timeline import TimelineBuilder
+from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
 from tests.support.card_data import SPLIT, event

@@ -6,11 +6,11 @@ from typing import Any
 import pytest
 from pydantic import create_model
 
-from quorate.schemas._doubt import Margins
-from quorate.schemas._paired import Paired
-from quorate.schemas.class_scores import Predictions
 from quorate.schemas.messages import ClientResult, Description, Manifest
 from quorate.schemas.policy import Policy
+from quorate.schemas.scores._doubt import Margins
+from quorate.schemas.scores._paired import Paired
+from quorate.schemas.scores.class_scores import Predictions
 from quorate.workers.execution import client_tasks, worker
 from quorate.workers.governance import withheld_scores
 from quorate.workers.governance.withheld_scores import allowed_part
@@ -90,7 +90,7 @@ def test_a_field_without_a_default_stays_at_the_site_too():
     [
         ("mine:Method", {}, "private_lost loss validation queries steps_taken"),
         ("fedavg", {}, "private_lost loss validation queries"),
-        ("quorate.workers.methods.fedavg:FedAvg", {}, "private_lost loss validation queries"),
+        ("quorate.learning.methods.fedavg:FedAvg", {}, "private_lost loss validation queries"),
         ("mine:Method", {"secure_aggregation": True}, "private_lost"),
         ("mine:Method", {"privacy": {"unit": "client"}}, "private_lost"),
         ("mine:Method", {"privacy": {"unit": "image"}}, "private_lost"),

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.orchestrator.reports import site_runs
+from quorate.reports import site_runs
 from quorate.workers.governance.approvals import Approvals, experiment_hash
 from tests.support.hospitals import federated
 from tests.support.site_federation import command

@@ -21,47 +21,51 @@ from PIL import Image
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 
 ROOT = Path(__file__).parents[2]
-ORDER = ("schemas", "infra", "workers", "orchestrator")
+ORDER = (
+    "schemas",
+    "infra",
+    "compute",
+    "pixels",
+    "models",
+    "data",
+    "learning",
+    "workers",
+    "orchestrator",
+    "reports",
+    "status",
+    "discovery",
+    "use",
+    "api",
+    "cli",
+)
 """A package may import itself and what stands left of it."""
 
 STEPS = ("twins", "reading", "options", "propose", "check", "decision", "show")
 """The same for the parts of `orchestrator.discovery`."""
 
 FOLDERS: dict[str, tuple[str, ...]] = {
-    "formatting": (),
-    "status_line": ("formatting",),
     "aggregators": (),
     "selectors": (),
     "privacy": (),
-    "experiment": ("privacy", "status_line", "storage"),
-    "simulation": ("experiment",),
     "storage": (),
+    "monitoring": (),
+    "experiment": ("privacy", "storage"),
+    "simulation": ("experiment",),
     "engine": ("experiment", "privacy", "simulation", "storage"),
-    "monitoring": ("formatting", "status_line"),
-    "reports": ("formatting", "storage"),
+    "outcome": ("storage",),
     "audit": ("storage",),
-    "discovery": ("experiment", "formatting"),
-    "use": ("discovery", "experiment", "formatting", "reports", "storage"),
-    "export": ("formatting", "privacy", "reports", "storage", "use"),
-    "run": ("experiment", "engine", "monitoring", "reports", "storage"),
-    "api": (
-        *("discovery", "experiment", "export", "formatting", "monitoring", "privacy", "reports", "run", "status_line"),
-        *("storage", "use"),
-    ),
-    "service": ("api", "experiment", "formatting", "monitoring", "run", "storage"),
-    "status": ("formatting", "monitoring", "reports", "service", "storage"),
+    "run": ("experiment", "engine", "monitoring", "outcome", "storage"),
+    "launching": ("experiment", "monitoring", "privacy", "run", "storage"),
+    "service": ("experiment", "launching", "monitoring", "run", "storage"),
 }
-"""What each part of the orchestrator may import of the others. `cli` may import all of them."""
-
-IMAGE_FOLDERS = ("workers.pixels", "workers.models", "workers.data")
-"""These too may import only what stands left of them."""
+"""What each part of the orchestrator may import of the others."""
 
 HOMES = {
     **dict.fromkeys(("celery", "kombu", "billiard", "flower", "tornado", "redis", "minio"), ("infra",)),
-    **dict.fromkeys(("torch", "torchvision", "safetensors"), ("workers", "orchestrator")),
-    "open_clip": ("workers.models",),
-    "datasets": ("workers.datasets",),
-    **dict.fromkeys(("starlette", "uvicorn", "python_multipart"), ("orchestrator.use.serving",)),
+    **dict.fromkeys(("torch", "torchvision", "safetensors"), ORDER[2:]),
+    "open_clip": ("models",),
+    "datasets": ("data.datasets",),
+    **dict.fromkeys(("starlette", "uvicorn", "python_multipart"), ("use.serving",)),
 }
 """Libraries that only some packages may import."""
 
@@ -75,8 +79,11 @@ Sources = dict[str, str]
 
 @functools.cache
 def _sources() -> Sources:
-    paths = [path for package in ORDER for path in sorted((ROOT / package).rglob("*.py"))]
-    return {".".join(p.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): p.read_text() for p in paths}
+    paths = [path for package in ORDER for path in sorted((ROOT / "quorate" / package).rglob("*.py"))]
+    return {
+        ".".join(p.relative_to(ROOT / "quorate").with_suffix("").parts).removesuffix(".__init__"): p.read_text()
+        for p in paths
+    }
 
 
 @functools.cache
@@ -120,14 +127,9 @@ def _part(name: str) -> str:
     return rest.partition(".")[0] if top == "orchestrator" else ""
 
 
-def towards_pixels(module: str, source: str) -> list[str]:
-    """Imports of one of IMAGE_FOLDERS that stands further to the right."""
-    return _against(IMAGE_FOLDERS, module, source)
-
-
 def step_by_step(module: str, source: str) -> list[str]:
     """Imports of a later one of the STEPS."""
-    return _against(tuple(f"orchestrator.discovery.{step}" for step in STEPS), module, source)
+    return _against(tuple(f"discovery.{step}" for step in STEPS), module, source)
 
 
 def _against(order: tuple[str, ...], module: str, source: str) -> list[str]:
@@ -172,7 +174,7 @@ def too_long(module: str, source: str) -> list[str]:
 
 def synchronous(module: str, source: str) -> list[str]:
     """`async def`: asynchronous is the protocol, not the code. Only two web frameworks need it."""
-    if _within(module, ("orchestrator.use.serving", "infra.celery_flower")):
+    if _within(module, ("use.serving", "infra.queues.celery_flower")):
         return []
     return [f"{module}.{n.name}" for n in _nodes(source) if isinstance(n, ast.AsyncFunctionDef)]
 
@@ -194,7 +196,6 @@ Rule = Callable[[str, str], list[str]]
 RULES: tuple[Rule, ...] = (
     leftwards,
     between_folders,
-    towards_pixels,
     step_by_step,
     at_home,
     lazily,
@@ -215,35 +216,33 @@ def test_every_module_keeps_the_rule(rule: Rule) -> None:
 @pytest.mark.parametrize(
     ("rule", "module", "source"),
     [
-        (leftwards, "schemas.base", "import quorate.infra.blobs"),
-        (leftwards, "infra.blobs", "def f():\n    from quorate.workers.tensors import pack"),
+        (leftwards, "schemas.base", "import quorate.infra.object_store.blobs"),
+        (leftwards, "infra.object_store.blobs", "def f():\n    from quorate.compute.tensors import pack"),
         (leftwards, "workers.execution.worker", "from quorate.orchestrator import keys"),
         (leftwards, "workers.execution.worker", "from . import tensors"),
-        (between_folders, "orchestrator.reports.summary", "from quorate.orchestrator.engine import loop"),
+        (between_folders, "orchestrator.outcome.summary", "from quorate.orchestrator.engine import loop"),
         (between_folders, "orchestrator.engine.loop", "def f():\n    from quorate.orchestrator.run import execute"),
-        (towards_pixels, "workers.models._base", "from quorate.workers.data.images import Images"),
-        (towards_pixels, "workers.pixels.decoding", "from quorate.workers import models"),
-        (step_by_step, "orchestrator.discovery.propose.search", "import quorate.orchestrator.discovery.check.doubts"),
-        (step_by_step, "orchestrator.discovery.check.trial", "from quorate.orchestrator.discovery import show"),
+        (step_by_step, "discovery.propose.search", "import quorate.discovery.check.doubts"),
+        (step_by_step, "discovery.check.trial", "from quorate.discovery import show"),
         (at_home, "workers.execution.worker", "import redis"),
         (at_home, "orchestrator.engine.publisher", "def f():\n    from celery import Celery"),
         (at_home, "orchestrator.engine.publisher", "from kombu.exceptions import OperationalError"),
         (at_home, "orchestrator.run", "import minio.error"),
-        (at_home, "infra.blobs", "import torch"),
+        (at_home, "infra.object_store.blobs", "import torch"),
         (at_home, "schemas.base", "from torch.nn import Module"),
-        (at_home, "workers.data.features", "def f():\n    import open_clip"),
+        (at_home, "data.encoding.features", "def f():\n    import open_clip"),
         (at_home, "workers.models_of_mine", "def f():\n    import open_clip"),
-        (lazily, "workers.models.tiny", "import open_clip"),
-        (lazily, "workers.models.tiny", "class A:\n    from open_clip import create_model"),
-        (alone, "workers.methods.fedclip", "from quorate.workers.methods import fedavg"),
-        (alone, "workers.methods.fedclip", "from quorate.workers.methods.fedavg import FedAvg"),
+        (lazily, "models.tiny", "import open_clip"),
+        (lazily, "models.tiny", "class A:\n    from open_clip import create_model"),
+        (alone, "learning.methods.fedclip", "from quorate.learning.methods import fedavg"),
+        (alone, "learning.methods.fedclip", "from quorate.learning.methods.fedavg import FedAvg"),
         (alone, "orchestrator.selectors.uniform", "def f():\n    import quorate.orchestrator.selectors.oort"),
-        (short, "infra.blobs", "a = 1\n" * 401),
-        (short, "infra.blobs", "def f():\n" + "    a = 1\n" * 40),
-        (short, "infra.blobs", "class A:\n    async def f(self):\n" + "        a = 1\n" * 40),
-        (synchronous, "infra.blobs", "async def f(): ..."),
-        (unreadable_is_not_absent, "infra.blobs", "(root / key).exists()"),
-        (unreadable_is_not_absent, "infra.blobs", "filter(Path.is_dir, owners)"),
+        (short, "infra.object_store.blobs", "a = 1\n" * 401),
+        (short, "infra.object_store.blobs", "def f():\n" + "    a = 1\n" * 40),
+        (short, "infra.object_store.blobs", "class A:\n    async def f(self):\n" + "        a = 1\n" * 40),
+        (synchronous, "infra.object_store.blobs", "async def f(): ..."),
+        (unreadable_is_not_absent, "infra.object_store.blobs", "(root / key).exists()"),
+        (unreadable_is_not_absent, "infra.object_store.blobs", "filter(Path.is_dir, owners)"),
     ],
 )
 def test_a_rule_catches_what_it_forbids(rule: Rule, module: str, source: str) -> None:
@@ -253,17 +252,20 @@ def test_a_rule_catches_what_it_forbids(rule: Rule, module: str, source: str) ->
 @pytest.mark.parametrize(
     ("rule", "module", "source"),
     [
-        (leftwards, "orchestrator.run", "import quorate.schemas.base, quorate.infra.blobs, quorate.workers.tensors"),
+        (
+            leftwards,
+            "orchestrator.run",
+            "import quorate.schemas.base, quorate.infra.object_store.blobs, quorate.compute.tensors",
+        ),
         (between_folders, "orchestrator.engine.loop", "from quorate.orchestrator.storage import lease"),
-        (between_folders, "orchestrator.cli.run", "from quorate.orchestrator.engine import loop"),
-        (towards_pixels, "workers.data.features", "from quorate.workers.models._base import Backbone"),
-        (at_home, "infra.redis_state", "import redis"),
-        (at_home, "workers.models._clip", "def f():\n    import open_clip"),
-        (lazily, "workers.models._clip", "def f():\n    import open_clip"),
-        (alone, "workers.models.tiny", "from quorate.workers.models._clip import FrozenClip"),
-        (alone, "workers.execution.worker", "from quorate.workers.methods import fedavg"),
-        (short, "infra.blobs", "a = 1\n" * 400),
-        (short, "infra.blobs", "def f():\n" + "    a = 1\n" * 39),
+        (between_folders, "cli.run", "from quorate.orchestrator.engine import loop"),
+        (at_home, "infra.state_store.redis_state", "import redis"),
+        (at_home, "models._clip", "def f():\n    import open_clip"),
+        (lazily, "models._clip", "def f():\n    import open_clip"),
+        (alone, "models.tiny", "from quorate.models._clip import FrozenClip"),
+        (alone, "workers.execution.worker", "from quorate.learning.methods import fedavg"),
+        (short, "infra.object_store.blobs", "a = 1\n" * 400),
+        (short, "infra.object_store.blobs", "def f():\n" + "    a = 1\n" * 39),
     ],
 )
 def test_a_rule_allows_what_is_right(rule: Rule, module: str, source: str) -> None:
@@ -295,13 +297,13 @@ import json, pkgutil, sys
 from pathlib import Path
 from quorate import infra, schemas
 for package in (schemas, infra):
-    for found in pkgutil.iter_modules(package.__path__, package.__name__ + "."):
-        if not any(server in found.name for server in ("celery", "redis", "s3")):
+    for found in pkgutil.walk_packages(package.__path__, package.__name__ + "."):
+        if not any(server in found.name for server in "celery redis s3 .access .formats .local .sites".split()):
             __import__(found.name)
 HEAVY = ("torch", "torchvision", "open_clip", "celery", "kombu", "redis", "minio", "numpy", "matplotlib")
 loaded = {"contracts": [m for m in HEAVY if m in sys.modules]}
 
-from quorate.orchestrator.cli import app as cli
+from quorate.cli import app as cli
 def command(*arguments):
     sys.argv = ["quorate", *arguments]
     try:
@@ -317,14 +319,14 @@ command("cache")
 loaded["modules"] = len(sys.modules)
 command("init", "photos")
 
-import quorate.orchestrator.api.launcher, quorate.orchestrator.run
+import quorate.orchestrator.launching.launcher, quorate.orchestrator.run
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 made = plan(read_experiment(Path(DEMO)))
-from quorate.workers.plugins import names, plugin_class
+from quorate.infra.plugins import names, plugin_class
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 loaded["plugins"] = [plugin_class(f, n).__name__ for f in FAMILIES.values() for n in names(f)]
-import torch, quorate.workers.layers
-quorate.workers.layers.random_linear(2, 2, torch.Generator())
+import torch, quorate.learning.layers
+quorate.learning.layers.random_linear(2, 2, torch.Generator())
 loaded["orchestrator"] = [m for m in ("torch", "sympy", "open_clip", "celery", "redis", "minio") if m in sys.modules]
 print(json.dumps(loaded), file=sys.stderr)
 """

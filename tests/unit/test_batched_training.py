@@ -12,17 +12,18 @@ import torch
 from torch import nn
 from torch.nn import functional
 
+from quorate.compute import device
+from quorate.compute.tensors import Tensors, generator
+from quorate.learning import local
+from quorate.learning.adapters.gate import AttentionGate
+from quorate.learning.adapters.linear import LinearHead
+from quorate.learning.adapters.residual import Bottleneck
+from quorate.learning.batched_training import Fitted, cross_entropy, fit_many
+from quorate.learning.local import Fit, LocalMethod
+from quorate.learning.method import Client, Examples, Update
+from quorate.learning.setting import Setting
+from quorate.learning.training import PADDING, Penalty, Recipe, contrastive, fit
 from quorate.schemas.messages import ALL
-from quorate.workers import device, local
-from quorate.workers.adapters.gate import AttentionGate
-from quorate.workers.adapters.linear import LinearHead
-from quorate.workers.adapters.residual import Bottleneck
-from quorate.workers.batched_training import Fitted, cross_entropy, fit_many
-from quorate.workers.local import Fit, LocalMethod
-from quorate.workers.method import Client, Examples, Update
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors, generator
-from quorate.workers.training import PADDING, Penalty, Recipe, contrastive, fit
 from tests.support.toys import client, examples, setting
 
 SIZES = (70, 1, 32, 33, 5, 64, 40, 0)
@@ -157,9 +158,9 @@ def test_the_loss_of_clients_together_is_torchs() -> None:
 def test_training_together_does_not_import_sympy() -> None:
     program = """
 import sys, torch
-from quorate.workers.batched_training import fit_many
-from quorate.workers.method import Examples
-from quorate.workers.training import Recipe
+from quorate.learning.batched_training import fit_many
+from quorate.learning.method import Examples
+from quorate.learning.training import Recipe
 part = Examples(torch.ones(4, 3), torch.tensor([0, 1, 0, 1]))
 fit_many(torch.nn.Linear(3, 2), [part, part], Recipe(), [torch.Generator(), torch.Generator()])
 print("sympy" in sys.modules)

@@ -13,7 +13,7 @@ from benchmarks.gpu import Card, Rate, line, measure, section
 from benchmarks.machine import here
 from benchmarks.tower import parts
 from quorate import __version__
-from quorate.workers.training import Recipe
+from quorate.learning.training import Recipe
 from scripts import bench_gpu
 from tests.support.simulated_gpu import CUDA, simulated_gpu
 from tests.support.toys import paint

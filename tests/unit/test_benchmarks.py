@@ -35,13 +35,13 @@ from benchmarks.chaos_and_soak import Chaos, Injection, Series
 from benchmarks.claims import CLAIMS
 from benchmarks.machine import here
 from benchmarks.studies import ca2fl, cvlc
+from quorate.compute.tensors import generator
+from quorate.learning.adapters.gate import AttentionGate
+from quorate.learning.method import Examples
+from quorate.learning.training import fit
+from quorate.models.tiny import Tiny
 from quorate.schemas.messages import ALL
 from quorate.schemas.run_records import Event
-from quorate.workers.adapters.gate import AttentionGate
-from quorate.workers.method import Examples
-from quorate.workers.models.tiny import Tiny
-from quorate.workers.tensors import generator
-from quorate.workers.training import fit
 from tests.support.toys import ToyBackbone
 
 

@@ -15,17 +15,17 @@ import pytest
 import torch
 from PIL import Image
 
-from quorate.orchestrator.cli.app import quorate
+from quorate.cli.app import quorate
+from quorate.data.splitting.owners import read_owners
+from quorate.learning.adapters.lora import Lora
+from quorate.learning.inference.adapter_file import read_adapter
+from quorate.models import _export
 from quorate.orchestrator.experiment import starting_model
-from quorate.orchestrator.export import bundle, model_card
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.run_folder import read_report
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
-from quorate.workers.adapters.lora import Lora
-from quorate.workers.data.owners import read_owners
-from quorate.workers.inference.adapter_file import read_adapter
-from quorate.workers.models import _export
+from quorate.use.export import bundle, model_card
 from tests.support import embedded
 from tests.support.card_data import DESCRIBED, event, told
 from tests.support.dicom_files import dicom

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from quorate.infra.celery_app import make_app
-from quorate.infra.celery_transport import Transport
+from quorate.infra.queues.celery_transport import Transport
 
 
 @pytest.mark.parametrize(

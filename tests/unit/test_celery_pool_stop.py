@@ -9,7 +9,7 @@ PROGRAM = """
 from contextlib import suppress
 from celery import Celery
 from kombu.asynchronous import Hub, set_event_loop
-from quorate.infra.celery_pool import Pool
+from quorate.infra.queues.celery_pool import Pool
 
 app, hub = Celery(), set_event_loop(Hub())
 pool = Pool(2, app=app, threads=False, initargs=(app, "pool@test"))

@@ -7,8 +7,8 @@ import pytest
 import yaml
 from PIL import Image
 
-from quorate.orchestrator.api import findings
-from quorate.orchestrator.cli.app import quorate
+from quorate.api import findings
+from quorate.cli.app import quorate
 from tests.support.capabilities import needs_raw_names
 from tests.support.toys import paint
 

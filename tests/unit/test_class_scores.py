@@ -8,12 +8,12 @@ from pydantic import ValidationError
 from sklearn import metrics
 from sklearn.metrics import f1_score, precision_score, recall_score, roc_auc_score
 
-from quorate.infra.celery_bus import SENDER
-from quorate.schemas.benefit import Baselines
-from quorate.schemas.class_scores import Predictions, add_up, class_scores, macro, thresholds
+from quorate.infra.queues.celery_bus import SENDER
 from quorate.schemas.messages import ClientResult, Manifest, to_loop
-from quorate.workers.execution import predictions
-from quorate.workers.execution.predictions import count_predictions
+from quorate.schemas.scores.benefit import Baselines
+from quorate.schemas.scores.class_scores import Predictions, add_up, class_scores, macro, thresholds
+from quorate.workers.scoring import predictions
+from quorate.workers.scoring.predictions import count_predictions
 
 NAMES = ("ant", "bee", "cow", "dog")
 

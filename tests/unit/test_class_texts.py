@@ -7,10 +7,11 @@ import pytest
 import torch
 import yaml
 
-from quorate.orchestrator.api.functions import read
-from quorate.schemas import experiment
-from quorate.schemas.base import Choice
-from quorate.workers.class_texts import (
+from quorate.api.functions import read
+from quorate.data.encoding.features import Features
+from quorate.data.shapes.things import THINGS
+from quorate.infra.plugins import load, with_defaults
+from quorate.learning.class_texts import (
     REAL_CLIP,
     ClassCheck,
     CutPrompt,
@@ -19,18 +20,17 @@ from quorate.workers.class_texts import (
     join_quoted,
     names_without_words,
 )
-from quorate.workers.data.features import Features
-from quorate.workers.data.shapes.things import THINGS
-from quorate.workers.models import _clip
-from quorate.workers.models._base import Backbone
-from quorate.workers.models._clip import is_cut
-from quorate.workers.plugins import load, with_defaults
-from quorate.workers.setting import agree
+from quorate.learning.setting import agree
+from quorate.models import _clip
+from quorate.models._base import Backbone
+from quorate.models._clip import is_cut
+from quorate.schemas import experiment
+from quorate.schemas.base import Choice
 
 
 @pytest.fixture(scope="module")
 def features(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Features]:
-    yield Features(load("quorate.workers.models", Choice(name="tiny")), tmp_path_factory.mktemp("cache"))
+    yield Features(load("quorate.models", Choice(name="tiny")), tmp_path_factory.mktemp("cache"))
 
 
 def _checked(
@@ -46,7 +46,7 @@ def _checked(
     )
     fingerprint = features.backbone.fingerprint
     setting = agree(experiment.Setting(experiment=asked, classes=classes, fingerprint=fingerprint), features)
-    return check_classes(setting, load("quorate.workers.methods", asked.method), features.backbone)
+    return check_classes(setting, load("quorate.learning.methods", asked.method), features.backbone)
 
 
 def test_the_things_of_the_demo_are_told_apart(features: Features) -> None:
@@ -63,7 +63,7 @@ def test_words_that_the_bundled_clip_does_not_know_are_refused_with_the_line_tha
 
 def test_the_line_that_chooses_a_real_clip_is_one_of_an_experiment() -> None:
     model = read({"sites": ["a"], "method": "fedclip", **yaml.safe_load(REAL_CLIP)}, None, {}).model
-    assert load("quorate.workers.models", model.backbone).params.repo == "google/siglip-base-patch16-224"
+    assert load("quorate.models", model.backbone).params.repo == "google/siglip-base-patch16-224"
 
 
 @pytest.mark.parametrize(
@@ -127,7 +127,7 @@ def test_a_run_whose_texts_are_kept_builds_no_model_to_look_at_them(
     features: Features, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _checked(features, *THINGS)
-    again = Features(load("quorate.workers.models", Choice(name="tiny")), features.cache.folder)
+    again = Features(load("quorate.models", Choice(name="tiny")), features.cache.folder)
     monkeypatch.setattr(_clip, "library", None)
     assert _checked(again, *THINGS) == ClassCheck(None, ())
 
@@ -137,7 +137,7 @@ ROOM = 22
 
 @pytest.fixture(scope="module")
 def tiny() -> Any:
-    return load("quorate.workers.models", Choice(name="tiny"))
+    return load("quorate.models", Choice(name="tiny"))
 
 
 def test_a_text_that_fits_exactly_is_read_to_its_end(tiny: Any) -> None:

@@ -10,15 +10,15 @@ import numpy as np
 import pytest
 import torch
 
+from quorate.compute.tensors import Tensors, fingerprint, metadata, pack, unpack
+from quorate.data.splitting.owners import read_owners
+from quorate.learning.inference import classifier as module
+from quorate.learning.inference.adapter_file import LARGEST, of_group, read_adapter
+from quorate.learning.inference.classifier import Probabilities, Unreadable, classifier
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, PluginError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.owners import read_owners
-from quorate.workers.inference import classifier as module
-from quorate.workers.inference.adapter_file import LARGEST, of_group, read_adapter
-from quorate.workers.inference.classifier import Probabilities, Unreadable, classifier
-from quorate.workers.tensors import Tensors, fingerprint, metadata, pack, unpack
 from tests.support import embedded
 from tests.support.toys import experiment, paint
 

@@ -14,15 +14,15 @@ import pytest
 import yaml
 
 from quorate import __version__
+from quorate.compute.tensors import metadata
+from quorate.infra.plugins import names
 from quorate.orchestrator.experiment import plugin_list
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.schemas.comparison import Comparison
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.comparison import Comparison
+from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
-from quorate.schemas.timeline import RunTimeline, TimelineRound
-from quorate.workers.plugins import names
-from quorate.workers.tensors import metadata
 from tests.support.command_line import Quorate, Said, clean_environment, file, images, quorate
 from tests.support.toys import ToyBackbone
 

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.bus import LONGEST_S
 from quorate.infra.celery_app import VISIBILITY_S
-from quorate.infra.celery_bus import KILL_AFTER_S
 from quorate.infra.local.free_ports import free_port
+from quorate.infra.queues.bus import LONGEST_S
+from quorate.infra.queues.celery_bus import KILL_AFTER_S
 from tests.support.capabilities import needs_case
 from tests.support.command_line import Quorate, Said, file, images, quorate
 

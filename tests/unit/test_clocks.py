@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.infra.clock import VirtualClock, WallClock
-from quorate.infra.stream import FileStream
+from quorate.infra.state_store.stream import FileStream
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import run_folder

@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from quorate.orchestrator.discovery.check import close_pairs
-from quorate.orchestrator.discovery.check.close_pairs import closest_pairs
-from quorate.workers.data.images import NO_DOMAIN, Images, build_images
-from quorate.workers.pixels import image_files
+from quorate.data.images import NO_DOMAIN, Images, build_images
+from quorate.discovery.check import close_pairs
+from quorate.discovery.check.close_pairs import closest_pairs
+from quorate.pixels import image_files
 from tests.support.alike_images import bursts, listed, scene
 
 

@@ -4,7 +4,7 @@ import pytest
 import torch
 from sklearn.cluster import KMeans
 
-from quorate.workers.methods._clustering import (
+from quorate.learning.methods._clustering import (
     Basis,
     cluster,
     limit_outliers,

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import BlobError, BlobExists

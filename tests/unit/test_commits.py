@@ -6,7 +6,10 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.infra.blobs import FileBlobs
+from quorate.compute.tensors import Tensors
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.learning.method import Traits
+from quorate.learning.pipeline import Label, write_update
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
 from quorate.orchestrator.engine.run_state import RunState
@@ -19,9 +22,6 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import BlobError, BlobExists, BlobMissing
 from quorate.schemas.messages import ALL, BlobRef, Description, Manifest, Split
 from quorate.schemas.run_records import Accepted, Commit, Event, Final, Held, LedgerEntry, OpenTask, Round
-from quorate.workers.method import Traits
-from quorate.workers.pipeline import Label, write_update
-from quorate.workers.tensors import Tensors
 from tests.support.toys import experiment
 
 RUN = "r"

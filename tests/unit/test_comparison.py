@@ -7,14 +7,14 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from quorate.orchestrator.cli.multi_seed import MAX_SEEDS, parse_seeds
-from quorate.orchestrator.reports.comparison import compare, round_mode
-from quorate.orchestrator.reports.comparison_text import print_comparison
-from quorate.orchestrator.reports.confidence_intervals import mean_interval
-from quorate.schemas._image_sets import digests
-from quorate.schemas.comparison import Comparison, Estimate
+from quorate.cli.multi_seed import MAX_SEEDS, parse_seeds
+from quorate.orchestrator.outcome.confidence_intervals import mean_interval
+from quorate.reports.comparison import compare, round_mode
+from quorate.reports.comparison_text import print_comparison
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Rounds
+from quorate.schemas.from_events._image_sets import digests
+from quorate.schemas.from_events.comparison import Comparison, Estimate
 from quorate.schemas.run_records import Event
 from quorate.schemas.splits import SplitRecord
 from tests.support.toys import experiment

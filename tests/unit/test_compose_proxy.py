@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.infra import presigned
+from quorate.infra.object_store import presigned
 
 SERVICES = {
     name: service

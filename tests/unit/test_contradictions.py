@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from quorate.orchestrator.reports._trust import sentences, trust_at
-from quorate.schemas.evaluations import Evaluations
+from quorate.orchestrator.outcome._trust import sentences, trust_at
+from quorate.schemas.from_events.evaluations import Evaluations
 from tests.support.card_data import SPLIT, event
 
 RIGHT = [[9, 1, 0], [1, 9, 0], [0, 0, 10]]

@@ -15,9 +15,9 @@ import pillow_heif
 import pytest
 from PIL import Image
 
-from quorate.orchestrator.export import decoding_copy
-from quorate.workers.pixels import image_files
-from quorate.workers.pixels.decoding import decode
+from quorate.pixels import image_files
+from quorate.pixels.decoding import decode
+from quorate.use.export import decoding_copy
 from tests.support.odd_images import Pixels, chunk, picture, png, saved, tiff
 
 RGB = picture()

@@ -11,9 +11,9 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from quorate.pixels.decoding_processes import DecodingProcesses, read_resized
+from quorate.pixels.image_transform import ImageTransform
 from quorate.schemas.errors import DataError
-from quorate.workers.pixels.decoding_processes import DecodingProcesses, read_resized
-from quorate.workers.pixels.image_transform import ImageTransform
 from tests.support.capabilities import can_create, needs_proc
 from tests.support.odd_images import png
 

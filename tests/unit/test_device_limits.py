@@ -9,9 +9,9 @@ import torch
 from PIL import Image
 from torch import nn
 
-from quorate.workers.inference.classifier import Classifier, Probabilities
-from quorate.workers.method import Examples
-from quorate.workers.training import logits_of
+from quorate.learning.inference.classifier import Classifier, Probabilities
+from quorate.learning.method import Examples
+from quorate.learning.training import logits_of
 from tests.support.worker_bench import Bench
 
 

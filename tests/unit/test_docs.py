@@ -11,9 +11,11 @@ import pytest
 import torch
 import yaml
 
+from quorate.cli.app import quorate
 from quorate.infra.formats.yaml_files import Document
+from quorate.infra.plugins import about, load, names, plugin_class
 from quorate.infra.settings import PREFIX, Settings
-from quorate.orchestrator.cli.app import quorate
+from quorate.learning.method import Method, Update
 from quorate.orchestrator.experiment import key_list, plugin_list
 from quorate.orchestrator.experiment.loader import parse_experiment, plan, read_experiment
 from quorate.orchestrator.experiment.parameters import parameters
@@ -24,14 +26,12 @@ from quorate.schemas.base import Choice
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import parse
-from quorate.workers.method import Method, Update
-from quorate.workers.plugins import about, load, names, plugin_class
 from scripts import plugin_pages, reference_pages
 from tests.support import embedded
 from tests.support.toys import client, experiment, paint, setting
 
 ROOT = Path(__file__).parents[2]
-PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("workers/**/*.md")])
+PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("quorate/models/**/*.md")])
 IDS = [str(p.relative_to(ROOT)) for p in PAGES]
 
 

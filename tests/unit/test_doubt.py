@@ -10,23 +10,23 @@ from scipy.stats import binom
 from torch.nn import functional
 
 from benchmarks.photos.doubt import membership
+from quorate.compute.tensors import generator
+from quorate.learning.inference._familiar import distance_of, outline
+from quorate.learning.inference._flags import Flags
+from quorate.learning.inference._temperature import confidence
 from quorate.orchestrator.engine.update_checks import _impossible_doubt
-from quorate.orchestrator.export import _card_limits
-from quorate.orchestrator.reports._doubt import sentences
-from quorate.schemas import _doubt
-from quorate.schemas._doubt import Confidence, Doubt, Margins, PooledDoubt
-from quorate.schemas._reliability import ReportedDoubt
+from quorate.reports._doubt import sentences
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
-from quorate.schemas.evaluations import Evaluations
+from quorate.schemas.from_events._reliability import ReportedDoubt
+from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import ClientResult, Description, Manifest, Split, to_loop
 from quorate.schemas.run_records import Event, OpenTask
-from quorate.workers.execution._doubt_sums import _bins, _margins
-from quorate.workers.execution.owner_scores import Scored
-from quorate.workers.inference._familiar import distance_of, outline
-from quorate.workers.inference._flags import Flags
-from quorate.workers.inference._temperature import confidence
-from quorate.workers.tensors import generator
+from quorate.schemas.scores import _doubt
+from quorate.schemas.scores._doubt import Confidence, Doubt, Margins, PooledDoubt
+from quorate.use.export import _card_limits
+from quorate.workers.scoring._doubt_sums import _bins, _margins
+from quorate.workers.scoring.owner_scores import Scored
 
 
 def honest(images, seed=0, spread=4.0):

@@ -8,21 +8,21 @@ import pytest
 import torch
 from pydantic import ValidationError
 
+from quorate.compute.tensors import generator
+from quorate.data.splitting._shared_groups import Overlap, overlaps
+from quorate.learning.linear.personal_model import adapt
 from quorate.orchestrator.engine.update_checks import _impossible_doubt
-from quorate.orchestrator.reports._doubt import details, sentences
-from quorate.orchestrator.use.scoring.scores import Answers, calibration, scores
-from quorate.schemas import _doubt
-from quorate.schemas._doubt import PooledDoubt
-from quorate.schemas._reliability import ReportedDoubt
-from quorate.schemas.evaluations import Evaluations
+from quorate.reports._doubt import details, sentences
+from quorate.schemas.from_events._reliability import ReportedDoubt
+from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import ClientResult, Description, Manifest, Split, to_loop
 from quorate.schemas.run_records import Event, OpenTask
-from quorate.workers.data._shared_groups import Overlap, overlaps
-from quorate.workers.execution._doubt_sums import _bins, _pooled
-from quorate.workers.execution._pairing import grouped_pairs
-from quorate.workers.execution.owner_scores import Evaluation, Scored
-from quorate.workers.linear.personal_model import adapt
-from quorate.workers.tensors import generator
+from quorate.schemas.scores import _doubt
+from quorate.schemas.scores._doubt import PooledDoubt
+from quorate.use.scoring.scores import Answers, calibration, scores
+from quorate.workers.scoring._doubt_sums import _bins, _pooled
+from quorate.workers.scoring._pairing import grouped_pairs
+from quorate.workers.scoring.owner_scores import Evaluation, Scored
 
 SIZES = {
     "one": lambda patients, _: torch.ones(patients).long(),

@@ -8,11 +8,11 @@ from rich.console import Console
 
 import quorate
 from quorate.infra.clock import VirtualClock
+from quorate.learning.method import Method
 from quorate.orchestrator.engine.encoding import MOST_PUBLIC, TASKS, encode_images
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.schemas.messages import Description, Manifest, Split
 from quorate.schemas.run_records import Event, OpenTask
-from quorate.workers.method import Method
 from tests.support.toys import experiment, paint
 from tests.support.worker_bench import Bench
 

@@ -7,13 +7,13 @@ import pytest
 import structlog
 import torch
 
-from quorate.orchestrator.api import encoding_time
+from quorate.api import encoding_time
+from quorate.data.encoding import encoding_progress, features
+from quorate.data.encoding.encoding_progress import Step
+from quorate.data.encoding.features import Features
+from quorate.data.splitting.owners import read_owners
 from quorate.orchestrator.monitoring.encoding_line import EncodingLine
 from quorate.schemas.events import AnsweredEvent, DescribedEvent
-from quorate.workers.data import encoding_progress, features
-from quorate.workers.data.encoding_progress import Step
-from quorate.workers.data.features import Features
-from quorate.workers.data.owners import read_owners
 from quorate.workers.execution.cache_filler import CacheFiller
 from tests.support.toys import TOY, ToyBackbone, experiment, paint
 

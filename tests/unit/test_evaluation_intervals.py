@@ -7,8 +7,8 @@ import pytest
 from scipy.stats import binomtest
 from sklearn import metrics
 
-from quorate.orchestrator.use.scoring import intervals
-from quorate.orchestrator.use.scoring.scores import Answers, calibration, confusion, mistakes, scores
+from quorate.use.scoring import intervals
+from quorate.use.scoring.scores import Answers, calibration, confusion, mistakes, scores
 
 DRAWS = 400
 """With a true coverage of 95 %, the share of so many intervals that hold is above 92 % in 99.6 % of all seeds."""

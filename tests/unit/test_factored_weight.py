@@ -6,8 +6,8 @@ import torch
 from torch import nn
 from torch.func import functional_call
 
-from quorate.workers.adapters._factored_weight import FactoredWeight
-from quorate.workers.tensors import generator
+from quorate.compute.tensors import generator
+from quorate.learning.adapters._factored_weight import FactoredWeight
 
 
 class Attention(nn.MultiheadAttention):

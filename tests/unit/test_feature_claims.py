@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.workers.data.feature_cache import claims
-from quorate.workers.data.feature_cache.claims import SILENT_S, EncodingClaims
-from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
+from quorate.data.feature_cache import claims
+from quorate.data.feature_cache.claims import SILENT_S, EncodingClaims
+from quorate.data.feature_cache.sqlite_store import SqliteStore
 
 
 @pytest.fixture

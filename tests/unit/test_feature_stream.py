@@ -10,15 +10,15 @@ import pytest
 import torch
 from PIL import Image
 
+from quorate.data.encoding import features
+from quorate.data.encoding.features import Features
+from quorate.data.encoding.lazy_images import pixel_stream
+from quorate.data.encoding.prefetch import prefetch
+from quorate.infra.plugins import load
+from quorate.learning.inference._from_bytes import answers_to_pixels, pixels_of
+from quorate.models import _block_statistics
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
-from quorate.workers.data import features
-from quorate.workers.data.features import Features
-from quorate.workers.data.lazy_images import pixel_stream
-from quorate.workers.data.prefetch import prefetch
-from quorate.workers.inference._from_bytes import answers_to_pixels, pixels_of
-from quorate.workers.models import _block_statistics
-from quorate.workers.plugins import load
 from tests.support.serving import coloured, opened, run, trained  # noqa: F401
 from tests.support.simulated_gpu import simulated_gpu
 from tests.support.toys import ToyBackbone, paint
@@ -42,7 +42,7 @@ def toy(cache):
 
 
 def tiny(cache):
-    return Features(load("quorate.workers.models", Choice(name="tiny")), cache)
+    return Features(load("quorate.models", Choice(name="tiny")), cache)
 
 
 @pytest.mark.parametrize("chunk", [1, 2, 5, 256])

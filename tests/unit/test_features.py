@@ -17,15 +17,15 @@ import structlog
 import torch
 from PIL import Image
 
+from quorate.data.encoding import features, prefetch
+from quorate.data.encoding.encoding_progress import REPORT_EVERY_S, EncodingRate, Step, report, reporting_to
+from quorate.data.encoding.features import Features
+from quorate.data.feature_cache import claims
+from quorate.data.feature_cache.sqlite_store import SqliteStore
+from quorate.infra.plugins import load
+from quorate.pixels.image_files import decode, read
 from quorate.schemas.base import Choice, digest
 from quorate.schemas.errors import DataError, StoreError
-from quorate.workers.data import features, prefetch
-from quorate.workers.data.encoding_progress import REPORT_EVERY_S, EncodingRate, Step, report, reporting_to
-from quorate.workers.data.feature_cache import claims
-from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
-from quorate.workers.data.features import Features
-from quorate.workers.pixels.image_files import decode, read
-from quorate.workers.plugins import load
 from tests.support.capabilities import needs_proc
 from tests.support.odd_images import picture, png, saved
 from tests.support.toys import ToyBackbone, paint
@@ -48,7 +48,7 @@ def _file(cache: Path) -> Path:
 def test_many_files_are_decoded_in_other_processes_with_the_same_features(
     tmp_path: Path, paths: list[Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    tiny = load("quorate.workers.models", Choice(name="tiny"))
+    tiny = load("quorate.models", Choice(name="tiny"))
     here = Features(tiny, tmp_path / "here").images(paths)
     monkeypatch.setattr(features, "MANY_FILES", len(paths))
     monkeypatch.setattr(os, "cpu_count", lambda: 3)
@@ -60,7 +60,7 @@ def test_many_files_are_decoded_in_other_processes_with_the_same_features(
 def test_on_two_cores_threads_decode_many_files(
     tmp_path: Path, paths: list[Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    tiny = load("quorate.workers.models", Choice(name="tiny"))
+    tiny = load("quorate.models", Choice(name="tiny"))
     few = Features(tiny, tmp_path / "few").images(paths)
     monkeypatch.setattr(features, "MANY_FILES", len(paths))
     monkeypatch.setattr(os, "cpu_count", lambda: 2)
@@ -159,7 +159,7 @@ def test_the_next_images_are_decoded_while_these_are_encoded(
 def test_threads_leave_no_trace(
     tmp_path: Path, paths: list[Path], monkeypatch: pytest.MonkeyPatch, hands: int, threads: int
 ) -> None:
-    tiny = load("quorate.workers.models", Choice(name="tiny"))
+    tiny = load("quorate.models", Choice(name="tiny"))
     expected = torch.cat([tiny.encode_images(tiny.preprocess(decode(p, read(p)))[None]) for p in paths]).half()
     monkeypatch.setattr(features, "MAX_CHUNK", 5)
     monkeypatch.setattr(prefetch, "MAX_DECODERS", hands)
@@ -388,7 +388,7 @@ ENCODE = """
 import sys
 from pathlib import Path
 from tests.support.toys import ToyBackbone
-from quorate.workers.data import features
+from quorate.data import features
 features.MAX_CHUNK = 2
 paths = sorted(Path(sys.argv[2]).rglob("*.png"))
 print("ready", flush=True)
@@ -432,7 +432,7 @@ ToyBackbone = Stuck
 """A process that is stopped with three chunks kept and the fourth and fifth its own to encode."""
 SOON = ENCODE.replace(
     "features.MAX_CHUNK = 2",
-    "features.MAX_CHUNK = 2\nfrom quorate.workers.data.feature_cache import claims\nclaims.SILENT_S = 4",
+    "features.MAX_CHUNK = 2\nfrom quorate.data.feature_cache import claims\nclaims.SILENT_S = 4",
 )
 
 
@@ -466,8 +466,8 @@ def test_each_image_is_encoded_once_although_one_of_three_processes_is_killed(
 WRITE = """
 import itertools, sys
 from pathlib import Path
-from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
-from quorate.workers.plugins import load
+from quorate.data.feature_cache.sqlite_store import SqliteStore
+from quorate.infra.plugins import load
 shelf = SqliteStore(Path(sys.argv[1]) / "x.sqlite")
 for i in itertools.count():
     shelf.write({f"{i}-{j}": bytes([i % 256]) * 4000 for j in range(20)})

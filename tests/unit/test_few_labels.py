@@ -4,9 +4,9 @@ import pytest
 import torch
 from torch.nn import functional
 
-from quorate.orchestrator.use.adapting.check import checked
-from quorate.workers.linear import few_labels, shared_ridge
-from quorate.workers.linear.few_labels import Labels, answers, fit
+from quorate.learning.linear import few_labels, shared_ridge
+from quorate.learning.linear.few_labels import Labels, answers, fit
+from quorate.use.adapting.check import checked
 
 CLASSES, DIM = 4, 40
 CENTRES = 3 * torch.eye(CLASSES + 1, DIM)

@@ -8,9 +8,9 @@ from unittest.mock import Mock
 import pytest
 
 import quorate
-from quorate.infra.file_locks import locked
-from quorate.infra.files import move_once, write_whole
-from quorate.infra.state import FileState
+from quorate.infra.disk.file_locks import locked
+from quorate.infra.disk.files import move_once, write_whole
+from quorate.infra.state_store.state import FileState
 from quorate.schemas.errors import LedgerError, StoreError
 from quorate.workers.governance.ledger import Ledger
 from tests.support.toys import experiment, paint

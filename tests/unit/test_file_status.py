@@ -9,16 +9,16 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
+from quorate.cli.app import quorate
+from quorate.data.reading.file_tree import is_folder
 from quorate.infra import settings
-from quorate.infra.blobs import FileBlobs
-from quorate.infra.file_status import exists, is_dir, is_file, matching
+from quorate.infra.disk.file_status import exists, is_dir, is_file, matching
 from quorate.infra.local.own_servers import OwnServers
 from quorate.infra.local.weed_volumes import repair_volumes
-from quorate.orchestrator.cli.app import quorate
-from quorate.orchestrator.reports.run_catalog import RunCatalog
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.storage._deletion import has_result, result_folders, stored_keys, unfinished_runs
+from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.errors import BlobError, DataError
-from quorate.workers.data.reading.file_tree import is_folder
 from quorate.workers.governance._run_files import private_state
 from quorate.workers.governance.approvals import Approvals
 from quorate.workers.governance.kept_results import KeptResults

@@ -13,14 +13,14 @@ import pytest
 import redis
 from click.testing import CliRunner
 
-from quorate.infra import redis_state
+from quorate.cli.app import quorate
+from quorate.cli.up_sites import Federation
 from quorate.infra.local.free_ports import free_port
 from quorate.infra.sites import _membership, gateway, joining
 from quorate.infra.sites._expiry import expiry_warning, served_until
 from quorate.infra.sites._moves import move_warning
 from quorate.infra.sites.invitation import Invitation, read_invitation
-from quorate.orchestrator.cli.app import quorate
-from quorate.orchestrator.cli.up_sites import Federation
+from quorate.infra.state_store import redis_state
 from quorate.schemas.errors import ConfigError, DataError, StoreUnavailable
 from quorate.workers.execution.site import check_site
 from tests.support.own_certificate import issue
@@ -118,7 +118,7 @@ def refusing(code: int, message: str) -> MagicMock:
 def test_a_certificate_out_of_date_is_an_outage_that_a_site_waits_for(
     north: Invitation, monkeypatch: pytest.MonkeyPatch, code: int, message: str
 ) -> None:
-    monkeypatch.setattr("quorate.infra.tls._ca", None)  # so that it is reset
+    monkeypatch.setattr("quorate.infra.network.tls._ca", None)  # so that it is reset
     for module in (joining, redis_state):
         monkeypatch.setattr(module, "client", lambda *_, **__: refusing(code, message))
     with pytest.raises(StoreUnavailable) as outage:

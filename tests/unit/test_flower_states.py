@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from celery.events.state import State
 
-from quorate.infra.bus import ORCHESTRATOR
-from quorate.infra.celery_flower import RUN_ENDED, TaskStates
+from quorate.infra.queues.bus import ORCHESTRATOR
+from quorate.infra.queues.celery_flower import RUN_ENDED, TaskStates
 from quorate.schemas.errors import ConfigError
 from tests.support.site_federation import command
 

@@ -5,14 +5,14 @@ from pathlib import Path
 
 import pytest
 
+from quorate.api.functions import init, read
+from quorate.infra import plugins
+from quorate.learning.method import Traits
 from quorate.orchestrator import run as runs
-from quorate.orchestrator.api.functions import init, read
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import keys
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
-from quorate.workers import plugins
-from quorate.workers.method import Traits
 from tests.support import embedded
 from tests.support.exact_method import Exact
 from tests.support.toys import experiment, paint
@@ -27,7 +27,7 @@ class Incremental(Exact):
 def test_every_method_is_one_word_in_what_init_writes_and_for_the_demo(tmp_path, monkeypatch) -> None:
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     written = init(paint(tmp_path / "images")) | {"model": "small"}
-    for method in plugins.names("quorate.workers.methods"):
+    for method in plugins.names("quorate.learning.methods"):
         changes = {"method": method, "public": "shapes"}
         plan(read(written | changes, None, {}))
         plan(read("demo", None, changes))

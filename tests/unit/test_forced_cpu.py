@@ -3,12 +3,13 @@
 import pytest
 import torch
 
+from quorate.compute import device
 from quorate.infra import settings
+from quorate.infra.plugins import load
+from quorate.learning import training_device
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, SettingsError
-from quorate.workers import celery_worker, device
-from quorate.workers.execution import training_device
-from quorate.workers.plugins import load
+from quorate.workers import celery_worker
 from tests.support.toys import experiment
 
 
@@ -22,7 +23,7 @@ def gpu(request, monkeypatch):
 
 
 def device_of_the_towers():
-    return load("quorate.workers.models", Choice(name="tiny")).device.type
+    return load("quorate.models", Choice(name="tiny")).device.type
 
 
 def test_an_ordinary_test_does_not_get_the_gpu(gpu):

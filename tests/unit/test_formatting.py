@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from rich.cells import cell_len
 from rich.console import Console
 
-from quorate.orchestrator.formatting import command_lines, print_error, print_note, print_warning, table, wrapped
+from quorate.infra.terminal.formatting import command_lines, print_error, print_note, print_warning, table, wrapped
 
 LONG = "university-hospital-of-the-northern-district-haematology-lab-0"
 

@@ -18,15 +18,15 @@ from timm.models import VisionTransformer as TimmViT
 from torch import nn
 
 import quorate
+from quorate.compute.tensors import generator
+from quorate.data.encoding.features import Features
+from quorate.learning.adapters import _activation_cache
+from quorate.learning.adapters._activation_cache import ActivationCache
+from quorate.learning.adapters._frozen_blocks import block_names
+from quorate.learning.adapters.lora import Lora
+from quorate.learning.method import Examples
+from quorate.learning.training import Recipe, fit
 from quorate.schemas.errors import ConfigError
-from quorate.workers.adapters import _activation_cache
-from quorate.workers.adapters._activation_cache import ActivationCache
-from quorate.workers.adapters._frozen_blocks import block_names
-from quorate.workers.adapters.lora import Lora
-from quorate.workers.data.features import Features
-from quorate.workers.method import Examples
-from quorate.workers.tensors import generator
-from quorate.workers.training import Recipe, fit
 from tests.support.simulated_gpu import CUDA, simulated_gpu
 from tests.support.toys import TOY, experiment, paint, setting
 

@@ -10,14 +10,14 @@ from timm.models.vision_transformer import VisionTransformer
 from torch import nn
 from torch.utils._python_dispatch import TorchDispatchMode
 
-from quorate.workers import device
-from quorate.workers.data.features import Features
-from quorate.workers.models import _any_batch, _packed
-from quorate.workers.models._packed import packed
-from quorate.workers.models._reproducible import encode
-from quorate.workers.models.open_clip import OpenClip
-from quorate.workers.tensors import generator
-from quorate.workers.training import one_thread
+from quorate.compute import device
+from quorate.compute.tensors import generator
+from quorate.data.encoding.features import Features
+from quorate.learning.training import one_thread
+from quorate.models import _any_batch, _packed
+from quorate.models._packed import packed
+from quorate.models._reproducible import encode
+from quorate.models.open_clip import OpenClip
 from tests.support.narrow_clips import PIXELS, VISION, clip
 from tests.support.toys import paint
 

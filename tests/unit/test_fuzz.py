@@ -12,10 +12,14 @@ import pytest
 import torch
 from pydantic import ValidationError
 
-from quorate.infra.blobs import FileBlobs
+from quorate.compute.tensors import Tensors, pack, unpack
 from quorate.infra.clock import VirtualClock
-from quorate.infra.state import FileState
-from quorate.infra.stream import FileStream
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.state_store.state import FileState
+from quorate.infra.state_store.stream import FileStream
+from quorate.learning.codecs.raw import Raw
+from quorate.learning.method import State
+from quorate.learning.pipeline import Label, write_update
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.update_checks import MAX_WEIGHT, MIN_WEIGHT, admit
@@ -28,11 +32,7 @@ from quorate.schemas.base import canonical, digest
 from quorate.schemas.decisions import Asked, read_entry
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Manifest, Rejected, TaskFailure
 from quorate.schemas.run_records import Commit, Event, OpenTask
-from quorate.workers.codecs.raw import Raw
 from quorate.workers.execution.worker import Worker
-from quorate.workers.method import State
-from quorate.workers.pipeline import Label, write_update
-from quorate.workers.tensors import Tensors, pack, unpack
 from tests.support.call_counts import at_most_calls
 from tests.support.mutations import mutants, noise
 from tests.support.toys import Office, ToyBackbone, experiment, paint

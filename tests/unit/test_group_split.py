@@ -11,19 +11,19 @@ import pytest
 from PIL import Image
 from structlog.testing import capture_logs
 
+from quorate.data.image_contents import short_hash
+from quorate.data.images import Images, Indices, read_folder
+from quorate.data.splitting.owners import Owners, owners_of, read_images, read_owners
+from quorate.data.splitting.run_split import SiteRecords, Splitter
+from quorate.data.splitting.train_test_overlap import find_overlap
+from quorate.data.train_test_split import PARTS, complete_split
+from quorate.discovery.check.leak_checks import leak_warnings
 from quorate.infra.clock import VirtualClock
-from quorate.infra.state import FileState
-from quorate.infra.stream import FileStream
-from quorate.orchestrator.discovery.check.leak_checks import leak_warnings
+from quorate.infra.state_store.state import FileState
+from quorate.infra.state_store.stream import FileStream
 from quorate.schemas.base import Choice, Frozen, canonical
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data, Setting, SiteData
-from quorate.workers.data.image_contents import short_hash
-from quorate.workers.data.images import Images, Indices, read_folder
-from quorate.workers.data.owners import Owners, owners_of, read_images, read_owners
-from quorate.workers.data.run_split import SiteRecords, Splitter
-from quorate.workers.data.train_test_overlap import find_overlap
-from quorate.workers.data.train_test_split import PARTS, complete_split
 from quorate.workers.execution.run_data import RunData
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker

@@ -10,9 +10,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from huggingface_hub import constants, file_download
 
+from quorate.models._transformers import download
+from quorate.models.open_clip import OpenClip
 from quorate.schemas.errors import ConfigError
-from quorate.workers.models._transformers import download
-from quorate.workers.models.open_clip import OpenClip
 from tests.support.medical_clips import save_biomedclip
 
 NAME, COMMIT = "example/siglip", "a" * 40
@@ -110,7 +110,7 @@ def test_a_model_that_was_downloaded_by_its_commit_is_found_by_its_name(hub):
 
 
 def test_a_hub_that_never_answers_is_given_up(hub, monkeypatch):
-    monkeypatch.setattr("quorate.workers.models._transformers.ANSWER_S", 0.05)
+    monkeypatch.setattr("quorate.models._transformers.ANSWER_S", 0.05)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         monkeypatch.setattr(constants, "ENDPOINT", f"http://127.0.0.1:{silent.getsockname()[1]}")
         with pytest.raises(Exception, match="timed out"):

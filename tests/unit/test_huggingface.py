@@ -5,14 +5,14 @@ from typing import Any
 import datasets
 import pytest
 
+from quorate.data.images import Images
+from quorate.data.splitting.owners import read_owners
+from quorate.infra.plugins import load
 from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.schemas.base import Choice, digest
 from quorate.schemas.errors import ConfigError, DataError, PluginError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.images import Images
-from quorate.workers.data.owners import read_owners
-from quorate.workers.plugins import load
 from tests.support.toys import COLOURS, paint, parquet
 
 
@@ -28,7 +28,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def _images(cache: Path, **params: Any) -> Images:
-    images: Images = load("quorate.workers.datasets", Choice(name="huggingface", params=params)).images(cache)
+    images: Images = load("quorate.data.datasets", Choice(name="huggingface", params=params)).images(cache)
     return images
 
 
@@ -171,7 +171,7 @@ def test_what_cannot_be_loaded_is_one_line(folder: Path, tmp_path: Path, params:
 def test_one_source_is_needed(tmp_path: Path) -> None:
     for params in ({}, {"name": "a/b", "folder": str(tmp_path)}):
         with pytest.raises(PluginError, match="either `name`"):
-            load("quorate.workers.datasets", Choice(name="huggingface", params=params))
+            load("quorate.data.datasets", Choice(name="huggingface", params=params))
 
 
 def test_without_the_library_it_says_what_to_install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

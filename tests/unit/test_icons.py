@@ -7,11 +7,11 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from quorate.data.datasets import icons
+from quorate.data.splitting.owners import Owner, read_owners
+from quorate.data.train_test_split import grouped
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.owners import Owner, read_owners
-from quorate.workers.data.train_test_split import grouped
-from quorate.workers.datasets import icons
 
 ROOT = Path(__file__).parents[2]
 

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from quorate.pixels import image_files
 from quorate.schemas.errors import DataError
-from quorate.workers.pixels import image_files
 
 
 @pytest.fixture

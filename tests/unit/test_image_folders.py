@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
+from quorate.data.images import read_folder
+from quorate.data.reading.class_folders import part_named
+from quorate.data.splitting.owners import Owners, read_owners
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.images import read_folder
-from quorate.workers.data.owners import Owners, read_owners
-from quorate.workers.data.reading.class_folders import part_named
 
 
 def _draw(root: Path, folders: Iterable[str], each: int = 5) -> Path:

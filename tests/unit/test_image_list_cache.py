@@ -8,8 +8,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from quorate.workers.data.image_list_cache import KEEP_S, ImageListCache
-from quorate.workers.data.images import Images
+from quorate.data.image_list_cache import KEEP_S, ImageListCache
+from quorate.data.images import Images
 
 
 def _list(*names: str) -> Images:

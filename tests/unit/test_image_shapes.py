@@ -6,9 +6,9 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from quorate.orchestrator.discovery.check.image_shapes import ShapeNotes, choose_fit, describe_shapes
+from quorate.discovery.check.image_shapes import ShapeNotes, choose_fit, describe_shapes
+from quorate.models.small import Small
 from quorate.schemas.experiment import Model
-from quorate.workers.models.small import Small
 from tests.support.dicom_files import dicom
 from tests.support.toys import TOY
 

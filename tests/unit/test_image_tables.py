@@ -8,13 +8,13 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from PIL import Image
 
+from quorate.data.images import NO_DOMAIN, read_folder
+from quorate.data.splitting.owners import Owners, read_owners
+from quorate.infra.plugins import load
+from quorate.pixels.decoding import MAX_FILE_SIZE
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.images import NO_DOMAIN, read_folder
-from quorate.workers.data.owners import Owners, read_owners
-from quorate.workers.pixels.decoding import MAX_FILE_SIZE
-from quorate.workers.plugins import load
 from tests.support.reading import read_table
 from tests.support.toys import paint, table
 from tests.support.workbooks import workbook
@@ -86,7 +86,7 @@ def test_what_other_programs_write_is_understood(root: Path, monkeypatch: pytest
 
 def test_columns_may_have_other_names_or_be_none_of_ours(root: Path) -> None:
     file = _file(root, "Filename,Class,clients,split\na/1.png,cat,3,x\na/2.png,ant,5,y\n")
-    Csv = load("quorate.workers.datasets", Choice(name="csv", params={
+    Csv = load("quorate.data.datasets", Choice(name="csv", params={
         "file": file, "columns": {"path": "filename", "label": "Class", "client": None, "split": None},
     }))  # fmt: skip
     images = Csv.images(root)

@@ -4,10 +4,10 @@ import datasets
 import pytest
 from PIL import Image
 
+from quorate.data.image_list_cache import ImageListCache
+from quorate.data.splitting.owners import read_images
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.image_list_cache import ImageListCache
-from quorate.workers.data.owners import read_images
 
 LABELS = (("cat", "dog"), ("cat",), ())
 

@@ -8,7 +8,7 @@ import torch
 from open_clip.transform import PreprocessCfg, image_transform_v2
 from PIL import Image
 
-from quorate.workers.pixels.image_transform import ImageTransform
+from quorate.pixels.image_transform import ImageTransform
 
 OPENAI: dict[str, Any] = {
     "size": 32, "mean": (0.481, 0.457, 0.408), "std": (0.268, 0.261, 0.275),

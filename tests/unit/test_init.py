@@ -9,8 +9,8 @@ from click.testing import CliRunner
 from PIL import Image, ImageDraw
 
 import quorate
-from quorate.orchestrator.api.functions import read
-from quorate.orchestrator.cli.init import init
+from quorate.api.functions import read
+from quorate.cli.init import init
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.schemas.errors import ConfigError, DataError
 from tests.support.toys import paint

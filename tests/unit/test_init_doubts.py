@@ -10,11 +10,11 @@ from PIL import Image
 from pydicom import uid
 
 import quorate
-from quorate.orchestrator.cli.init import init
-from quorate.orchestrator.discovery.check.doubts import _is_misspelt
+from quorate.cli.init import init
+from quorate.data.image_copies import with_copies
+from quorate.data.splitting.owners import owners_of
+from quorate.discovery.check.doubts import _is_misspelt
 from quorate.schemas.errors import DataError
-from quorate.workers.data.image_copies import with_copies
-from quorate.workers.data.owners import owners_of
 from tests.support.layouts import answers, found, photos, table, texts
 from tests.support.scans import scans
 
@@ -194,7 +194,7 @@ def test_only_slips_and_plurals_are_other_spellings(one: str, other: str, is_sam
 def test_a_terminal_is_asked(monkeypatch: pytest.MonkeyPatch) -> None:
     photos("data/{p}{i}.png", p=[1, 2])
     table("data/labels.csv", "file,kind,room", "1{i}.png,cat,rcat", "2{i}.png,dog,rdog")
-    monkeypatch.setattr("quorate.orchestrator.cli.choosing.is_terminal", lambda: True)
+    monkeypatch.setattr("quorate.cli.choosing.is_terminal", lambda: True)
     done = CliRunner().invoke(init, ["data"], input="7\n2\n", catch_exceptions=False)
     assert "2. --column label=room\n   rcat, rdog\n" in done.stderr
     assert "classes: rcat, rdog" in Path("data.yaml").read_text()

@@ -9,8 +9,8 @@ import pytest
 from PIL import Image
 
 import quorate
+from quorate.data.splitting.owners import read_owners
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.workers.data.owners import read_owners
 from quorate.workers.execution.site import read_site
 from tests.support.layouts import expand, found, masks, photos, roles_shown, run_init, table, texts
 

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
+from quorate.cli import _init_for_sites
+from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.sites.address import FILE, PublicAddress
 from quorate.infra.sites.calls import MAX_BYTES
-from quorate.orchestrator.cli import _init_for_sites
-from quorate.orchestrator.discovery.show.joint_experiment import joint_experiment
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.schemas.errors import ConfigError
 from tests.support.site_federation import command

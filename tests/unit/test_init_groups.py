@@ -10,13 +10,13 @@ from click.testing import CliRunner
 from PIL import Image
 
 import quorate
-from quorate.orchestrator.cli.data import data
-from quorate.orchestrator.discovery.check.group_advice import SIGNS
+from quorate.cli.data import data
+from quorate.data.findings import Finding
+from quorate.data.reading.group_rules import NamePattern
+from quorate.data.splitting.owners import read_images
+from quorate.discovery.check.group_advice import SIGNS
 from quorate.schemas.errors import DataError, PluginError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.findings import Finding
-from quorate.workers.data.owners import read_images
-from quorate.workers.data.reading.group_rules import NamePattern
 from tests.support.layouts import Found, found, photos, table
 from tests.support.scans import scans
 

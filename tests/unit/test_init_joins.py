@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 from pydantic import ValidationError
 
-from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.use.labelled.source import read_labelled
-from quorate.orchestrator.use.scoring.columns import _texts
+from quorate.data.datasets.folder import Folder
+from quorate.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.workers.datasets.folder import Folder
+from quorate.use.labelled.source import read_labelled
+from quorate.use.scoring.columns import _texts
 from tests.support.layouts import Found, answers, expand, found, photos, table, texts
 
 PETS = ("cat", "dog")

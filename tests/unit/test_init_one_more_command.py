@@ -12,11 +12,11 @@ from click.testing import CliRunner
 from PIL import Image, ImageOps
 
 import quorate
-from quorate.orchestrator.cli.init import init
-from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.use.labelled.source import read_labelled
+from quorate.cli.init import init
+from quorate.data.reading.image_index import ImageIndex
+from quorate.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.workers.data.reading.image_index import ImageIndex
+from quorate.use.labelled.source import read_labelled
 from tests.support.layouts import Found, answers, found, photos, table, texts
 
 
@@ -88,7 +88,7 @@ def test_python_writes_the_page_of_a_question_if_it_is_wanted() -> None:
 
 def test_enter_keeps_the_classes_that_were_shown(monkeypatch: pytest.MonkeyPatch) -> None:
     photos("data/{p}_{c}_{i}.png")
-    monkeypatch.setattr("quorate.orchestrator.cli.choosing.is_terminal", lambda: True)
+    monkeypatch.setattr("quorate.cli.choosing.is_terminal", lambda: True)
     result = CliRunner().invoke(init, ["data"], input="3\n\n\nname:1\n\n", catch_exceptions=False)
     assert "in a script: --role class=name:2 --role group=name:1" in result.stderr
     assert "60 images in 6 groups" in result.stdout
@@ -146,7 +146,7 @@ def test_copies_across_the_split_and_in_two_classes_are_counted(monkeypatch: pyt
     assert result.paths("tested copies") == ["test/cat/a.bmp", "test/cat/b.bmp"]
     assert "tested copies" not in result.following("tested copies").kinds
     assert result.paths("two classes") == ["train/cat/2.bmp", "train/dog/c.bmp"]
-    monkeypatch.setattr("quorate.orchestrator.discovery.twins.MOST_READ", 7000)  # two files
+    monkeypatch.setattr("quorate.discovery.twins.MOST_READ", 7000)  # two files
     assert "at least 1 " in _with().finding("tested copies").text
 
 

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 import quorate
+from quorate.infra import plugins
 from quorate.schemas.errors import ConfigError
-from quorate.workers import plugins
 from tests.support.layouts import found, photos, roles_shown, run_init, table
 
 NEED_PUBLIC = {"feddf", "fedmd", "perada"}
@@ -35,7 +35,7 @@ def test_a_warning_that_a_role_can_cure_lists_the_fields():
 
 @pytest.mark.slow
 @pytest.mark.sample(4)
-@pytest.mark.parametrize("method", sorted({*plugins.names("quorate.workers.methods")} - NEED_PUBLIC))
+@pytest.mark.parametrize("method", sorted({*plugins.names("quorate.learning.methods")} - NEED_PUBLIC))
 def test_each_method_gets_a_file_that_passes_the_check(method):
     e = found("data", "--method", method).experiment
     of_logistic = (e.model.inner_blocks, e.rounds.tolerance, "use_all_labels" in Path("e.yaml").read_text())

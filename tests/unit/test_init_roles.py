@@ -7,9 +7,9 @@ import pytest
 from click.testing import CliRunner
 
 import quorate
-from quorate.orchestrator.cli.init import init
+from quorate.cli.init import init
+from quorate.data.splitting.owners import read_images
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.workers.data.owners import read_images
 from quorate.workers.execution.site import read_site
 from tests.support.layouts import Found, answers, expand, found, photos, roles_shown, run_init, table
 
@@ -206,7 +206,7 @@ def test_a_wrong_role_is_one_line(options: str, error: type, says: str) -> None:
 
 def test_a_terminal_asks_for_each_role(monkeypatch: pytest.MonkeyPatch) -> None:
     photos("data/{c}/{o}/{c}{o}{p}{i}.png", i=range(1, 3))
-    monkeypatch.setattr("quorate.orchestrator.cli.choosing.is_terminal", lambda: True)
+    monkeypatch.setattr("quorate.cli.choosing.is_terminal", lambda: True)
     done = CliRunner().invoke(init, ["data", "--choose"], input="99\nfoldr\n1\nfolder2\nneighbours:N\n10\n\n")
     assert "in a script: --role class=folder1 --role owner=folder2 --role group=neighbours:10\n" in done.stderr
     assert done.stdout.count("2 classes: cat (24), dog (24)") == 1 and "24 groups from blocks of 10" in done.stdout

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.orchestrator.discovery import twins
-from quorate.orchestrator.discovery.show.new_experiment import propose
+from quorate.data.reading.join import Join
+from quorate.discovery import twins
+from quorate.discovery.show.new_experiment import propose
 from quorate.schemas.errors import DataError
-from quorate.workers.data.reading.join import Join
 from tests.support.layouts import found, photos, table
 
 

@@ -8,9 +8,9 @@ import pytest
 from click.testing import CliRunner
 
 import quorate
-from quorate.orchestrator.cli.init import init
+from quorate.cli.init import init
+from quorate.data.splitting.owners import read_owners
 from quorate.schemas.errors import DataError
-from quorate.workers.data.owners import read_owners
 from quorate.workers.execution.site import read_site
 from tests.support.layouts import expand, found, masks, photos, run_init, table, texts
 

@@ -13,13 +13,13 @@ from timm.models.vision_transformer import VisionTransformer
 from torch import nn
 from torch.utils._python_dispatch import TorchDispatchMode
 
-from quorate.orchestrator.cli.cache import read_cache
-from quorate.workers import device
-from quorate.workers.data.features import Features
-from quorate.workers.models import _int8
-from quorate.workers.models._inner_blocks import WithStatistics
-from quorate.workers.models._int8 import LOW, MIDDLE, Kernel, Product, quantised
-from quorate.workers.tensors import generator
+from quorate.cli.cache import read_cache
+from quorate.compute import device
+from quorate.compute.tensors import generator
+from quorate.data.encoding.features import Features
+from quorate.models import _int8
+from quorate.models._inner_blocks import WithStatistics
+from quorate.models._int8 import LOW, MIDDLE, Kernel, Product, quantised
 from tests.support.narrow_clips import PIXELS, clip
 from tests.support.toys import paint
 

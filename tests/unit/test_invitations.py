@@ -9,16 +9,16 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
+from quorate.cli.app import quorate
+from quorate.cli.up_sites import Federation, key_holder_option
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.keyring import read_keyring
-from quorate.infra.files import write_whole
+from quorate.infra.disk.files import write_whole
 from quorate.infra.sites import gateway, joining
 from quorate.infra.sites.address import HostPort, PublicAddress
 from quorate.infra.sites.certificates import check_certificate, own_certificate, private_certificate
 from quorate.infra.sites.events import SiteEvent, read_event
 from quorate.infra.sites.invitation import read_invitation
-from quorate.orchestrator.cli.app import quorate
-from quorate.orchestrator.cli.up_sites import Federation, key_holder_option
 from quorate.schemas.errors import ConfigError
 
 URL = "redis://127.0.0.1:1/0"
@@ -157,7 +157,7 @@ def test_an_interrupted_exchange_is_completed(keys: KeyFolder, tmp_path: Path, m
     invitation, path = read_invitation(keys.invitation_of("north")), tmp_path / "credentials.yaml"
     draft = invitation.model_copy(update={"password": "own"})
     draft.save(path.with_suffix(".new"), "")
-    monkeypatch.setattr("quorate.infra.tls._ca", None)  # so that it is reset
+    monkeypatch.setattr("quorate.infra.network.tls._ca", None)  # so that it is reset
     for known_password, expected in ((invitation.password, None), ("own", draft)):
         monkeypatch.setattr(joining, "_is_accepted", lambda tried, known=known_password: tried.password == known)
         assert joining.own_credentials(invitation, path) == expected

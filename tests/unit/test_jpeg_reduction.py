@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from quorate.workers.data import thumbnails
-from quorate.workers.pixels import decoding
-from quorate.workers.pixels.decoding import decode
-from quorate.workers.pixels.jpeg_reduction import factor
+from quorate.data import thumbnails
+from quorate.pixels import decoding
+from quorate.pixels.decoding import decode
+from quorate.pixels.jpeg_reduction import factor
 
 
 def picture(width=320, height=240):

@@ -7,8 +7,9 @@ from unittest.mock import MagicMock
 import pytest
 from click.testing import CliRunner
 
+from quorate.cli.app import quorate
+from quorate.compute.tensors import unpack
 from quorate.infra.sites import calls
-from quorate.orchestrator.cli.app import quorate
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder, connect
 from quorate.orchestrator.privacy.masked_sum import sealed_seed
@@ -16,7 +17,6 @@ from quorate.schemas.errors import ConfigError, StoreUnavailable
 from quorate.schemas.privacy import MaskRequest, Protection, Terms
 from quorate.workers.execution.site import Site, read_site
 from quorate.workers.privacy.protected_update import MASKED
-from quorate.workers.tensors import unpack
 from tests.support.toys import paint
 from tests.support.worker_bench import Bench
 
@@ -27,7 +27,7 @@ SITE = "data: {params: {root: images}}\nplugins: ['tests.support.toys:ToyBackbon
 def served(tmp_path_factory):
     """A key holder in a process of its own, and the contents of a site.yaml that is enrolled as `north`."""
     folder = tmp_path_factory.mktemp("key-holder")
-    command = [sys.executable, "-m", "quorate.orchestrator.cli", "key-holder", "serve", "--port=0", "--folder", folder]
+    command = [sys.executable, "-m", "quorate.cli", "key-holder", "serve", "--port=0", "--folder", folder]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             url = process.stdout.readline().strip().removeprefix("QUORATE_KEY_HOLDER=")

@@ -7,14 +7,14 @@ import pytest
 from click.testing import CliRunner
 from PIL import Image
 
-from quorate.orchestrator.cli.app import quorate
-from quorate.orchestrator.reports import fonts, label_skew
+from quorate.cli.app import quorate
+from quorate.data.images import Images
+from quorate.data.splitting.owners import Owner, Owners, read_owners
+from quorate.data.train_test_split import stratified
+from quorate.reports import fonts, label_skew
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.images import Images
-from quorate.workers.data.owners import Owner, Owners, read_owners
-from quorate.workers.data.train_test_split import stratified
 from tests.support.toys import paint
 
 
@@ -149,8 +149,8 @@ def test_data_that_lie_with_their_sites_are_not_drawn(file: Path, tmp_path: Path
 def test_without_matplotlib_it_says_what_to_install(
     file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.delitem(sys.modules, "quorate.orchestrator.reports.label_skew", raising=False)
-    monkeypatch.delattr("quorate.orchestrator.reports.label_skew", raising=False)
+    monkeypatch.delitem(sys.modules, "quorate.reports.label_skew", raising=False)
+    monkeypatch.delattr("quorate.reports.label_skew", raising=False)
     monkeypatch.setitem(sys.modules, "matplotlib", None)  # as Python marks what is not there
     for name in ("axes", "axis", "colors", "figure"):
         monkeypatch.setitem(sys.modules, f"matplotlib.{name}", None)

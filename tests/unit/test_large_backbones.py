@@ -10,15 +10,15 @@ import open_clip
 import pytest
 from open_clip.transform import PreprocessCfg
 
-from quorate.workers.data import features
-from quorate.workers.data.encoding_progress import Step, reporting_to
-from quorate.workers.data.features import Features
-from quorate.workers.models import _siglip, _weights_hash
-from quorate.workers.models._build import Checkpoint
-from quorate.workers.models._weights_hash import weights_hash
-from quorate.workers.models.open_clip import PREPROCESS, OpenClip
-from quorate.workers.models.small import Small
-from quorate.workers.models.tiny import Tiny
+from quorate.data.encoding import features
+from quorate.data.encoding.encoding_progress import Step, reporting_to
+from quorate.data.encoding.features import Features
+from quorate.models import _siglip, _weights_hash
+from quorate.models._build import Checkpoint
+from quorate.models._weights_hash import weights_hash
+from quorate.models.open_clip import PREPROCESS, OpenClip
+from quorate.models.small import Small
+from quorate.models.tiny import Tiny
 from tests.support.toys import TOY, ToyBackbone, paint
 
 

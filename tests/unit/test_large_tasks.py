@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from pydantic import ValidationError
 
-from quorate.infra.blobs import FileBlobs, readable
-from quorate.infra.bus import LARGEST, LocalBus
+from quorate.infra.object_store.blobs import FileBlobs, readable
+from quorate.infra.queues.bus import LARGEST, LocalBus
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.engine import publisher
 from quorate.orchestrator.engine.publisher import Publisher

@@ -7,9 +7,9 @@ from functools import partial
 import pytest
 import torch
 
-from quorate.workers.data.prefetch import run_to_end
-from quorate.workers.lasting_threads import run_all
-from quorate.workers.models._reproducible import encode
+from quorate.compute.lasting_threads import run_all
+from quorate.data.encoding.prefetch import run_to_end
+from quorate.models._reproducible import encode
 from tests.support.simulated_gpu import simulated_gpu
 
 

@@ -8,16 +8,16 @@ import pytest
 from PIL import Image
 
 import quorate
+from quorate.data.images import Images
+from quorate.data.reading.path_patterns import Exclusions, PathPattern
+from quorate.data.splitting.run_split import Splitter
+from quorate.infra.plugins import load
 from quorate.orchestrator.experiment.starting_model import split_warnings
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError, PluginError
 from quorate.schemas.experiment import Data
 from quorate.schemas.names import separator_variants
 from quorate.schemas.splits import SplitChanges
-from quorate.workers.data.images import Images
-from quorate.workers.data.reading.path_patterns import Exclusions, PathPattern
-from quorate.workers.data.run_split import Splitter
-from quorate.workers.plugins import load
 from tests.support.dicom_files import dicom
 from tests.support.layouts import expand, found, photos, table, texts
 
@@ -29,7 +29,7 @@ def _here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def read(name: str, **params: object) -> Images:
-    return load("quorate.workers.datasets", Choice(name=name, params=params)).images(Path("cache"))
+    return load("quorate.data.datasets", Choice(name=name, params=params)).images(Path("cache"))
 
 
 @pytest.mark.parametrize(

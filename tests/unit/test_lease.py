@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.blobs import FileBlobs
 from quorate.infra.clock import VirtualClock
 from quorate.infra.local.local_servers import Redis
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import CheckedStore
-from quorate.infra.state import Answer, FileState
-from quorate.infra.stream import FileStream
+from quorate.infra.state_store.state import Answer, FileState
+from quorate.infra.state_store.stream import FileStream
 from quorate.orchestrator.storage import lease as lease_module
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
 from quorate.schemas.errors import BlobUnavailable, LeaseLost, SettingsError, StoreUnavailable
@@ -117,7 +117,7 @@ LARGE = bytes(lease_module.LARGE_BYTES)
 def test_a_loop_keeps_its_lease_while_it_moves_a_large_object(
     tmp_path: Path, quick: None, redis_server: Redis, how: str
 ) -> None:
-    from quorate.infra.redis_state import RedisState, client, key
+    from quorate.infra.state_store.redis_state import RedisState, client, key
 
     state, run = RedisState(redis_server.url), f"large-{how}-{time.time_ns()}"
     owner = Lease(run, "me", state)
@@ -213,7 +213,8 @@ def test_a_server_that_says_nothing_is_tried_once_or_twice_and_then_told(
     silent: socket.socket, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Connections are counted, for time would lie: there were sixteen and more, of seconds each."""
-    from quorate.infra import redis_state, s3_blobs
+    from quorate.infra.object_store import s3_blobs
+    from quorate.infra.state_store import redis_state
 
     port = silent.getsockname()[1]
     monkeypatch.setattr(redis_state, "SOCKET_TIMEOUT_S", 0.2)
@@ -253,7 +254,7 @@ class Server(socketserver.ThreadingTCPServer):
     ],
 )
 def test_a_redis_that_is_too_old_is_one_line(answers: dict[bytes, bytes], version: str) -> None:
-    from quorate.infra.redis_state import RedisState
+    from quorate.infra.state_store.redis_state import RedisState
 
     with Server(("127.0.0.1", 0), Old) as server:
         server.answers = answers

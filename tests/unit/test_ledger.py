@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 import structlog
 
-from quorate.infra.stream import START
-from quorate.orchestrator.reports.site_results import own_scores
+from quorate.data.feature_cache.sqlite_store import SqliteStore
+from quorate.infra.state_store.stream import START
+from quorate.reports.site_results import own_scores
 from quorate.schemas.base import digest
 from quorate.schemas.errors import LedgerError, StoreUnavailable
 from quorate.schemas.site_records import SentRecord
-from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
 from quorate.workers.execution import heartbeat
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.ledger import FILE, Ledger
@@ -69,7 +69,7 @@ def test_the_command_sums_up_each_run_and_lists_one(federation, monkeypatch):
 
 def test_the_owner_s_commands_load_no_torch(federation):
     program = (
-        "import sys; from quorate.orchestrator.cli.app import quorate\n"
+        "import sys; from quorate.cli.app import quorate\n"
         "for name in ('ledger', 'approve', 'runs'): quorate.main([name], standalone_mode=False)\n"
         "assert not {'torch', 'numpy'} & set(sys.modules)"
     )

@@ -7,19 +7,19 @@ from pathlib import Path
 import pytest
 
 from quorate.infra.access.key_folder import KeyFolder
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.settings import Settings
 from quorate.infra.sites.status import SiteStatus
-from quorate.orchestrator.reports.timeline import without_delayed
 from quorate.orchestrator.service.spool import Spool, Submission
-from quorate.orchestrator.status import grid
-from quorate.orchestrator.status.grid import grid_of
-from quorate.orchestrator.status.live_page import STALE_S, render
-from quorate.orchestrator.status.run_rows import Row
-from quorate.orchestrator.status.snapshot import Detail, Snapshot, Snapshots
 from quorate.orchestrator.storage import keys
+from quorate.reports.timeline import without_delayed
 from quorate.schemas.events import Trouble, WaitingEvent
-from quorate.schemas.timeline import LateUpdate, MissingUpdate, Resending, RunTimeline, TimelineRound
+from quorate.schemas.from_events.timeline import LateUpdate, MissingUpdate, Resending, RunTimeline, TimelineRound
+from quorate.status import grid
+from quorate.status.grid import grid_of
+from quorate.status.live_page import STALE_S, render
+from quorate.status.run_rows import Row
+from quorate.status.snapshot import Detail, Snapshot, Snapshots
 from tests.stack.servers import eventually
 
 NOW = 1_800_000_000.0

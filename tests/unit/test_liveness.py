@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.bus import LocalBus
-from quorate.infra.state import FileState
+from quorate.infra.queues.bus import LocalBus
+from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine.liveness import LOST_AFTER, SETTLE_S, LivenessMonitor
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.loader import plan

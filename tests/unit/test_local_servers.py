@@ -66,7 +66,7 @@ def test_ports_that_are_asked_for_together_are_different_ones(monkeypatch: pytes
 
 
 def test_up_and_settings_and_servers_import_no_torch() -> None:
-    modules = "quorate.orchestrator.cli.up, quorate.infra.runtime, quorate.workers.celery_worker"
+    modules = "quorate.cli.up, quorate.infra.runtime, quorate.workers.celery_worker"
     code = f"import sys, {modules}; print('torch' in sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout.strip() == "False"

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.blobs import FileBlobs
 from quorate.infra.clock import WallClock
-from quorate.infra.files import read_whole
+from quorate.infra.disk.files import read_whole
 from quorate.infra.formats.yaml_files import read_mapping
-from quorate.infra.stream import FileStream
-from quorate.orchestrator.use.predicting.table_groups import TableGroups
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.state_store.stream import FileStream
 from quorate.schemas.errors import ConfigError
+from quorate.use.predicting.table_groups import TableGroups
 from tests.support.capabilities import needs_case
 from tests.support.simulated_mac.sitecustomize import with_paths
 

@@ -15,15 +15,15 @@ from huggingface_hub import constants
 from PIL import Image
 from safetensors.torch import save_file
 
+from quorate.compute.tensors import generator
 from quorate.infra.formats.yaml_files import Document
+from quorate.models import _build, _int8, _siglip, _weights
+from quorate.models._inner_blocks import InnerBlocks, WithStatistics, inner_blocks, why_no_blocks
+from quorate.models._tower_shape import depth_and_width
+from quorate.models._transformers_names import for_open_clip
+from quorate.models.open_clip import OpenClip
 from quorate.orchestrator.experiment.loader import parse_experiment
 from quorate.schemas.errors import ConfigError, PluginError
-from quorate.workers.models import _build, _int8, _siglip, _weights
-from quorate.workers.models._inner_blocks import InnerBlocks, WithStatistics, inner_blocks, why_no_blocks
-from quorate.workers.models._tower_shape import depth_and_width
-from quorate.workers.models._transformers_names import for_open_clip
-from quorate.workers.models.open_clip import OpenClip
-from quorate.workers.tensors import generator
 from tests.support.medical_clips import biomedclip_config, save_biomedclip, save_medsiglip
 
 TEXTS = ["A chest X-ray, with an effusion.", "normal"]
@@ -35,7 +35,7 @@ needs_int8 = pytest.mark.skipif(bool(_int8.obstacle({})), reason="int8 needs a p
 def without_hub_and_bf16(tmp_path, monkeypatch):
     monkeypatch.setattr(constants, "HF_HUB_OFFLINE", True)
     monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path / "hub"))
-    monkeypatch.setattr("quorate.workers.device.has_fast_bf16", lambda _: False)
+    monkeypatch.setattr("quorate.compute.device.has_fast_bf16", lambda _: False)
 
 
 @pytest.fixture(scope="module")

@@ -14,19 +14,19 @@ import pytest
 import torch
 from torch.utils._python_dispatch import TorchDispatchMode
 
+from quorate.data.feature_cache.sqlite_store import SqliteStore
+from quorate.data.image_contents import ImageTracker
+from quorate.data.image_list_cache import ImageListCache
+from quorate.data.images import Images
+from quorate.data.path_list import PathList
+from quorate.data.splitting.owners import owners_of
+from quorate.learning.linear import admm
+from quorate.learning.linear.own_model import fit_alone
+from quorate.learning.method import Examples
+from quorate.learning.methods import logistic
 from quorate.schemas.experiment import Data
 from quorate.schemas.messages import ALL
-from quorate.workers.data.feature_cache.sqlite_store import SqliteStore
-from quorate.workers.data.image_contents import ImageTracker
-from quorate.workers.data.image_list_cache import ImageListCache
-from quorate.workers.data.images import Images
-from quorate.workers.data.owners import owners_of
-from quorate.workers.data.path_list import PathList
 from quorate.workers.execution import worker
-from quorate.workers.linear import admm
-from quorate.workers.linear.own_model import fit_alone
-from quorate.workers.method import Examples
-from quorate.workers.methods import logistic
 from tests.support import toys
 from tests.support.embedded import run
 from tests.support.small_runs import SYNC, small

@@ -3,7 +3,7 @@
 import pytest
 import torch
 
-from quorate.workers.linear.admm import turned
+from quorate.learning.linear.admm import turned
 
 
 @pytest.fixture

@@ -8,8 +8,8 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from quorate.infra.bus import LONGEST_CAUSE, TaskFailed
-from quorate.infra.celery_request import Request
+from quorate.infra.queues.bus import LONGEST_CAUSE, TaskFailed
+from quorate.infra.queues.celery_request import Request
 from quorate.infra.sites.events import SiteEvent, read_event
 from quorate.infra.sites.monitor import Monitor
 from quorate.orchestrator.privacy.key_holder import KeyHolder

@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.workers.data.reading.group_rules import NamePattern
-from quorate.workers.data.reading.name_parts import Span, places_of
-from quorate.workers.data.reading.path_patterns import PathPattern
+from quorate.data.reading.group_rules import NamePattern
+from quorate.data.reading.name_parts import Span, places_of
+from quorate.data.reading.path_patterns import PathPattern
 
 
 @pytest.mark.parametrize(

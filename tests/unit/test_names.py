@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import TypeAdapter, ValidationError
 
-from quorate.orchestrator.formatting import plain
+from quorate.infra.terminal.formatting import plain
 from quorate.schemas.base import Label, TypedName
 from quorate.schemas.names import alike, difference, matching_name, normalise_name, reading, unknown_names
 

@@ -3,10 +3,10 @@
 import pytest
 import torch
 
-from quorate.schemas._trust import NEAR_COPY_METRICS, CopyCounts, NearCopies
+from quorate.data._near_copies import Labelled, evenly, feature_points, near_copies, pixel_points
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
-from quorate.workers.data._near_copies import Labelled, evenly, feature_points, near_copies, pixel_points
+from quorate.schemas.scores._trust import NEAR_COPY_METRICS, CopyCounts, NearCopies
 from quorate.workers.governance.withheld_scores import allowed_part
 
 
@@ -62,7 +62,7 @@ def test_the_search_finds_the_same_in_blocks_of_points(monkeypatch):
     frame = torch.arange(len(labels))
     search = (feature_points(features), Labelled(labels, labels, is_learned=frame % 5 > 0), frame[::5])
     at_once = near_copies(*search)
-    monkeypatch.setattr("quorate.workers.data._near_copies.POINTS_AT_ONCE", 50)
+    monkeypatch.setattr("quorate.data._near_copies.POINTS_AT_ONCE", 50)
     assert len(labels) > 50 and (at_once >= 0).any() and torch.equal(near_copies(*search), at_once)
 
 

@@ -6,11 +6,11 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
+from quorate.data.images import Images
+from quorate.data.splitting.label_records import with_labels, with_relabelled
+from quorate.data.splitting.split_records import _name
 from quorate.orchestrator.experiment.renamed_classes import Holding, Renames
 from quorate.schemas.splits import SplitChanges, SplitRecord
-from quorate.workers.data.images import Images
-from quorate.workers.data.label_records import with_labels, with_relabelled
-from quorate.workers.data.split_records import _name
 
 EXPERIMENT = SimpleNamespace(model=SimpleNamespace(classes=()), evaluate=SimpleNamespace(all_images=False))
 KNOWN = ("boat", "fish")

@@ -5,14 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from quorate.orchestrator.cli.run import print_result
-from quorate.orchestrator.reports import next_steps, short_report
-from quorate.orchestrator.reports.verdict import verdicts
-from quorate.orchestrator.use.client_model import has_personal_models
-from quorate.schemas._trust import Contradiction, CopyCounts, NearCopies, Trust
-from quorate.schemas.benefit import PERSONAL_METHODS, Benefit, Gain
+from quorate.cli.run import print_result
+from quorate.learning import methods
+from quorate.reports import next_steps, short_report
+from quorate.reports.verdict import verdicts
 from quorate.schemas.report import Accuracies, Report
-from quorate.workers import methods
+from quorate.schemas.scores._trust import Contradiction, CopyCounts, NearCopies, Trust
+from quorate.schemas.scores.benefit import PERSONAL_METHODS, Benefit, Gain
+from quorate.use.client_model import has_personal_models
 
 
 def _report(name: str, benefit: Benefit | None = None) -> Report:

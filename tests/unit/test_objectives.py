@@ -6,9 +6,9 @@ from open_clip.loss import ClipLoss
 from pydantic import ValidationError
 from sklearn import metrics
 
-from quorate.schemas.class_scores import Predictions, mean_scores
-from quorate.workers import objectives
-from quorate.workers.execution.predictions import count_predictions
+from quorate.learning import objectives
+from quorate.schemas.scores.class_scores import Predictions, mean_scores
+from quorate.workers.scoring.predictions import count_predictions
 
 
 def test_the_scores_of_several_labels_are_those_of_scikit_learn():
@@ -54,8 +54,8 @@ def test_impossible_counts_of_a_label_are_refused(images, taken, right):
 
 @pytest.mark.parametrize("cell", ["('bag', 'hat')", "{'bag', 'hat'}", "{bag,hat}", "()"])
 def test_tuples_and_sets_do_not_become_classes(cell):
+    from quorate.data.reading.cells import split_labels
     from quorate.schemas.errors import DataError
-    from quorate.workers.data.reading.cells import split_labels
 
     with pytest.raises(DataError, match="is a tuple or a set"):
         split_labels(cell, None, "")

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.blobs import FileBlobs
 from quorate.infra.clock import VirtualClock
-from quorate.infra.state import FileState
-from quorate.infra.stream import START, FileStream
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.state_store.state import FileState
+from quorate.infra.state_store.stream import START, FileStream
 from quorate.orchestrator.audit.auditor import audit_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.run_folder import read_report

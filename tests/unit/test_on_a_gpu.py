@@ -7,16 +7,16 @@ import pytest
 import torch
 
 from benchmarks.encode import random_weights
+from quorate.compute.tensors import fingerprint, generator, on_device
+from quorate.infra.plugins import load
+from quorate.learning.adapters.gate import AttentionGate
+from quorate.learning.batched_training import fit_many
+from quorate.learning.method import Client, Examples, Method
+from quorate.learning.training import Recipe
+from quorate.models._build import build
+from quorate.models._clip import Clip
 from quorate.schemas.base import Choice
 from quorate.schemas.messages import ALL
-from quorate.workers.adapters.gate import AttentionGate
-from quorate.workers.batched_training import fit_many
-from quorate.workers.method import Client, Examples, Method
-from quorate.workers.models._build import build
-from quorate.workers.models._clip import Clip
-from quorate.workers.plugins import load
-from quorate.workers.tensors import fingerprint, generator, on_device
-from quorate.workers.training import Recipe
 from tests.support.toys import setting
 from tests.support.worker_bench import Bench
 
@@ -30,7 +30,7 @@ pytestmark = [
 @pytest.fixture(scope="module")
 def clip(tmp_path_factory: pytest.TempPathFactory) -> Clip:
     folder = random_weights(tmp_path_factory.mktemp("weights") / "clip")
-    found: Clip = load("quorate.workers.models", Choice(name="open_clip", params={"weights": str(folder)}))
+    found: Clip = load("quorate.models", Choice(name="open_clip", params={"weights": str(folder)}))
     return found
 
 
@@ -75,7 +75,7 @@ def test_training_inside_the_tower_gives_the_same_bytes_again(
     adapter: str, precision: str, clip: Clip, pixels: torch.Tensor
 ) -> None:
     params = {"adapter": {"name": adapter, "params": {"precision": precision}}, "lr": 1e-4}
-    method: Method = load("quorate.workers.methods", Choice(name="fedavg", params=params))
+    method: Method = load("quorate.learning.methods", Choice(name="fedavg", params=params))
     texts = torch.nn.functional.normalize(torch.randn(5, clip.dim, generator=generator(0)), dim=1)
     of = replace(setting(), texts=texts, dim=clip.dim, vision=clip).to(clip.device)
     data = Examples(pixels[:64], torch.arange(64) % 5).to(clip.device)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.file_locks import locked
+from quorate.infra.disk.file_locks import locked
 from quorate.infra.local.orphans import Process, orphans_of, stop_orphans
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows who shares a lock")

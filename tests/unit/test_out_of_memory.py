@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 import torch
 
+from quorate.cli.app import program
 from quorate.infra import memory
-from quorate.orchestrator.cli.app import program
 from quorate.workers.execution.failures import machine_fault
 
 HUGE = 2**60

@@ -5,10 +5,10 @@ import torch
 from sklearn.linear_model import LogisticRegression
 from torch.nn import functional
 
-from quorate.workers.linear import own_model
-from quorate.workers.linear.own_model import OutOfTime, fit_alone
-from quorate.workers.linear.personal_model import PersonalModel, adapt
-from quorate.workers.method import Examples
+from quorate.learning.linear import own_model
+from quorate.learning.linear.own_model import OutOfTime, fit_alone
+from quorate.learning.linear.personal_model import PersonalModel, adapt
+from quorate.learning.method import Examples
 
 CENTRES = 1.5 * torch.eye(3, 30)
 NO_TEXTS = torch.zeros(3, 30)

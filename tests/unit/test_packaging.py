@@ -64,10 +64,10 @@ def test_type_checkers_are_told_that_the_package_is_typed(wheel: zipfile.ZipFile
 
 
 def test_the_bundled_model_is_inside_byte_for_byte(wheel: zipfile.ZipFile) -> None:
-    folder = ROOT / "workers" / "models" / "weights"
+    folder = ROOT / "quorate" / "models" / "weights"
     for name in ("tiny.safetensors", "tiny.json", "small.safetensors", "small.json", "small.txt"):
-        assert wheel.read(f"quorate/workers/models/weights/{name}") == (folder / name).read_bytes()
-    json.loads(wheel.read("quorate/workers/models/weights/tiny.json"))
+        assert wheel.read(f"quorate/models/weights/{name}") == (folder / name).read_bytes()
+    json.loads(wheel.read("quorate/models/weights/tiny.json"))
 
 
 def test_every_experiment_is_inside(wheel: zipfile.ZipFile) -> None:
@@ -85,7 +85,7 @@ def test_images_tests_and_docs_stay_outside(wheel: zipfile.ZipFile) -> None:
 
 def test_the_command_is_declared(wheel: zipfile.ZipFile) -> None:
     (entry,) = (name for name in wheel.namelist() if name.endswith("entry_points.txt"))
-    assert "quorate = quorate.orchestrator.cli.app:main" in wheel.read(entry).decode()
+    assert "quorate = quorate.cli.app:main" in wheel.read(entry).decode()
 
 
 def test_the_wheel_stays_small(wheel: zipfile.ZipFile) -> None:
@@ -105,7 +105,7 @@ gc.disable()  # collections would slow the imports down
 site.addsitedir(sys.argv[1])  # reads .pth files, as for an environment
 import schemas, infra
 from quorate.orchestrator.experiment import shipped
-from quorate.orchestrator.cli import app
+from quorate.cli import app
 from workers.method import Method
 from quorate.workers import method
 assert (schemas.OWNER, infra.OWNER) == ("me", "me") and Method is method.Method
@@ -115,7 +115,7 @@ assert app.__file__.startswith(sys.argv[1])
 NEW_USER = """
 import pathlib, shutil, sys, quorate
 from click.testing import CliRunner
-from quorate.orchestrator.cli.app import quorate as command
+from quorate.cli.app import quorate as command
 assert quorate.__file__.startswith(sys.argv[1])
 
 def typed(line):

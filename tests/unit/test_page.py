@@ -11,15 +11,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.infra.settings import require_extra
-from quorate.orchestrator.reports import plain_text
-from quorate.orchestrator.reports.html import page, run_tables
-from quorate.orchestrator.reports.html.charts import NAMED, charts
-from quorate.orchestrator.reports.html.confusion import MOST, matrix, taken_for
-from quorate.orchestrator.reports.html.data import outcomes
-from quorate.orchestrator.reports.html.drawing import spread
+from quorate.reports import plain_text
+from quorate.reports.html import page, run_tables
+from quorate.reports.html.charts import NAMED, charts
+from quorate.reports.html.confusion import MOST, matrix, taken_for
+from quorate.reports.html.data import outcomes
+from quorate.reports.html.drawing import spread
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.from_events.timeline import TimelineRound
 from quorate.schemas.run_records import Event
-from quorate.schemas.timeline import TimelineRound
 from tests.support.page_data import EVENTS, FOLDED, HOSTILE, SECTIONS, event, renamed, split, told
 
 

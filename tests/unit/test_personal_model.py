@@ -4,10 +4,10 @@ import pytest
 import torch
 from torch.nn import functional
 
-from quorate.workers.linear.own_model import fit_alone
-from quorate.workers.linear.personal_model import PersonalModel, adapt, fits
-from quorate.workers.method import Examples
-from quorate.workers.objectives import log_odds
+from quorate.learning.linear.own_model import fit_alone
+from quorate.learning.linear.personal_model import PersonalModel, adapt, fits
+from quorate.learning.method import Examples
+from quorate.learning.objectives import log_odds
 
 CENTRES = 2.2 * torch.eye(4, 30)
 LAST = 3

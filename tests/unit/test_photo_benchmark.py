@@ -6,7 +6,7 @@ from benchmarks.photos import baselines, methods_page, page, results
 from benchmarks.photos.__main__ import measure
 from benchmarks.photos.experiments import Cell
 from benchmarks.photos.runner import Runner
-from quorate.workers.data.features import Features
+from quorate.data.encoding.features import Features
 from tests.support.toys import TOY, experiment, paint
 
 ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0}

@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 from PIL import ExifTags, Image, PngImagePlugin
 
+from quorate.data.image_times import shot_of
+from quorate.data.images import ListedImage, check_files
+from quorate.data.plain_headers import BLOCK, plain_header
+from quorate.pixels import decoding, image_files
 from quorate.schemas.errors import DataError
-from quorate.workers.data.image_times import shot_of
-from quorate.workers.data.images import ListedImage, check_files
-from quorate.workers.data.plain_headers import BLOCK, plain_header
-from quorate.workers.pixels import decoding, image_files
 
 
 def saved(kind: str, mode: str = "RGB", size: tuple[int, int] = (9, 8), **options: Any) -> bytes:

@@ -10,7 +10,9 @@ import torch
 import yaml
 from pydantic import AfterValidator, BaseModel
 
+from quorate.compute.tensors import Tensors
 from quorate.infra.formats.yaml_files import LARGEST
+from quorate.learning.method import Traits
 from quorate.orchestrator.experiment.compatibility import incompatibility
 from quorate.orchestrator.experiment.loader import normalised, plan, read_experiment
 from quorate.orchestrator.experiment.plan import Plan
@@ -18,8 +20,6 @@ from quorate.schemas.base import Choice, Frozen, canonical
 from quorate.schemas.errors import ConfigError, PluginError
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.validation_errors import parse
-from quorate.workers.method import Traits
-from quorate.workers.tensors import Tensors
 from tests.support.capabilities import needs_raw_names
 from tests.support.exact_method import Exact
 

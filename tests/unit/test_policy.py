@@ -8,21 +8,21 @@ from typing import Any
 import pytest
 
 from quorate.infra.clock import VirtualClock
-from quorate.infra.stream import START, FileStream
+from quorate.infra.state_store.stream import START, FileStream
+from quorate.learning.pipeline import Label, write_update
 from quorate.schemas.base import Choice
-from quorate.schemas.class_scores import LabelCounts, Predictions
 from quorate.schemas.errors import ConfigError, Refused
-from quorate.schemas.histograms import Histogram
 from quorate.schemas.messages import ClientResult, Task, TaskFailure, to_loop
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import Protection
+from quorate.schemas.scores.class_scores import LabelCounts, Predictions
+from quorate.schemas.scores.histograms import Histogram
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.governance import refusals
 from quorate.workers.governance.approvals import Approvals, experiment_hash
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.withheld_scores import allowed_part
-from quorate.workers.pipeline import Label, write_update
 from tests.support.site_federation import TOY, Federation, command, ledger_of, site_in
 from tests.support.toys import experiment
 from tests.support.worker_bench import Bench

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from pydantic import SecretStr
 
-from quorate.infra import presigned
+from quorate.infra.object_store import presigned
 from quorate.schemas.errors import BlobCorrupt, BlobError, BlobMissing, BlobUnavailable
 from quorate.schemas.messages import Grant
 from tests.stack.tls import certificate

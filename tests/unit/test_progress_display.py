@@ -9,17 +9,17 @@ from rich.cells import cell_len
 from rich.console import Console
 from rich.table import Table
 
-from quorate.orchestrator.cli.run import print_result
-from quorate.orchestrator.formatting import percent, size, stdout
+from quorate.cli.run import print_result
+from quorate.data.encoding.encoding_progress import REPORT_EVERY_S, Step
+from quorate.infra.terminal.formatting import percent, size, stdout
 from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
-from quorate.orchestrator.reports.plain_text import print_report, print_summary
-from quorate.orchestrator.reports.timeline import TimelineBuilder
-from quorate.schemas.benefit import Benefit, Gain
+from quorate.reports.plain_text import print_report, print_summary
+from quorate.reports.timeline import TimelineBuilder
 from quorate.schemas.messages import overdue
 from quorate.schemas.report import Accuracies, HeldOut, Report
 from quorate.schemas.run_records import Event, LedgerEntry
-from quorate.workers.data.encoding_progress import REPORT_EVERY_S, Step
+from quorate.schemas.scores.benefit import Benefit, Gain
 from tests.support.toys import experiment
 
 DESCRIBED = {

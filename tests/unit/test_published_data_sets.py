@@ -8,12 +8,12 @@ import pytest
 import yaml
 from PIL import Image
 
-from quorate.orchestrator.cli.check import check
+from quorate.cli.check import check
+from quorate.data.splitting.owners import Owners, read_owners
+from quorate.infra.plugins import load
 from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError, PluginError
-from quorate.workers.data.owners import Owners, read_owners
-from quorate.workers.plugins import load
 
 EXPERIMENTS = Path(__file__).parents[2] / "experiments"
 PACS = ("dog", "elephant", "giraffe", "guitar", "horse", "house", "person")
@@ -143,7 +143,7 @@ def test_what_is_missing_or_too_much_is_said_in_one_line(tmp_path: Path) -> None
 def test_domains_that_name_their_classes_differently_are_told(tmp_path: Path) -> None:
     root = _unpack(tmp_path / "root", ("a",), ("cat", "dog"))
     _unpack(root, ("b",), ("cat", "dogs"))
-    folder = load("quorate.workers.datasets", Choice(name="folder", params={"root": root, "expect": {"classes": 2}}))
+    folder = load("quorate.data.datasets", Choice(name="folder", params={"root": root, "expect": {"classes": 2}}))
     with pytest.raises(DataError, match="3 classes, not 2, in all domains together: cat, dog, dogs"):
         folder.images(tmp_path)
 
@@ -151,7 +151,7 @@ def test_domains_that_name_their_classes_differently_are_told(tmp_path: Path) ->
 def test_the_first_place_that_is_there_counts_and_other_folders_do_not(tmp_path: Path) -> None:
     root = _unpack(tmp_path / "root", ("x/full", "x/test", "y"), ("cat",))
     params = {"root": root, "domains": {"one": ["x/none", "x/full", "x/test"]}}
-    images = load("quorate.workers.datasets", Choice(name="folder", params=params)).images(tmp_path)
+    images = load("quorate.data.datasets", Choice(name="folder", params=params)).images(tmp_path)
     assert {p.parent.parent for p in images.paths} == {root / "x" / "full"} and set(images.domains) == {"one"}
 
 
@@ -167,4 +167,4 @@ def test_the_first_place_that_is_there_counts_and_other_folders_do_not(tmp_path:
 )
 def test_what_the_parameters_cannot_mean_is_refused(params: dict[str, object], word: str, tmp_path: Path) -> None:
     with pytest.raises(PluginError, match=word):
-        load("quorate.workers.datasets", Choice(name="folder", params={"root": tmp_path, **params}))
+        load("quorate.data.datasets", Choice(name="folder", params={"root": tmp_path, **params}))

@@ -10,11 +10,11 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from quorate.orchestrator.discovery.check.close_pairs import closest_pairs
-from quorate.orchestrator.reports.html import reading_page as module
+from quorate.data.images import NO_CLASS, Images, build_images
+from quorate.data.splitting.owners import owners_of
+from quorate.discovery.check.close_pairs import closest_pairs
+from quorate.reports.html import reading_page as module
 from quorate.schemas.experiment import Data
-from quorate.workers.data.images import NO_CLASS, Images, build_images
-from quorate.workers.data.owners import owners_of
 from tests.support.alike_images import bursts, listed, scene
 
 ODD = "<script>&\"'"

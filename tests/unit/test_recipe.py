@@ -6,18 +6,18 @@ from pathlib import Path
 
 import pytest
 
-from quorate.orchestrator.discovery.decision import decide
-from quorate.orchestrator.discovery.options import Question
-from quorate.orchestrator.discovery.reading import Choices
+from quorate.data.image_contents import with_contents
+from quorate.data.reading.data_params import data_of, recipe_of
+from quorate.data.reading.fields import MAIN, Column, Combined, field_text, parse_field
+from quorate.data.reading.path_fields import Place
+from quorate.data.reading.rows import ImageRow, ImageRows
+from quorate.data.splitting.owners import owners_of
+from quorate.data.splitting.split_records import as_recorded, first_record, next_record
+from quorate.discovery.decision import decide
+from quorate.discovery.options import Question
+from quorate.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
-from quorate.workers.data.image_contents import with_contents
-from quorate.workers.data.owners import owners_of
-from quorate.workers.data.reading.data_params import data_of, recipe_of
-from quorate.workers.data.reading.fields import MAIN, Column, Combined, field_text, parse_field
-from quorate.workers.data.reading.path_fields import Place
-from quorate.workers.data.reading.rows import ImageRow, ImageRows
-from quorate.workers.data.split_records import as_recorded, first_record, next_record
 from tests.support.layouts import photos
 from tests.support.reading import read_data, read_table, warning_kinds
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.infra.redis_connections import Connection, TlsConnection
+from quorate.infra.state_store.redis_connections import Connection, TlsConnection
 
 
 class SlowSocket:

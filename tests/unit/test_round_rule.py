@@ -9,6 +9,9 @@ import torch
 from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
 
+from quorate.compute.tensors import Tensors
+from quorate.learning.method import State
+from quorate.learning.methods.fedavg import FedAvg
 from quorate.orchestrator.aggregators.mean import Mean
 from quorate.orchestrator.engine.round_rule import (
     Close,
@@ -22,9 +25,6 @@ from quorate.orchestrator.engine.round_rule import (
 )
 from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import ALL
-from quorate.workers.method import State
-from quorate.workers.methods.fedavg import FedAvg
-from quorate.workers.tensors import Tensors
 
 SLOW = (HealthCheck.too_slow, HealthCheck.filter_too_much)
 """A busy machine is no fault of the code."""

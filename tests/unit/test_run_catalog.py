@@ -8,16 +8,16 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
+from quorate.cli import runs
 from quorate.infra.settings import Settings
-from quorate.orchestrator.cli import runs
-from quorate.orchestrator.reports import plain_text
-from quorate.orchestrator.reports.run_catalog import RunCatalog
-from quorate.orchestrator.reports.timeline import TimelineBuilder
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import run_folder
+from quorate.reports import plain_text
+from quorate.reports.run_catalog import RunCatalog
+from quorate.reports.timeline import TimelineBuilder
 from quorate.schemas.errors import BlobError, BlobUnavailable, ConfigError
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.timeline import RunTimeline
+from quorate.schemas.from_events.timeline import RunTimeline
 from tests.support.catalog import archive
 from tests.support.crashes import operations
 from tests.support.embedded import Fuse, Killed, run, runtime

@@ -7,8 +7,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from quorate.infra import settings
-from quorate.orchestrator.reports.run_catalog import RunCatalog
 from quorate.orchestrator.service.spool import Spool
+from quorate.reports.run_catalog import RunCatalog
 from tests.support.capabilities import as_nobody
 
 

@@ -8,6 +8,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
+from quorate.learning.method import State
 from quorate.orchestrator.engine.groups import Roster
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.schemas.decisions import Asked, Closed, Resent
@@ -15,7 +16,6 @@ from quorate.schemas.errors import AggregationError
 from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description, Manifest, Split
 from quorate.schemas.run_records import Commit, Held, LedgerEntry, OpenTask, Round
-from quorate.workers.method import State
 
 SLOW = (HealthCheck.too_slow,)
 """A busy machine is no fault of the code."""

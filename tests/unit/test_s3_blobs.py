@@ -8,9 +8,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 import urllib3
 
-from quorate.infra import server_readiness
-from quorate.infra.s3_blobs import S3Blobs, endpoint
-from quorate.infra.tls import certificate_error
+from quorate.infra.network import server_readiness
+from quorate.infra.network.tls import certificate_error
+from quorate.infra.object_store.s3_blobs import S3Blobs, endpoint
 from quorate.schemas.errors import BlobError, BlobUnavailable, SettingsError
 
 Answer = tuple[int, dict[str, str], bytes]

@@ -2,7 +2,7 @@ from datetime import UTC, datetime, timedelta
 
 from minio import Minio
 
-from quorate.infra.s3_signing import Signer
+from quorate.infra.object_store.s3_signing import Signer
 
 AT = datetime(2013, 5, 24, tzinfo=UTC)
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from quorate.learning.method import State
 from quorate.orchestrator.engine import scheduler
 from quorate.orchestrator.engine.round_rule import Progress
 from quorate.orchestrator.engine.run_state import RunState
@@ -10,7 +11,6 @@ from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import BlobRef, Description, Split
 from quorate.schemas.run_records import Commit
-from quorate.workers.method import State
 from tests.support.toys import experiment
 
 BLOB = BlobRef(key="k", sha256="0" * 64, size=1)

@@ -1,6 +1,6 @@
 """What gives way when a command has more to say than a screen holds."""
 
-from quorate.orchestrator.reports.screen import HEIGHT, Step, screen
+from quorate.reports.screen import HEIGHT, Step, screen
 
 STEPS = [Step(f"step {n}", f"quorate do {n}") for n in range(6)]
 

@@ -21,12 +21,12 @@ from open_inference.openapi.client import OpenInferenceClient
 from PIL import Image
 
 from quorate import __version__
-from quorate.orchestrator.cli.app import quorate as cli
-from quorate.orchestrator.use.serving import metrics as metrics_module
-from quorate.orchestrator.use.serving.access import check_exposure
-from quorate.orchestrator.use.serving.server import bound_socket
+from quorate.cli.app import quorate as cli
+from quorate.pixels.decoding import FORMAT_NAMES
 from quorate.schemas.errors import ConfigError, QuorateError
-from quorate.workers.pixels.decoding import FORMAT_NAMES
+from quorate.use.serving import metrics as metrics_module
+from quorate.use.serving.access import check_exposure
+from quorate.use.serving.server import bound_socket
 from tests.stack.servers import eventually
 from tests.support.dicom_files import dicom
 from tests.support.fork_server import Forked, clean_environment
@@ -92,7 +92,7 @@ def test_every_format_gets_the_answer_of_predict_as_a_body_and_as_a_form(client,
 @pytest.mark.parametrize("model", ["inner blocks", "inner blocks in bf16", "inner blocks in int8", "lora"])
 def test_answers_have_the_bits_of_predict_also_when_requests_share_a_batch(model, mini, tmp_path, monkeypatch):
     variant = model.partition(" in ")[2]
-    monkeypatch.setattr("quorate.workers.device.has_fast_bf16", lambda _: variant != "int8")
+    monkeypatch.setattr("quorate.compute.device.has_fast_bf16", lambda _: variant != "int8")
     params = {"model": "mini", "weights": str(mini), "quick_gelu": False}
     backbone = {"name": "open_clip", "params": params | {"precision": "int8" if variant else "fp32"}}
     method = {"name": "fedavg", "params": {"adapter": "lora", "lr": 0.01}} if model == "lora" else {"name": "logistic"}
@@ -277,7 +277,7 @@ def test_mistakes_at_the_start_are_named_before_the_model_is_loaded():
 
 def test_of_two_servers_that_start_together_the_slower_one_names_the_port(run, monkeypatch):
     with bound_socket("127.0.0.1", 0) as quicker:
-        monkeypatch.setattr("quorate.orchestrator.cli.serve.print_starting", lambda _: quicker.listen())
+        monkeypatch.setattr("quorate.cli.serve.print_starting", lambda _: quicker.listen())
         port = quicker.getsockname()[1]
         done = CliRunner().invoke(cli, ["serve", str(run), "--port", str(port), "--plugin", TOY])
     assert isinstance(done.exception, ConfigError)

@@ -14,7 +14,7 @@ from http.client import HTTPConnection, HTTPResponse
 import pytest
 from PIL import Image
 
-from quorate.orchestrator.use.serving import server
+from quorate.use.serving import server
 from tests.stack.servers import eventually
 from tests.support.odd_images import chunk, picture, saved
 from tests.support.serving import HANGS_S, LIMITS, begin_upload, coloured, metrics, opened, run, served

@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.blobs import FileBlobs
+from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import connect
 from quorate.infra.settings import Settings, folder, read
 from quorate.schemas.errors import SettingsError

@@ -9,13 +9,13 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from quorate.data.datasets.shapes import Shapes
+from quorate.data.shapes import generator
+from quorate.data.shapes.styles import PAINTERS
+from quorate.data.shapes.things import THINGS
+from quorate.infra.plugins import load
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError, PluginError
-from quorate.workers.data.shapes import generator
-from quorate.workers.data.shapes.styles import PAINTERS
-from quorate.workers.data.shapes.things import THINGS
-from quorate.workers.datasets.shapes import Shapes
-from quorate.workers.plugins import load
 
 COUNT = 3 * len(THINGS) * len(PAINTERS)
 
@@ -97,12 +97,12 @@ def test_count_out_of_range_is_refused_before_anything_is_written(tmp_path: Path
 @pytest.mark.parametrize("params", [{"per_class": 2}, {"per_class": 10**9}, {"per_class": "many"}, {"seed": -1}])
 def test_wrong_params_are_refused(params: dict[str, object]) -> None:
     with pytest.raises(PluginError, match=next(iter(params))):
-        load("quorate.workers.datasets", Choice(name="shapes", params=params))
+        load("quorate.data.datasets", Choice(name="shapes", params=params))
 
 
 def test_unknown_param_is_refused_with_a_suggestion() -> None:
     with pytest.raises(PluginError, match="per_class"):
-        load("quorate.workers.datasets", Choice(name="shapes", params={"per_clas": 3}))
+        load("quorate.data.datasets", Choice(name="shapes", params={"per_clas": 3}))
 
 
 def test_plugin_draws_once_and_reads_files_afterwards(cache: Path) -> None:
@@ -125,7 +125,7 @@ def test_other_params_lie_in_another_folder(cache: Path) -> None:
 
 ASK = """
 import sys, pathlib
-from quorate.workers.datasets.shapes import Shapes
+from quorate.data.datasets.shapes import Shapes
 print(len(Shapes(Shapes.Params(per_class=3)).images(pathlib.Path(sys.argv[1]))))
 """
 

@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from quorate.workers.data.shapes import canvas, things
-from quorate.workers.data.shapes.styles import PAINTERS, SIZE
-from quorate.workers.data.shapes.things import MAIN, THINGS, Part, Points, band, box, ellipse, place
+from quorate.data.shapes import canvas, things
+from quorate.data.shapes.styles import PAINTERS, SIZE
+from quorate.data.shapes.things import MAIN, THINGS, Part, Points, band, box, ellipse, place
 
 
 def area(points: Points) -> float:

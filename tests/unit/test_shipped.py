@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.orchestrator.api.functions import read
-from quorate.orchestrator.api.starting_message import print_starting
+from quorate.api.functions import read
+from quorate.api.starting_message import print_starting
 from quorate.orchestrator.experiment.defaults import with_defaults
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.shipped import shipped, shipped_files

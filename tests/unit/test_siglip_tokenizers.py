@@ -5,8 +5,8 @@ import io
 import pytest
 import sentencepiece
 
-from quorate.workers.models import _model_files, _transformers
-from quorate.workers.models._clip import _load_tokenizer, is_cut
+from quorate.models import _model_files, _transformers
+from quorate.models._clip import _load_tokenizer, is_cut
 
 PAD, END = 0, 1
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.infra.state import FileState
+from quorate.infra.state_store.state import FileState
 from quorate.schemas.errors import ConfigError, DataError, PluginError
 from quorate.schemas.experiment import Data
 from quorate.workers.execution import site as site_module

@@ -5,11 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from quorate.api.checks import _what_leaves
+from quorate.api.findings import Findings
+from quorate.cli.site_checks import _compare_classes
 from quorate.infra.sites import _classes
-from quorate.orchestrator.api.checks import _what_leaves
-from quorate.orchestrator.api.findings import Findings
-from quorate.orchestrator.cli.site_checks import _compare_classes
-from quorate.orchestrator.reports.ledger_text import details
+from quorate.reports.ledger_text import details
 from quorate.schemas._site_classes import lone_class_warnings, overview
 from quorate.workers.governance import _announcement
 from tests.support.site_federation import ledger_of, site_in

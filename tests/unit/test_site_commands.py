@@ -9,6 +9,7 @@ from unittest.mock import MagicMock, patch
 import pytest
 from click.testing import CliRunner, Result
 
+from quorate.cli.app import quorate as cli
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.keyring import Generation
 from quorate.infra.access.permissions import inbox
@@ -17,7 +18,6 @@ from quorate.infra.sites import gateway, joining
 from quorate.infra.sites.address import PublicAddress
 from quorate.infra.sites.certificates import check_certificate, private_certificate
 from quorate.infra.sites.invitation import Invitation, read_invitation
-from quorate.orchestrator.cli.app import quorate as cli
 from quorate.schemas.base import digest
 from quorate.schemas.errors import QuorateError
 from tests.support.site_images import write_site_images
@@ -36,7 +36,7 @@ def contained(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]
     """These commands change the environment, the logging and the trusted CA of their process."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("quorate.infra.logs.setup", MagicMock())
-    monkeypatch.setattr("quorate.infra.tls.trust", MagicMock())
+    monkeypatch.setattr("quorate.infra.network.tls.trust", MagicMock())
     with patch.dict(os.environ):
         yield
 
@@ -121,7 +121,7 @@ class Coordinator:
         monkeypatch.setattr("quorate.infra.sites.relay.RedisUsers", lambda *_: self.users)
         monkeypatch.setattr("quorate.infra.sites.relay.Monitor", MagicMock())
         monkeypatch.setattr(
-            "quorate.infra.presigned.pool", lambda **_: MagicMock(**{"request.return_value.status": 200})
+            "quorate.infra.object_store.presigned.pool", lambda **_: MagicMock(**{"request.return_value.status": 200})
         )
         monkeypatch.setattr(joining, "_is_accepted", self.accepts)
 

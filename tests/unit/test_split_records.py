@@ -13,13 +13,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from PIL import Image
 
+from quorate.data.images import ListedImage, build_images
+from quorate.data.splitting.owners import read_owners
+from quorate.data.splitting.run_split import Splitter
+from quorate.data.train_test_split import PARTS
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data, Setting, SiteData
 from quorate.schemas.splits import EarlierRun
-from quorate.workers.data.images import ListedImage, build_images
-from quorate.workers.data.owners import read_owners
-from quorate.workers.data.run_split import Splitter
-from quorate.workers.data.train_test_split import PARTS
 from quorate.workers.execution.run_data import RunData
 from quorate.workers.execution.site import Site
 from tests.support.toys import experiment

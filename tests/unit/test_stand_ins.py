@@ -6,12 +6,12 @@ from functools import cache
 import pytest
 import torch
 
+from quorate.compute.tensors import fingerprint, generator
+from quorate.data.encoding._statistics import UnitParts
+from quorate.learning.linear import stand_ins
+from quorate.learning.method import SOLVER, Client, Examples, State, added
+from quorate.learning.methods.logistic import Logistic
 from quorate.schemas.messages import ALL
-from quorate.workers.data._statistics import UnitParts
-from quorate.workers.linear import stand_ins
-from quorate.workers.method import SOLVER, Client, Examples, State, added
-from quorate.workers.methods.logistic import Logistic
-from quorate.workers.tensors import fingerprint, generator
 from tests.support import toys
 
 DIM, STATISTICS, CLASSES = 16, (12, 12), 6

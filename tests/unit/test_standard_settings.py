@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 import torch
 
-from quorate.workers import standard_settings
+from quorate.compute import standard_settings
 
 
 class LaterTorch:

@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from quorate.orchestrator.api.starting_message import _summary, print_starting
+from quorate.api.starting_message import _summary, print_starting
 from quorate.schemas.errors import ConfigError
 
 
 def test_the_starting_message_is_printed_before_torch_is_loaded(tmp_path: Path) -> None:
     (tmp_path / "e.yaml").write_text("method: {name: fedclip}\n")
     code = (
-        "import sys, pathlib\nfrom quorate.orchestrator.cli import app, check, run, worker\n"
-        "from quorate.orchestrator.api.starting_message import print_starting\n"
+        "import sys, pathlib\nfrom quorate.cli import app, check, run, worker\n"
+        "from quorate.api.starting_message import print_starting\n"
         "print_starting(pathlib.Path(sys.argv[1]))\n"
     )
     command = [sys.executable, "-c", f"{code}assert 'torch' not in sys.modules", str(tmp_path / "e.yaml")]
@@ -26,7 +26,7 @@ def test_the_starting_message_is_printed_before_torch_is_loaded(tmp_path: Path) 
 def test_a_command_that_loads_torch_says_first_that_it_starts(arguments: list[str], tmp_path: Path) -> None:
     (tmp_path / "runs/kept").mkdir(parents=True)
     (tmp_path / "runs/kept/journal.jsonl").touch()
-    command = [sys.executable, "-m", "quorate.orchestrator.cli.app", *arguments]
+    command = [sys.executable, "-m", "quorate.cli.app", *arguments]
     said = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert said.stderr.splitlines()[0] == "starting ..."
 

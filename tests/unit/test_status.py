@@ -3,8 +3,8 @@ import io
 import pytest
 from rich.console import Console
 
-from quorate.orchestrator import status_line
-from quorate.orchestrator.status_line import Status
+from quorate.infra.terminal import status_line
+from quorate.infra.terminal.status_line import Status
 
 
 def test_what_takes_long_is_a_line_now_and_then_where_there_is_no_terminal(monkeypatch: pytest.MonkeyPatch) -> None:

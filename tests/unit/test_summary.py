@@ -5,12 +5,13 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.orchestrator.reports import plain_text, summary
+from quorate.learning.inference.adapter_file import flatten_groups
+from quorate.orchestrator.outcome import summary
+from quorate.reports import plain_text
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.messages import ALL
 from quorate.schemas.report import HeldOut, Report
 from quorate.schemas.run_records import Event, LedgerEntry
-from quorate.workers.inference.adapter_file import flatten_groups
 from tests.support.summary_events import DESCRIBED, FINISHED, SHA256, STARTED, WALL, make_event
 
 

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.orchestrator.discovery.reading import Choices
-from quorate.orchestrator.use.labelled.source import read_labelled
-from quorate.orchestrator.use.predicting.table_groups import TableGroups
+from quorate.discovery.reading import Choices
+from quorate.use.labelled.source import read_labelled
+from quorate.use.predicting.table_groups import TableGroups
 from tests.support.layouts import photos, table
 
 UNIQUE, REPEATED = "data/scans/x{p}_{i}.png", "data/p{p}/ct/{i}.png"

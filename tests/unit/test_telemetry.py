@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from quorate.infra import telemetry
-from quorate.orchestrator.export.bundle import LOAD
+from quorate.use.export.bundle import LOAD
 
 EXPECTED = {
     "ORT_DISABLE_TELEMETRY": "1",

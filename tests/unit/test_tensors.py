@@ -4,7 +4,7 @@ import pytest
 import torch
 from safetensors.torch import save
 
-from quorate.workers.tensors import DTYPES, Tensors, pack, unpack
+from quorate.compute.tensors import DTYPES, Tensors, pack, unpack
 
 
 @pytest.mark.parametrize(

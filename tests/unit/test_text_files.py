@@ -10,11 +10,29 @@ from pathlib import Path
 import click
 import pytest
 
-from quorate.infra.files import write_whole
-from quorate.orchestrator.cli.app import program
+from quorate.cli.app import program
+from quorate.infra.disk.files import write_whole
 
 ROOT = Path(__file__).parents[2]
-FOLDERS = ("schemas", "infra", "workers", "orchestrator", "benchmarks", "scripts")
+FOLDERS = (
+    "schemas",
+    "infra",
+    "workers",
+    "orchestrator",
+    "quorate/compute",
+    "quorate/pixels",
+    "quorate/models",
+    "quorate/data",
+    "quorate/learning",
+    "quorate/reports",
+    "quorate/status",
+    "quorate/discovery",
+    "quorate/use",
+    "quorate/api",
+    "quorate/cli",
+    "benchmarks",
+    "scripts",
+)
 TEXT = ("read_text", "write_text")
 OPENS = {"open": (1, "r"), "fdopen": (1, "r"), "NamedTemporaryFile": (0, "w+b"), "TemporaryFile": (0, "w+b")}
 """Where each takes its mode, and which it has else. A path's own `open` takes it first."""

@@ -8,9 +8,9 @@ import sys
 
 import pytest
 
+from quorate.cli.app import COMMANDS
+from quorate.infra.plugins import names
 from quorate.infra.settings import Settings
-from quorate.orchestrator.cli.app import COMMANDS
-from quorate.workers.plugins import names
 from tests.support.isolation import isolate
 from tests.support.tiers import TESTS, drawn, few, is_slow, read_table, slow_table, stale
 
@@ -66,7 +66,7 @@ def test_every_method_is_trained_in_the_fast_tier():
     test = "contracts/test_methods.py::test_three_clients_train_for_two_versions"  # it has a case for each method
     table = slow_table()
     assert any(f"def {test.partition('::')[2]}(" in source for source in fast_sources())
-    assert not [name for name in names("quorate.workers.methods") if is_slow(f"{test}[{name}]", table)]
+    assert not [name for name in names("quorate.learning.methods") if is_slow(f"{test}[{name}]", table)]
 
 
 def test_a_short_sweep_takes_early_middle_and_late_points():

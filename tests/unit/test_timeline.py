@@ -9,14 +9,21 @@ import pytest
 from rich.cells import cell_len
 from rich.console import Console
 
-from quorate.infra.stream import Entry
-from quorate.orchestrator import formatting
-from quorate.orchestrator.reports import plain_text
-from quorate.orchestrator.reports.timeline import OpenRound, TimelineBuilder
+from quorate.infra.state_store.stream import Entry
+from quorate.infra.terminal import formatting
+from quorate.reports import plain_text
+from quorate.reports.timeline import OpenRound, TimelineBuilder
 from quorate.schemas.decisions import Asked, Decision, Expired, Resent, Retried
+from quorate.schemas.from_events.timeline import (
+    LateUpdate,
+    MissingUpdate,
+    Resending,
+    RunOwner,
+    RunTimeline,
+    TimelineRound,
+)
 from quorate.schemas.messages import BlobRef, ClientResult, Manifest, TaskFailure
 from quorate.schemas.run_records import Accepted, Commit, Event, OpenTask
-from quorate.schemas.timeline import LateUpdate, MissingUpdate, Resending, RunOwner, RunTimeline, TimelineRound
 
 REF = BlobRef(key="runs/r/x", sha256="0" * 64, size=1)
 
@@ -311,13 +318,13 @@ def test_how_a_run_stands_is_one_line(timeline: RunTimeline, said: str) -> None:
 
 @pytest.mark.parametrize(("status", "word"), [("finished", "ended"), ("failed", "ended"), ("running", "last event")])
 def test_a_run_that_has_ended_is_not_waited_for(status: str, word: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.orchestrator.formatting.time.time", lambda: 1_000_000.0)
+    monkeypatch.setattr("quorate.infra.terminal.formatting.time.time", lambda: 1_000_000.0)
     timeline = RunTimeline.model_validate({"run": "r", "status": status, "versions": 2, "last": 999_988.0})
     assert plain_text.run_status(timeline).endswith(f", {word} 12 s ago")
 
 
 def test_the_time_since_is_in_the_unit_that_fits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.orchestrator.formatting.time.time", lambda: 1_000_000.0)
+    monkeypatch.setattr("quorate.infra.terminal.formatting.time.time", lambda: 1_000_000.0)
     found = [formatting.ago(1_000_000.0 - s) for s in (0, 119, 120, 7_199, 7_200, 172_800, -5)]
     assert found == ["0 s ago", "119 s ago", "2 min ago", "120 min ago", "2 h ago", "2 d ago", "0 s ago"]
 

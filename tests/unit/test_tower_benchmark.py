@@ -9,7 +9,7 @@ import pytest
 from benchmarks.machine import here
 from benchmarks.tower import encoding, int8, lora, parts, precisions
 from benchmarks.tower.timing import QUORATE, Row
-from quorate.workers.models.tiny import Tiny
+from quorate.models.tiny import Tiny
 from tests.support.toys import paint
 
 

@@ -6,13 +6,13 @@ import pytest
 import torch
 from torch import nn
 
-from quorate.workers.adapters.gate import AttentionGate
-from quorate.workers.adapters.linear import LinearHead
-from quorate.workers.method import Examples
-from quorate.workers.optimiser import Adam, Sgd
-from quorate.workers.readout import Cosine
-from quorate.workers.tensors import generator
-from quorate.workers.training import Recipe, accuracy, fit, one_thread
+from quorate.compute.tensors import generator
+from quorate.learning.adapters.gate import AttentionGate
+from quorate.learning.adapters.linear import LinearHead
+from quorate.learning.method import Examples
+from quorate.learning.optimiser import Adam, Sgd
+from quorate.learning.readout import Cosine
+from quorate.learning.training import Recipe, accuracy, fit, one_thread
 from tests.support.toys import examples, setting
 
 

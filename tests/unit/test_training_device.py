@@ -12,27 +12,27 @@ import yaml
 from structlog.testing import capture_logs
 from torch import nn
 
+from quorate.compute import device
+from quorate.compute.tensors import on_device
+from quorate.infra.plugins import load, names
 from quorate.infra.settings import Settings
+from quorate.learning import training_device
+from quorate.learning.method import Client, Merged, Method, Update
+from quorate.learning.setting import Setting
+from quorate.learning.training_device import WORTHWHILE, choose
 from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.orchestrator.experiment.preflight import checked_plan
-from quorate.orchestrator.reports.summary import trained_on
+from quorate.orchestrator.outcome.summary import trained_on
 from quorate.schemas.base import Choice, canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL, Manifest, to_loop
 from quorate.schemas.run_records import Event
-from quorate.workers import device
-from quorate.workers.execution import training_device
-from quorate.workers.execution.training_device import WORTHWHILE, choose
-from quorate.workers.method import Client, Merged, Method, Update
-from quorate.workers.plugins import load, names
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import on_device
 from tests.support.toys import TOY, ToyBackbone, ToyTower, client, examples, experiment, setting
 from tests.support.worker_bench import Bench
 
 CPU, CUDA, META = torch.device("cpu"), torch.device("cuda"), torch.device("meta")
-METHODS = "quorate.workers.methods"
+METHODS = "quorate.learning.methods"
 
 
 class MetaTower:

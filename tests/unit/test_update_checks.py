@@ -14,7 +14,14 @@ import torch
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from quorate.infra.blobs import FileBlobs
+from quorate.compute.tensors import Tensors, pack, size
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.plugins import load
+from quorate.learning.codecs.cvlc import Cvlc
+from quorate.learning.codecs.fp16 import Fp16
+from quorate.learning.codecs.raw import Raw
+from quorate.learning.method import State
+from quorate.learning.pipeline import Codec, Label, write_update
 from quorate.orchestrator.engine import admission
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.run_state import RunState
@@ -26,18 +33,11 @@ from quorate.orchestrator.storage.cleanup import referenced
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.base import Choice, Frozen, digest
-from quorate.schemas.class_scores import Predictions
 from quorate.schemas.decisions import Asked
 from quorate.schemas.errors import BlobError, CodecError
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Manifest, Rejected
 from quorate.schemas.run_records import Commit, Event, LedgerEntry, OpenTask
-from quorate.workers.codecs.cvlc import Cvlc
-from quorate.workers.codecs.fp16 import Fp16
-from quorate.workers.codecs.raw import Raw
-from quorate.workers.method import State
-from quorate.workers.pipeline import Codec, Label, write_update
-from quorate.workers.plugins import load
-from quorate.workers.tensors import Tensors, pack, size
+from quorate.schemas.scores.class_scores import Predictions
 from tests.support.toys import experiment
 
 SLOW = (HealthCheck.too_slow,)
@@ -549,7 +549,7 @@ def test_an_update_is_read_again_when_it_was_not_kept_in_memory(tmp_path: Path) 
 
 
 def test_the_stubborn_codec_is_a_plugin() -> None:
-    assert isinstance(load("quorate.workers.codecs", Choice(name="tests.unit.test_update_checks:Stubborn")), Stubborn)
+    assert isinstance(load("quorate.learning.codecs", Choice(name="tests.unit.test_update_checks:Stubborn")), Stubborn)
 
 
 def test_no_more_updates_are_kept_in_memory_than_the_budget_allows(

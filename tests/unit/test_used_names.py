@@ -4,8 +4,8 @@ import pytest
 
 from quorate.infra import settings
 from quorate.infra.runtime import connect
-from quorate.orchestrator.api import run_names
 from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.launching import run_names
 from quorate.orchestrator.service import submission
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import _used_names

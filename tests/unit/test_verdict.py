@@ -7,12 +7,13 @@ from rich.console import Console
 
 from quorate.orchestrator.engine import validation
 from quorate.orchestrator.engine.update_checks import unusable_personal_model
-from quorate.orchestrator.reports import plain_text, summary
-from quorate.orchestrator.reports.verdict import verdicts
-from quorate.schemas.benefit import Benefit
-from quorate.schemas.class_scores import Predictions
+from quorate.orchestrator.outcome import summary
+from quorate.reports import plain_text
+from quorate.reports.verdict import verdicts
 from quorate.schemas.messages import BlobRef, ClientResult
 from quorate.schemas.run_records import Candidate, OpenTask, Validation
+from quorate.schemas.scores.benefit import Benefit
+from quorate.schemas.scores.class_scores import Predictions
 from tests.support.summary_events import DESCRIBED, FINISHED, SHA256, STARTED, make_event
 
 

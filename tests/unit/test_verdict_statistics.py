@@ -8,13 +8,13 @@ import pytest
 import torch
 
 from benchmarks import false_claims
-from quorate.orchestrator.reports.confidence_intervals import _grouped_wilson, wilson
-from quorate.schemas._paired import difference, of_folds
-from quorate.schemas.benefit import Baselines
-from quorate.schemas.evaluations import Evaluations
-from quorate.workers.execution import owner_scores
-from quorate.workers.execution._pairing import grouped_pairs, paired
-from quorate.workers.linear.own_model import image_weights
+from quorate.learning.linear.own_model import image_weights
+from quorate.orchestrator.outcome.confidence_intervals import _grouped_wilson, wilson
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.scores._paired import difference, of_folds
+from quorate.schemas.scores.benefit import Baselines
+from quorate.workers.scoring import owner_scores
+from quorate.workers.scoring._pairing import grouped_pairs, paired
 
 RUNS = 500
 

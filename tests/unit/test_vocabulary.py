@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 import pytest
 
-from quorate.orchestrator.cli.app import quorate
+from quorate.cli.app import quorate
 from quorate.orchestrator.experiment.shipped import shipped_files
 
 ROOT = Path(__file__).parents[2]

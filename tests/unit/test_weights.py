@@ -11,11 +11,11 @@ import pytest
 import torch
 from safetensors.torch import save_file
 
+from quorate.compute.tensors import Tensors
+from quorate.infra.plugins import load
+from quorate.models import open_clip as models
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
-from quorate.workers.models import open_clip as models
-from quorate.workers.plugins import load
-from quorate.workers.tensors import Tensors
 
 SIZES: dict[str, Any] = {
     "embed_dim": 8,
@@ -47,7 +47,7 @@ def state(name: str) -> Tensors:
 
 def backbone(weights: Path, model: str = "narrow") -> Any:
     params = {"model": model, "weights": str(weights), "quick_gelu": False}
-    return load("quorate.workers.models", Choice(name="open_clip", params=params))
+    return load("quorate.models", Choice(name="open_clip", params=params))
 
 
 def refusal(weights: Path, model: str = "narrow") -> str:
@@ -100,7 +100,7 @@ def test_weights_of_another_resolution_are_refused_with_the_right_name(tensors: 
 def test_a_folder_whose_config_says_another_resolution_is_refused(tensors: Tensors, tmp_path: Path) -> None:
     (tmp_path / "open_clip_config.json").write_text(json.dumps({"model_cfg": with_image_size(48)}))
     save_file(tensors, tmp_path / "open_clip_model.safetensors")
-    found = load("quorate.workers.models", Choice(name="open_clip", params={"weights": str(tmp_path)}))
+    found = load("quorate.models", Choice(name="open_clip", params={"weights": str(tmp_path)}))
     with pytest.raises(ConfigError, match=r"images of 32 pixels, not 48 \(open_clip_config.json must have"):
         found.check_weights()
 
@@ -200,7 +200,7 @@ def test_a_library_that_texts_need_is_asked_for_before_a_download(monkeypatch: p
     with pytest.raises(
         ConfigError, match=r"needs the library transformers .*\(pip install transformers sentencepiece\)"
     ):
-        load("quorate.workers.models", Choice(name="open_clip", params={"model": model, "pretrained": tag})).find()
+        load("quorate.models", Choice(name="open_clip", params={"model": model, "pretrained": tag})).find()
 
 
 def test_a_tag_that_does_not_name_its_activation_has_that_of_its_architecture(
@@ -208,13 +208,13 @@ def test_a_tag_that_does_not_name_its_activation_has_that_of_its_architecture(
 ) -> None:
     monkeypatch.setattr(models, "find_spec", lambda name: object())
     params = {"model": "roberta-ViT-B-32", "pretrained": "laion2b_s12b_b32k", "weights": str(tmp_path / "w.pt")}
-    found = load("quorate.workers.models", Choice(name="open_clip", params=params)).find()
+    found = load("quorate.models", Choice(name="open_clip", params=params)).find()
     assert found.architecture["quick_gelu"] is True
 
 
 def test_a_folder_for_transformers_without_a_whole_clip_is_refused(tmp_path: Path) -> None:
     (tmp_path / "config.json").write_text('{"model_type": "clip"}', encoding="utf-8")
     torch.save({"text_model.embeddings.weight": torch.zeros(2)}, tmp_path / "pytorch_model.bin")
-    found = load("quorate.workers.models", Choice(name="open_clip", params={"weights": str(tmp_path)}))
+    found = load("quorate.models", Choice(name="open_clip", params={"weights": str(tmp_path)}))
     with pytest.raises(ConfigError, match=r"is missing.*save the whole model"):
         found.check_weights()

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.orchestrator.cli import join
+from quorate.cli import join
 from quorate.schemas.disclosure import MATRICES, TRAINING
 from quorate.workers.governance import _exposure
 from quorate.workers.governance.approvals import Approvals, experiment_hash

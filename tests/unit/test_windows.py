@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.infra.local.local_servers import refuse_windows
-from quorate.infra.state import FileState
+from quorate.infra.state_store.state import FileState
 from quorate.schemas.errors import ConfigError, StoreError
 
 ROOT = Path(__file__).parents[2]
@@ -25,7 +25,7 @@ def locking(file, kind, count):
 sys.modules["msvcrt"] = types.SimpleNamespace(LK_NBLCK=2, locking=locking)
 sys.modules["fcntl"] = sys.modules["resource"] = None
 del os.O_NONBLOCK, os.O_CLOEXEC, signal.SIGHUP
-from quorate.orchestrator.cli.app import quorate
+from quorate.cli.app import quorate
 for line in open("commands", encoding="utf-8"):
     try:
         quorate(line.split(), standalone_mode=False)

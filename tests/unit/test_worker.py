@@ -8,21 +8,21 @@ import structlog
 import torch
 from PIL import Image
 
-from quorate.infra.blobs import readable
-from quorate.infra.stream import START
+from quorate.compute.tensors import fingerprint, pack, unpack
+from quorate.data.encoding.features import Encoded, Features
+from quorate.infra.object_store.blobs import readable
+from quorate.infra.state_store.stream import START
+from quorate.learning.codecs.fp16 import Fp16
+from quorate.learning.codecs.raw import Raw
+from quorate.learning.pipeline import RESIDUAL, open_update
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import BlobError, BlobMissing, ConfigError, DataError, GrantRefused, StoreError
 from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.messages import BlobRef, Description
-from quorate.workers.codecs.fp16 import Fp16
-from quorate.workers.codecs.raw import Raw
-from quorate.workers.data.features import Encoded, Features
 from quorate.workers.execution.failures import failure_code, task_failure
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
-from quorate.workers.pipeline import RESIDUAL, open_update
-from quorate.workers.tensors import fingerprint, pack, unpack
 from tests.support.toys import Office, ToyBackbone, experiment, paint
 from tests.support.worker_bench import CLASSES, Bench
 
@@ -276,7 +276,7 @@ def _divided(tmp_path: Path) -> Site:
 
 
 def _labels(data: bytes) -> dict[str, str]:
-    from quorate.workers.tensors import metadata
+    from quorate.compute.tensors import metadata
 
     return metadata(data)
 

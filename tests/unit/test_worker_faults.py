@@ -17,19 +17,20 @@ import torch
 from structlog.testing import capture_logs
 
 from quorate import __version__
-from quorate.infra.stream import START
+from quorate.compute import device
+from quorate.infra.state_store.stream import START
+from quorate.models import _reproducible
 from quorate.orchestrator.engine.registration import refusal
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError, ConnectionTooSlow, DataError
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import BlobRef, TaskFailure
-from quorate.workers import celery_worker, device
+from quorate.workers import celery_worker
 from quorate.workers.celery_worker import Process
 from quorate.workers.execution import worker as execute
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import failure_code, public_message, task_failure
 from quorate.workers.execution.site import Site
-from quorate.workers.models import _reproducible
 from tests.support.toys import Office, experiment, paint
 from tests.support.worker_bench import Bench
 

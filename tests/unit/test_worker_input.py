@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 import torch
 
+from quorate.compute.tensors import fingerprint, pack, unpack
 from quorate.schemas.base import Choice, digest
 from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.messages import BlobRef, ClientResult, Task
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
-from quorate.workers.tensors import fingerprint, pack, unpack
 from tests.support.toys import experiment, paint
 from tests.support.worker_bench import Bench
 

@@ -3,13 +3,13 @@
 import math
 from dataclasses import dataclass
 
+from quorate.compute.tensors import Tensors
+from quorate.data.encoding.lazy_images import images_used
+from quorate.learning.method import Client, Update
+from quorate.learning.pipeline import Label
 from quorate.schemas.disclosure import listed_fields, listed_for_training
 from quorate.schemas.messages import BlobRef, ClientResult, ClientSlot
-from quorate.workers.data.lazy_images import images_used
 from quorate.workers.execution.site import Site
-from quorate.workers.method import Client, Update
-from quorate.workers.pipeline import Label
-from quorate.workers.tensors import Tensors
 
 
 @dataclass(frozen=True)

@@ -11,8 +11,8 @@ from typing import TypeVar
 
 import structlog
 
-from quorate.infra import blobs
-from quorate.infra.presigned import Progress
+from quorate.infra.object_store import blobs
+from quorate.infra.object_store.presigned import Progress
 from quorate.schemas.base import digest
 from quorate.schemas.errors import BlobExists, BlobUnavailable, ConfigError, ConnectionTooSlow
 from quorate.schemas.messages import BlobRef, Grant, Ref, UploadTarget

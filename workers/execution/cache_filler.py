@@ -7,15 +7,15 @@ import contextlib
 import time
 from math import ceil
 
+from quorate.data.encoding.encoding_progress import EncodingRate, Listener, Step, log_if_due, reporting_to
+from quorate.data.encoding.features import Features
+from quorate.data.splitting.owners import Owners
+from quorate.infra.plugins import load
 from quorate.schemas.errors import ConfigError, DataError, StillEncoding
 from quorate.schemas.messages import STILL_ENCODING, Task
 from quorate.schemas.names import unknown_names
-from quorate.workers.data.encoding_progress import EncodingRate, Listener, Step, log_if_due, reporting_to
-from quorate.workers.data.features import Features
-from quorate.workers.data.owners import Owners
 from quorate.workers.execution.needed_features import Need, needs_of
 from quorate.workers.execution.resources import Resources
-from quorate.workers.plugins import load
 
 SHARE = 1 / 20
 """The share of its deadline for which a task encodes. One process can then answer all tasks that are sent together."""
@@ -50,7 +50,7 @@ def encode_before_joining(task: Task, owners: Owners, resources: Resources) -> N
     if not is_late or unknown_names(owners.classes, agreed.classes or ()):
         return
     with contextlib.suppress(ConfigError, DataError):  # the rounds report it
-        method = load("quorate.workers.methods", agreed.experiment.method, allowed=resources.allowed)
+        method = load("quorate.learning.methods", agreed.experiment.method, allowed=resources.allowed)
         for need in needs_of(task, method, resources):
             if need.features.backbone.is_slow and not need.features.cache.has_failed:
                 need.encode()

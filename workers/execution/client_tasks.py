@@ -15,34 +15,19 @@ from typing import Any, TypeVar
 import structlog
 import torch
 
-from quorate.schemas.disclosure import DOUBT
-from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError, DataError, Refused
-from quorate.schemas.messages import ClientResult, ClientSlot, Task
-from quorate.schemas.privacy import Enrolment
-from quorate.workers import activity
-from quorate.workers.data.half_features import dense
-from quorate.workers.data.images import Indices
-from quorate.workers.data.lazy_images import images_used
-from quorate.workers.data.owners import Owner, Owners
-from quorate.workers.data.train_test_split import Parts
-from quorate.workers.device import CPU
-from quorate.workers.execution import threshold_tests
-from quorate.workers.execution._certifying import choosing_places
-from quorate.workers.execution._copy_search import CopySearch
-from quorate.workers.execution._doubt_sums import with_doubt
-from quorate.workers.execution._questions import Questions
-from quorate.workers.execution._ready import Ready, finite, result_of
-from quorate.workers.execution.blob_client import BlobClient
-from quorate.workers.execution.earlier_model import earlier_scorer
-from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
-from quorate.workers.execution.owner_scores import Evaluation, joined, pooled
-from quorate.workers.execution.private_state import PrivateStore
-from quorate.workers.execution.resources import Resources, concatenate, select
-from quorate.workers.execution.scorer import Scorer
-from quorate.workers.linear.folds import fold_numbers
-from quorate.workers.linear.visitors import OnEmbedding, visitors_model
-from quorate.workers.method import Client, Examples, Method, Update
-from quorate.workers.pipeline import (
+from quorate.compute.device import CPU
+from quorate.compute.tensors import Tensors, generator, on_device
+from quorate.data.encoding.half_features import dense
+from quorate.data.encoding.lazy_images import images_used
+from quorate.data.images import Indices
+from quorate.data.splitting.owners import Owner, Owners
+from quorate.data.train_test_split import Parts
+from quorate.infra import activity
+from quorate.infra.plugins import load
+from quorate.learning.linear.folds import fold_numbers
+from quorate.learning.linear.visitors import OnEmbedding, visitors_model
+from quorate.learning.method import Client, Examples, Method, Update
+from quorate.learning.pipeline import (
     Codec,
     Transform,
     encode_update,
@@ -51,15 +36,30 @@ from quorate.workers.pipeline import (
     read_label,
     write_update,
 )
-from quorate.workers.plugins import load
+from quorate.learning.privacy.units import training_groups, training_hash
+from quorate.learning.readout import Cosine
+from quorate.learning.setting import Setting
+from quorate.learning.training import one_thread
+from quorate.learning.update_stack import Row, read_labels, write_stack
+from quorate.schemas.disclosure import DOUBT
+from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError, DataError, Refused
+from quorate.schemas.messages import ClientResult, ClientSlot, Task
+from quorate.schemas.privacy import Enrolment
+from quorate.workers.execution._ready import Ready, finite, result_of
+from quorate.workers.execution.blob_client import BlobClient
+from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
+from quorate.workers.execution.private_state import PrivateStore
+from quorate.workers.execution.resources import Resources, concatenate, select
 from quorate.workers.privacy.answers import Answers
 from quorate.workers.privacy.protected_update import Protect
-from quorate.workers.privacy.units import training_groups, training_hash
-from quorate.workers.readout import Cosine
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors, generator, on_device
-from quorate.workers.training import one_thread
-from quorate.workers.update_stack import Row, read_labels, write_stack
+from quorate.workers.scoring import threshold_tests
+from quorate.workers.scoring._certifying import choosing_places
+from quorate.workers.scoring._copy_search import CopySearch
+from quorate.workers.scoring._doubt_sums import with_doubt
+from quorate.workers.scoring._questions import Questions
+from quorate.workers.scoring.earlier_model import earlier_scorer
+from quorate.workers.scoring.owner_scores import Evaluation, joined, pooled
+from quorate.workers.scoring.scorer import Scorer
 
 BATCH, BATCH_OF = 64, {"cuda": 512}
 """The most clients whose examples are in memory at the same time, and that are trained together, by device. An H100 was
@@ -392,5 +392,5 @@ class ClientTask:
     @cached_property
     def _encoding(self) -> tuple[Codec, list[Transform]]:
         experiment, allowed = self.setting.experiment, self.resources.allowed
-        codec: Codec = load("quorate.workers.codecs", experiment.codec, allowed=allowed)
-        return codec, [load("quorate.workers.transforms", c, allowed=allowed) for c in experiment.transforms]
+        codec: Codec = load("quorate.learning.codecs", experiment.codec, allowed=allowed)
+        return codec, [load("quorate.learning.transforms", c, allowed=allowed) for c in experiment.transforms]

@@ -1,10 +1,10 @@
 """What a worker tells a run about its data, as far as the release of that run's loop understands it."""
 
+from quorate.data.splitting.owners import Owners
+from quorate.data.splitting.split_gaps import site_test
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Description, _is_since
 from quorate.schemas.splits import SplitChanges, SplitRecord
-from quorate.workers.data.owners import Owners
-from quorate.workers.data.split_gaps import site_test
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.run_data import split_fields
 from quorate.workers.execution.site import recorded_by_client, shared_domains

@@ -16,7 +16,9 @@ import torch
 from pydantic import ValidationError
 
 from quorate import __version__
+from quorate.compute import device
 from quorate.infra import memory
+from quorate.models._unavailable import WeightsUnavailable
 from quorate.schemas.errors import (
     ApprovalPending,
     BlobError,
@@ -32,9 +34,7 @@ from quorate.schemas.errors import (
     WorkerFault,
 )
 from quorate.schemas.messages import DISK_FULL, QUOTA_USED, Task, TaskFailure, TaskReference, overdue
-from quorate.workers import device
 from quorate.workers.execution.site import Site
-from quorate.workers.models._unavailable import WeightsUnavailable
 
 _GPU_ERROR = re.compile(
     r"\b(CUDA|cuDNN|CUDNN|cuBLAS|CUBLAS|cuFFT|CUFFT|cusolver|cusparse|HIP|hipBLAS|rocBLAS|MIOpen|MPS)\b.{0,40}?"

@@ -8,12 +8,11 @@ from math import inf
 
 import structlog
 
-from quorate.infra import logs
-from quorate.infra.state import StateStore
-from quorate.infra.stream import Author, StreamWriter
+from quorate.infra import activity, logs
+from quorate.infra.state_store.state import StateStore
+from quorate.infra.state_store.stream import Author, StreamWriter
 from quorate.schemas.errors import LedgerError, StoreError, StoreUnavailable
 from quorate.schemas.messages import Task, TaskReference
-from quorate.workers import activity
 
 INTERVAL_S, HEARTBEAT_S = 1.0, 3.0
 """Seconds between two heartbeats, and how long one is valid. Then the orchestrator sends the task again."""

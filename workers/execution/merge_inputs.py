@@ -2,10 +2,10 @@
 
 from collections.abc import Mapping
 
+from quorate.compute.tensors import Tensors, unpack
+from quorate.learning.pipeline import Codec, open_update
 from quorate.schemas.messages import Ref
 from quorate.workers.execution.blob_client import BlobClient
-from quorate.workers.pipeline import Codec, open_update
-from quorate.workers.tensors import Tensors, unpack
 
 
 def client_models(inputs: Mapping[str, Ref], blobs: BlobClient, codec: Codec) -> tuple[Tensors, ...]:

@@ -4,17 +4,17 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
+from quorate.data.encoding._statistics import image_features
+from quorate.data.encoding.features import Features
+from quorate.data.path_list import PathList
+from quorate.data.splitting.owners import Owner, Owners
+from quorate.learning.method import Method
+from quorate.learning.setting import Setting
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.messages import ALL, Task
-from quorate.workers.data._statistics import image_features
-from quorate.workers.data.features import Features
-from quorate.workers.data.owners import Owner, Owners
-from quorate.workers.data.path_list import PathList
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.targets import caption_rows
-from quorate.workers.method import Method
-from quorate.workers.setting import Setting
 
 
 @dataclass(frozen=True)

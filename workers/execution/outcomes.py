@@ -2,8 +2,8 @@
 
 import json
 
-from quorate.infra.bus import TaskFailed
-from quorate.infra.stream import Author, Entry, StreamWriter
+from quorate.infra.queues.bus import TaskFailed
+from quorate.infra.state_store.stream import Author, Entry, StreamWriter
 from quorate.schemas.errors import ApprovalPending, BlobMissing, GrantRefused, StillEncoding
 
 LATE: dict[type[Exception] | None, str] = {

@@ -12,14 +12,14 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from quorate.infra import blobs
-from quorate.infra.file_status import exists, is_dir, is_file
-from quorate.infra.files import open_regular, store_errors, write_whole
+from quorate.compute.tensors import Tensors, pack, unpack
+from quorate.infra.disk.file_status import exists, is_dir, is_file
+from quorate.infra.disk.files import open_regular, store_errors, write_whole
+from quorate.infra.object_store import blobs
 from quorate.schemas.base import digest
 from quorate.schemas.errors import BlobMissing, StoreError
 from quorate.schemas.messages import OWN, BlobRef, ClientSlot, Ref
 from quorate.workers.execution.blob_client import BlobClient
-from quorate.workers.tensors import Tensors, pack, unpack
 
 DAY_S = 86_400.0
 KEPT_VERSIONS = 8

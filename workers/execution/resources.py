@@ -16,7 +16,22 @@ import structlog
 import torch
 from pydantic import ValidationError
 
-from quorate.infra.file_status import exists
+from quorate.compute.tensors import Tensors, unpack
+from quorate.data.encoding import lazy_images
+from quorate.data.encoding._statistics import image_features
+from quorate.data.encoding.features import Encoded, Features
+from quorate.data.encoding.half_features import CHUNK, HalfFeatures, dense
+from quorate.data.image_contents import ImageTracker
+from quorate.data.image_list_cache import FileId
+from quorate.data.images import Images, Indices
+from quorate.data.path_list import PathList
+from quorate.data.splitting.owners import Owner, Owners
+from quorate.data.train_test_split import all_for_testing
+from quorate.infra.disk.file_status import exists
+from quorate.infra.plugins import load
+from quorate.learning.method import Examples
+from quorate.learning.setting import Setting, agree
+from quorate.learning.training import one_thread
 from quorate.schemas.base import Choice, canonical
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment
@@ -25,26 +40,11 @@ from quorate.schemas.messages import BlobRef, Ref, Task
 from quorate.schemas.names import reading
 from quorate.schemas.splits import SplitChanges, SplitRecord
 from quorate.schemas.validation_errors import error_text
-from quorate.workers.data import lazy_images
-from quorate.workers.data._statistics import image_features
-from quorate.workers.data.features import Encoded, Features
-from quorate.workers.data.half_features import CHUNK, HalfFeatures, dense
-from quorate.workers.data.image_contents import ImageTracker
-from quorate.workers.data.image_list_cache import FileId
-from quorate.workers.data.images import Images, Indices
-from quorate.workers.data.owners import Owner, Owners
-from quorate.workers.data.path_list import PathList
-from quorate.workers.data.train_test_split import all_for_testing
 from quorate.workers.execution.blob_client import BlobClient
 from quorate.workers.execution.run_data import RunData
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.targets import targets
 from quorate.workers.governance import refusals
-from quorate.workers.method import Examples
-from quorate.workers.plugins import load
-from quorate.workers.setting import Setting, agree
-from quorate.workers.tensors import Tensors, unpack
-from quorate.workers.training import one_thread
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -94,7 +94,7 @@ class Resources:
             found = agree(agreed, self.features(agreed.experiment.model.backbone), self.features)
             if not found.statistics:
                 return found
-            method = load("quorate.workers.methods", agreed.experiment.method, allowed=self.allowed)
+            method = load("quorate.learning.methods", agreed.experiment.method, allowed=self.allowed)
             return found if method.traits.inner_blocks else replace(found, statistics=())
 
         return _cached(self._settings, ref.blob.sha256, read)
@@ -117,7 +117,7 @@ class Resources:
         return _cached(
             self._features,
             canonical(backbone),
-            lambda: Features(load("quorate.workers.models", backbone, allowed=self.allowed), self.cache),
+            lambda: Features(load("quorate.models", backbone, allowed=self.allowed), self.cache),
         )
 
     def begin(self, setting: SentSetting, run: str) -> tuple[Owners, SplitRecord | None, SplitChanges | None]:
@@ -254,7 +254,7 @@ class Resources:
         assert choice is not None, "a plan lacks them only if its method needs none"
 
         def read() -> Owner:
-            paths = tuple(load("quorate.workers.datasets", choice, allowed=self.allowed).images(self.cache).paths)
+            paths = tuple(load("quorate.data.datasets", choice, allowed=self.allowed).images(self.cache).paths)
             labels = np.zeros(len(paths), dtype=np.int64)
             return Owner("public", Images(paths, labels, ("",) * len(paths), ("",)), all_for_testing(len(paths)))
 

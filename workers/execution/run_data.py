@@ -7,25 +7,25 @@ from typing import Any
 
 import structlog
 
-from quorate.infra.files import store_errors
+from quorate.data.image_contents import ImageTracker, with_contents
+from quorate.data.image_copies import with_copies
+from quorate.data.image_list_cache import FileId, ImageListCache
+from quorate.data.images import Images
+from quorate.data.splitting._scoring_split import ScoringSplitter
+from quorate.data.splitting.label_records import with_labels, with_relabelled
+from quorate.data.splitting.owners import Owners, read_images
+from quorate.data.splitting.run_split import SiteRecords, Splitter, as_in_0_3
+from quorate.data.splitting.train_test_overlap import find_overlap, find_shared_groups
+from quorate.infra.disk.files import store_errors
+from quorate.learning.privacy.units import check_units
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import _is_since
 from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
-from quorate.workers.data._scoring_split import ScoringSplitter
-from quorate.workers.data.image_contents import ImageTracker, with_contents
-from quorate.workers.data.image_copies import with_copies
-from quorate.workers.data.image_list_cache import FileId, ImageListCache
-from quorate.workers.data.images import Images
-from quorate.workers.data.label_records import with_labels, with_relabelled
-from quorate.workers.data.owners import Owners, read_images
-from quorate.workers.data.run_split import SiteRecords, Splitter, as_in_0_3
-from quorate.workers.data.train_test_overlap import find_overlap, find_shared_groups
 from quorate.workers.execution.site import Site, site_secret
 from quorate.workers.governance.approvals import as_agreed
 from quorate.workers.governance.kept_results import KeptResults
-from quorate.workers.privacy.units import check_units
 
 log = structlog.get_logger()
 

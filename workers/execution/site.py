@@ -16,21 +16,21 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from quorate.infra.file_status import is_file
-from quorate.infra.files import move_once, open_regular, read_whole, write_whole
+from quorate.data.label_matrix import recorded_labels
+from quorate.data.splitting.owners import Owners, read_owners
+from quorate.infra.disk.file_status import is_file
+from quorate.infra.disk.files import move_once, open_regular, read_whole, write_whole
 from quorate.infra.formats.yaml_files import Document
-from quorate.infra.state import StateStore, claim_name
+from quorate.infra.plugins import absolute_paths, load, names, plugin_class, typed_params
+from quorate.infra.state_store.state import StateStore, claim_name
 from quorate.schemas.base import Choice, canonical
 from quorate.schemas.errors import ConfigError, DataError, StoreError
 from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.objective import Objective
 from quorate.schemas.policy import Policy
 from quorate.schemas.validation_errors import suggestion
-from quorate.workers.data.label_matrix import recorded_labels
-from quorate.workers.data.owners import Owners, read_owners
 from quorate.workers.execution.heartbeat import repeating
 from quorate.workers.governance.site_file import parse_site
-from quorate.workers.plugins import absolute_paths, load, names, plugin_class, typed_params
 
 CLAIM_S, RENEW_S = 15.0, 5.0
 """How long a claim lasts after its last renewal, and how often a worker renews it."""
@@ -55,23 +55,23 @@ def read_site(path: Path) -> SiteData:
     document = Document(path)
     site, folder = parse_site(document, path), path.absolute().parent
     _check_policy(site.policy, document)
-    dataset = plugin_class("quorate.workers.datasets", site.data.name, allowed=site.plugins)
+    dataset = plugin_class("quorate.data.datasets", site.data.name, allowed=site.plugins)
     params = typed_params(dataset, site.data.name, site.data.params, *document.below("data", "params"))
     params = absolute_paths(dataset, params, folder)
-    load("quorate.workers.datasets", Choice(name=site.data.name, params=params), allowed=site.plugins)
+    load("quorate.data.datasets", Choice(name=site.data.name, params=params), allowed=site.plugins)
     partition = site.data.partition
     if partition is not None:
-        plugin = plugin_class("quorate.workers.partitions", partition.name, allowed=site.plugins)
+        plugin = plugin_class("quorate.data.partitions", partition.name, allowed=site.plugins)
         typed = typed_params(plugin, partition.name, partition.params, *document.below("data", "partition", "params"))
         partition = Choice(name=partition.name, params=typed)
-        load("quorate.workers.partitions", partition, allowed=site.plugins)
+        load("quorate.data.partitions", partition, allowed=site.plugins)
     data = site.data.model_copy(update={"params": params, "partition": partition})
     return site.model_copy(update={"data": data.with_corrections_from(folder)})
 
 
 def _check_policy(policy: Policy, document: Document) -> None:
     """Raise ConfigError for a misspelt plugin, which would make the site refuse the runs that its owner wants."""
-    for key, family in (("methods", "quorate.workers.methods"), ("backbones", "quorate.workers.models")):
+    for key, family in (("methods", "quorate.learning.methods"), ("backbones", "quorate.models")):
         for name in getattr(policy, key) or ():
             if not {":", "/"} & set(name) and name not in names(family):
                 where = document.place(("policy", key))

@@ -9,16 +9,16 @@ from pathlib import Path
 
 import structlog
 
+from quorate.data.encoding._statistics import image_features
+from quorate.data.splitting.owners import Owners
 from quorate.infra import memory
+from quorate.infra.plugins import load
+from quorate.learning import footprint
+from quorate.learning.footprint import CLEARLY, CLOSE, PROGRAM, feature_bytes, rounded
+from quorate.learning.method import Method
 from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import Experiment
-from quorate.workers.data._statistics import image_features
-from quorate.workers.data.owners import Owners
-from quorate.workers.execution import footprint
-from quorate.workers.execution.footprint import CLEARLY, CLOSE, PROGRAM, feature_bytes, rounded
 from quorate.workers.execution.resources import Resources
-from quorate.workers.method import Method
-from quorate.workers.plugins import load
 
 log = structlog.get_logger()
 
@@ -26,7 +26,7 @@ log = structlog.get_logger()
 def check_capacity(experiment: Experiment, owners: Owners, resources: Resources) -> None:
     """Raise Refused if the memory is clearly too small. Log a warning if it or the disk may be."""
     try:
-        method: Method = load("quorate.workers.methods", experiment.method, allowed=resources.allowed)
+        method: Method = load("quorate.learning.methods", experiment.method, allowed=resources.allowed)
         if not footprint.works_on_features(method):
             return
         plain = resources.features(experiment.model.backbone)

@@ -5,18 +5,18 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from quorate import __version__
+from quorate.compute.tensors import Tensors, pack
+from quorate.data.splitting.owners import Owner
+from quorate.data.splitting.split_gaps import site_test
+from quorate.learning.linear.personal_model import folder_name
+from quorate.learning.pipeline import of_method
 from quorate.schemas.errors import BlobError, CodecError
 from quorate.schemas.messages import ClientResult, Split, Task
 from quorate.schemas.site_records import KeptEvaluation
-from quorate.workers.data.owners import Owner
-from quorate.workers.data.split_gaps import site_test
 from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import shared_domains
 from quorate.workers.governance.kept_results import FACTS, MODEL, PERSONAL, PRIVATE, KeptResults
-from quorate.workers.linear.personal_model import folder_name
-from quorate.workers.pipeline import of_method
-from quorate.workers.tensors import Tensors, pack
 
 
 def keep_result(task: Task, resources: Resources, results: Sequence[ClientResult]) -> None:

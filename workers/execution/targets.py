@@ -8,22 +8,22 @@ import numpy as np
 import torch
 from torch.nn import functional
 
+from quorate.data.encoding.encoding_progress import EncodingRate, Step, report
+from quorate.data.encoding.features import Features
+from quorate.data.images import Images
+from quorate.data.label_matrix import label_matrix
+from quorate.learning.setting import Setting
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading, unknown_names
 from quorate.schemas.objective import UNKNOWN
-from quorate.workers.data.encoding_progress import EncodingRate, Step, report
-from quorate.workers.data.features import Features
-from quorate.workers.data.images import Images
-from quorate.workers.data.label_matrix import label_matrix
-from quorate.workers.setting import Setting
 
 CHUNK = 32
 """Images whose captions are encoded and cached together. A task can stop only between two chunks."""
 
 
 def targets(images: Images, setting: Setting, features: Features) -> torch.Tensor:
-    """A row for each image, as `quorate.workers.objectives` describes it. Raises DataError."""
+    """A row for each image, as `quorate.learning.objectives` describes it. Raises DataError."""
     if images.objective == "captions":
         return caption_rows(images.texts, features)
     return _label_rows(images, setting)

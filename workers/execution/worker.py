@@ -15,9 +15,21 @@ import structlog
 import torch
 from pydantic import ValidationError
 
-from quorate.infra import logs
-from quorate.infra.state import StateStore
-from quorate.infra.stream import Author, StreamWriter
+from quorate.compute import device
+from quorate.compute.tensors import Tensors, on_device, pack, size
+from quorate.data.encoding.encoding_progress import reporting_to
+from quorate.data.splitting.owners import Owner
+from quorate.infra import activity, logs
+from quorate.infra.plugins import load
+from quorate.infra.state_store.state import StateStore
+from quorate.infra.state_store.stream import Author, StreamWriter
+from quorate.learning import training_device
+from quorate.learning.black_box_queries import queries_announced_to
+from quorate.learning.class_texts import check_classes
+from quorate.learning.method import Merged, Method, State
+from quorate.learning.pipeline import Codec, expected_size, write_state
+from quorate.learning.setting import Setting
+from quorate.learning.training import one_thread
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobError, ConfigError, ConnectionTooSlow, DataError, StoreError, WorkerFault
 from quorate.schemas.messages import (
@@ -35,11 +47,6 @@ from quorate.schemas.messages import (
     to_loop,
 )
 from quorate.schemas.validation_errors import error_text
-from quorate.workers import activity, device
-from quorate.workers.class_texts import check_classes
-from quorate.workers.data.encoding_progress import reporting_to
-from quorate.workers.data.owners import Owner
-from quorate.workers.execution import training_device
 from quorate.workers.execution.blob_client import BlobClient, FutureUpload
 from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, within_deadline
 from quorate.workers.execution.client_tasks import ClientTask
@@ -54,15 +61,8 @@ from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.site_capacity import check_capacity
 from quorate.workers.execution.site_result import keep_result
-from quorate.workers.governance.black_box_queries import queries_announced_to
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.withheld_scores import Message
-from quorate.workers.method import Merged, Method, State
-from quorate.workers.pipeline import Codec, expected_size, write_state
-from quorate.workers.plugins import load
-from quorate.workers.setting import Setting
-from quorate.workers.tensors import Tensors, on_device, pack, size
-from quorate.workers.training import one_thread
 
 MAX_DOCUMENT = 256 * 1024 * 1024
 """Bytes of the largest task document that is read: some 100,000 clients."""
@@ -263,7 +263,9 @@ class Worker:
         """The setting and the method of a task."""
         with self._needed_here(task):
             setting = self._resources.setting(task.setting)
-            method: Method = load("quorate.workers.methods", setting.experiment.method, allowed=self._resources.allowed)
+            method: Method = load(
+                "quorate.learning.methods", setting.experiment.method, allowed=self._resources.allowed
+            )
             if task.clients:
                 self._resources.owners_in(task)
             if task.kind != "init" or not self.shared:
@@ -293,7 +295,7 @@ class Worker:
         setting = self._resources.read_setting(task.setting)
         experiment = setting.experiment
         if self.site and ":" not in experiment.method.name:  # a site that does not consent says so before the rounds
-            load("quorate.workers.methods", experiment.method, allowed=self._resources.allowed)
+            load("quorate.learning.methods", experiment.method, allowed=self._resources.allowed)
         activity.report("listing files")
         owners, record, changes = self._resources.begin(setting, task.run)
         if self.site and _is_since(sender, 19):  # such a run has waited while the listing advanced
@@ -359,7 +361,7 @@ class Worker:
         return TaskOutput(outputs={"model": uploaded}, encodes=encodes, device=chosen)
 
     def _codec(self, setting: Setting) -> Codec:
-        codec: Codec = load("quorate.workers.codecs", setting.experiment.codec, allowed=self._resources.allowed)
+        codec: Codec = load("quorate.learning.codecs", setting.experiment.codec, allowed=self._resources.allowed)
         return codec
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from quorate.infra.file_status import exists, matching
-from quorate.infra.files import move_once, read_whole, store_errors, write_whole
+from quorate.infra.disk.file_status import exists, matching
+from quorate.infra.disk.files import move_once, read_whole, store_errors, write_whole
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, SiteData

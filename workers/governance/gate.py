@@ -10,8 +10,8 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from quorate.infra.safetensors_header import read_header
-from quorate.infra.stream import Author, Entry, StreamWriter
+from quorate.infra.formats.safetensors_header import read_header
+from quorate.infra.state_store.stream import Author, Entry, StreamWriter
 from quorate.schemas.base import digest
 from quorate.schemas.errors import ApprovalPending, Refused
 from quorate.schemas.experiment import Experiment, SiteData
@@ -23,7 +23,7 @@ from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.withheld_scores import Message, allowed_message
 
 if TYPE_CHECKING:
-    from quorate.workers.data.owners import Owner
+    from quorate.data.splitting.owners import Owner
 
 UPLOADS: dict[str, Sent] = {"describe": "description", "init": "model", "evaluate": "own_model"}
 """What a task uploads, by its kind, unless it is an update."""

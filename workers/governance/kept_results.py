@@ -10,9 +10,9 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from quorate.infra.file_status import matching
-from quorate.infra.files import store_errors, write_whole
-from quorate.infra.safetensors_header import read_metadata
+from quorate.infra.disk.file_status import matching
+from quorate.infra.disk.files import store_errors, write_whole
+from quorate.infra.formats.safetensors_header import read_metadata
 from quorate.schemas.base import NAME, digest
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.site_records import KeptEvaluation

@@ -12,9 +12,9 @@ from typing import BinaryIO
 
 from pydantic import ValidationError
 
-from quorate.infra.file_locks import wait_for_lock
-from quorate.infra.file_status import exists
-from quorate.infra.files import NO_WAIT, open_regular, os_errors
+from quorate.infra.disk.file_locks import wait_for_lock
+from quorate.infra.disk.file_status import exists
+from quorate.infra.disk.files import NO_WAIT, open_regular, os_errors
 from quorate.schemas.errors import LedgerError, LedgerWithoutLocks
 from quorate.schemas.site_records import SentRecord
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from pydantic import ValidationError
 
+from quorate.data.label_matrix import label_matrix
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import Experiment, SiteData
@@ -19,11 +20,10 @@ from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.validation_errors import shorten
-from quorate.workers.data.label_matrix import label_matrix
 from quorate.workers.governance.ledger import Charges
 
 if TYPE_CHECKING:
-    from quorate.workers.data.owners import Owner
+    from quorate.data.splitting.owners import Owner
 
 PRIVATE_FORMS = {"clipped_logistic": "logistic"}
 """Methods that an experiment gets in the place of another one, if it has `privacy`."""

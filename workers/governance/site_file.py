@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from quorate.infra.file_status import exists, is_file
+from quorate.infra.disk.file_status import exists, is_file
 from quorate.infra.formats.yaml_files import Document
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import SiteData

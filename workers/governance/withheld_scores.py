@@ -8,13 +8,13 @@ from collections.abc import Iterable, Iterator
 from typing import TypeVar
 
 from quorate.schemas import disclosure
-from quorate.schemas._trust import FOUND, SEARCHED
-from quorate.schemas.class_scores import Predictions, _by_number, _units
 from quorate.schemas.disclosure import MOST_REVEALING, Disclosure, ExperimentJson, listed, listed_part
 from quorate.schemas.messages import ClientResult, Description, Manifest, TaskFailure
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import keeps_scores
-from quorate.schemas.ranking import AUC
+from quorate.schemas.scores._trust import FOUND, SEARCHED
+from quorate.schemas.scores.class_scores import Predictions, _by_number, _units
+from quorate.schemas.scores.ranking import AUC
 
 Message = TypeVar("Message", Description, Manifest, TaskFailure)
 

@@ -10,11 +10,11 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from quorate.compute.tensors import Tensors, pack, unpack
+from quorate.learning.privacy.accounting import least_noise
 from quorate.schemas.errors import Refused, StoreError
 from quorate.schemas.privacy import Privacy
 from quorate.workers.governance.ledger import Ledger
-from quorate.workers.privacy.accounting import least_noise
-from quorate.workers.tensors import Tensors, pack, unpack
 
 FILE = ".answers.sqlite"
 TABLE = "answers (run, client, question, contents, noise_multiplier, data, PRIMARY KEY (run, client, question))"

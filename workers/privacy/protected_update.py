@@ -7,16 +7,16 @@ from math import sqrt
 
 import torch
 
+from quorate.compute.tensors import Tensors, flatten, is_finite, unflatten
+from quorate.learning.pipeline import Transform
+from quorate.learning.privacy import clipping, fixed_point, masks, noise
 from quorate.old_paths import keep_released_names
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Task
 from quorate.schemas.privacy import Enrolment, Protection, Terms
-from quorate.workers.pipeline import Transform
-from quorate.workers.privacy import clipping, fixed_point, masks, noise
 from quorate.workers.privacy.answers import Answers
-from quorate.workers.tensors import Tensors, flatten, is_finite, unflatten
 
 MASKED, SEALED = "masked", "sealed_seed"
 """The two tensors of a masked update, both int32."""

@@ -5,8 +5,8 @@ from random import Random
 
 from pydantic import Field
 
+from quorate.learning.orchestrator_plugins import Latency
 from quorate.schemas.base import Frozen, Plugin
-from quorate.workers.orchestrator_plugins import Latency
 
 
 class Lognormal(Plugin, Latency):

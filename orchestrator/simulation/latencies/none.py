@@ -2,8 +2,8 @@
 
 from random import Random
 
+from quorate.learning.orchestrator_plugins import Latency
 from quorate.schemas.base import Frozen, Plugin
-from quorate.workers.orchestrator_plugins import Latency
 
 
 class NoLatency(Plugin, Latency):

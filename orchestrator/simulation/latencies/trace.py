@@ -10,14 +10,14 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, Field
 
-from quorate.infra.files import read_whole
+from quorate.infra.disk.files import read_whole
 from quorate.infra.formats.tables import TOP, Row, Table, open_table
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.infra.formats.yaml_files import read_mapping
+from quorate.learning.orchestrator_plugins import Latency
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import DataError, PluginError
 from quorate.schemas.names import normalise_name
-from quorate.workers.orchestrator_plugins import Latency
 
 LARGEST = 16_000_000
 """The largest JSON file, in bytes."""

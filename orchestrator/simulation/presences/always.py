@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from random import Random
 
+from quorate.learning.orchestrator_plugins import Presence
 from quorate.schemas.base import Frozen, Plugin
-from quorate.workers.orchestrator_plugins import Presence
 
 
 class Always(Plugin, Presence):

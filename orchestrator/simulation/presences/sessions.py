@@ -6,8 +6,8 @@ from random import Random
 
 from pydantic import Field
 
+from quorate.learning.orchestrator_plugins import Presence
 from quorate.schemas.base import Frozen, Name
-from quorate.workers.orchestrator_plugins import Presence
 
 LONGEST_S = 1e9
 

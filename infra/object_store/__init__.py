@@ -1,0 +1,1 @@
+"""Immutable bytes under keys, in S3 or in files."""

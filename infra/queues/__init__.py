@@ -1,0 +1,1 @@
+"""Sends tasks to workers, through Celery or within one process."""

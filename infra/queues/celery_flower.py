@@ -1,0 +1,156 @@
+"""Celery Flower with further pages behind its password, and with the right state for tasks that no worker ends.
+
+Flower only knows what workers tell it, so the task of a dead worker would stay STARTED for ever.
+"""
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from time import time
+from typing import Any
+
+from celery import states
+from celery.bin.celery import celery
+from flower import command
+from flower.app import Flower, rewrite_handler
+from flower.options import options
+from flower.views import BaseHandler
+from tornado import web
+from tornado.ioloop import IOLoop, PeriodicCallback
+from tornado.template import Loader, Template
+
+from quorate.infra.queues.bus import ORCHESTRATOR
+from quorate.schemas.errors import ConfigError, QuorateError
+
+DEFAULTS = {
+    "address": "127.0.0.1",
+    "read_only": True,
+    "tasks_columns": "args,state,received,runtime,worker,uuid,exception",  # args: `v7 client-3 train`
+}
+"""They replace Flower's own defaults. Its variables and options override them."""
+HOME = "federation"
+"""The path of the page to which Flower's menu leads."""
+SWEEP_S = 5.0
+FAILED_KEPT_S = 86_400.0
+"""How long a dead worker stays listed after a failure."""
+RUN_ENDED = "its run has ended"
+
+_UNDER_WAY = (states.RECEIVED, states.STARTED)
+_NO_HEARTBEAT = {"local_received": None}
+"""With a time of arrival, an event counts as a heartbeat of its worker."""
+_MENU_ITEM = (
+    '<li class="nav-item"><a class="nav-link" href="{{ reverse_url(\'main\') }}' + HOME + '">Federation</a></li>'
+)
+
+Pages = Mapping[str, Callable[..., str]]
+"""By the pattern of a path, what returns its HTML. It gets the pattern's groups, and may block."""
+
+
+def serve(arguments: Sequence[str], pages: Pages, has_ended: Callable[[str], bool]) -> None:
+    """Run Flower with its own arguments until a signal arrives. Raises ConfigError if it has no password.
+
+    has_ended: whether the run of a name has ended; it may block.
+    """
+    for name, value in DEFAULTS.items():
+        setattr(options, name, value)
+    command.Flower = partial(_Flower, pages, has_ended)
+    celery.main(["-A", "quorate.infra.celery_app", "flower", *arguments], standalone_mode=False)
+
+
+class TaskStates:
+    """Keeps Flower's record of tasks. suspects: the tasks that were under way at the last sweep."""
+
+    def __init__(self, state: Any, has_ended: Callable[[str], bool]) -> None:
+        self.state, self.has_ended = state, has_ended
+        self.suspects: set[str] = set()
+
+    def take(self, event: dict[str, Any]) -> None:
+        """Record an event. A task that the orchestrator has given up keeps its worker, and any end that it has told."""
+        task = self.state.tasks.get(event.get("uuid"))
+        if event.get("hostname") != ORCHESTRATOR:
+            self.state.event(event)
+        elif task is None:
+            unseen = {"hostname": self._worker_of(event["site"]), "received": event["timestamp"]}  # Flower sorts by it
+            self.state.event(event | unseen | _NO_HEARTBEAT)
+        elif task.state in _UNDER_WAY:
+            self._end(task, event["type"], event["exception"])
+
+    async def sweep(self) -> None:
+        """Revoke the tasks that stay under way although their run has ended, and keep failures in sight."""
+        self._keep_failed_workers()
+        earlier, self.suspects = self.suspects, {task.uuid for task in self._under_way()}
+        runs = {_run_of(uuid) for uuid in earlier & self.suspects}
+        ended = await IOLoop.current().run_in_executor(None, lambda: set(filter(self.has_ended, runs)))
+        for task in self._under_way():
+            if task.uuid in earlier and _run_of(task.uuid) in ended:
+                self._end(task, "task-revoked", RUN_ENDED)
+
+    def _worker_of(self, site: str) -> str:
+        """The name of the worker of a site, or of the pool, that was heard last."""
+        own = [worker for name, worker in self.state.workers.items() if name.startswith(f"{site}@")]
+        latest = max(own, key=lambda worker: max(worker.heartbeats, default=0), default=None)
+        return latest.hostname if latest else f"{site}@none"
+
+    def _keep_failed_workers(self) -> None:
+        """Flower hides a worker that has been silent for some time, and its failures then leave the total."""
+        now = time()
+        failed = (task for task in self.state.tasks.values() if task.state == states.FAILURE)
+        for name in {task.worker.hostname for task in failed if now - task.failed < FAILED_KEPT_S}:
+            if (worker := self.state.workers.get(name)) and not worker.alive:
+                worker.heartbeats.clear()  # Flower then goes by its timestamp
+                worker.timestamp = now
+
+    def _under_way(self) -> list[Any]:
+        return [task for task in self.state.tasks.values() if task.state in _UNDER_WAY]
+
+    def _end(self, task: Any, kind: str, cause: str) -> None:
+        event = {"type": kind, "uuid": task.uuid, "hostname": task.worker.hostname, "exception": cause}
+        self.state.event(event | {"timestamp": time(), "clock": task.clock} | _NO_HEARTBEAT)
+
+
+def _run_of(uuid: str) -> str:
+    """The run in `[site:]run:task:attempt`, or in the key holder's `name:run:request`."""
+    parts = uuid.split(":")
+    is_attempt = len(parts) > 2 and parts[-1].isdecimal() and len(parts[-1]) < 8
+    return parts[-3] if is_attempt else parts[min(1, len(parts) - 1)]
+
+
+class _Flower(Flower):  # type: ignore[misc]
+    def __init__(self, pages: Pages, has_ended: Callable[[str], bool], **settings: Any) -> None:
+        if not (options.basic_auth or options.auth):
+            raise ConfigError("Celery Flower needs a password", hint="set FLOWER_BASIC_AUTH=ops:PASSWORD")
+        super().__init__(template_loader=_MenuLoader(settings["template_path"]), **settings)
+        routes = [web.url(f"/{path}", _Page, {"make": make}) for path, make in pages.items()]
+        routes.append(web.url(f"/{HOME}/", web.RedirectHandler, {"url": f"../{HOME}"}))
+        prefix = options.url_prefix
+        self.add_handlers(".*", [rewrite_handler(route, prefix) for route in routes] if prefix else routes)
+        tasks = TaskStates(self.events.state, has_ended)
+        self.events.on_event = partial(self.io_loop.add_callback, tasks.take)
+        PeriodicCallback(tasks.sweep, 1000 * SWEEP_S).start()
+
+
+class _MenuLoader(Loader):
+    """Loads Flower's templates, and puts our page first in its menu."""
+
+    def _create_template(self, name: str) -> Template:
+        if name != "navbar.html":
+            return super()._create_template(name)
+        text = Path(self.root, name).read_text(encoding="utf-8")
+        return Template(re.sub("<ul[^>]*>", lambda tag: tag[0] + _MENU_ITEM, text, count=1), name=name, loader=self)
+
+
+class _Page(BaseHandler):  # type: ignore[misc]
+    def initialize(self, make: Callable[..., str]) -> None:
+        self.make = make
+
+    @web.authenticated
+    async def get(self, *groups: str) -> None:
+        self.set_header("Cache-Control", "no-store")
+        try:
+            text = await IOLoop.current().run_in_executor(None, self.make, *groups)
+        except QuorateError as e:
+            self.set_status(404 if isinstance(e, ConfigError) else 503)
+            self.set_header("Content-Type", "text/plain; charset=utf-8")
+            text = str(e)
+        self.write(text.encode(errors="replace"))

@@ -1,0 +1,118 @@
+"""Celery's pool of child processes, with three changes.
+
+The parent takes a task from the queue only if a child is free for it; a child that is still loading would keep the task
+from other workers. A child exits when its machine has failed, after its task or before the first one. A
+shutdown does not wait for a child that has only half of a task.
+"""
+
+import os
+import signal
+import sys
+from collections.abc import Callable
+from functools import partial
+from typing import Any, NoReturn
+
+from billiard.connection import Connection, Pipe
+from billiard.einfo import ExceptionInfo
+from celery.concurrency.asynpool import AsynPool
+from celery.concurrency.prefork import TaskPool
+from celery.platforms import EX_FAILURE
+from celery.worker import state
+
+from quorate.infra.queues.bus import TaskFailed
+from quorate.infra.queues.celery_transport import Transport
+
+AFTER_TASK, BEFORE_TASKS = 75, 69
+"""Exit statuses of a child that ends itself (sysexits.h: EX_TEMPFAIL, EX_UNAVAILABLE)."""
+
+
+def exit_child(status: int) -> NoReturn:
+    """End this child at once, because a normal exit could fail as the task did."""
+    sys.stderr.flush()
+    os._exit(status)
+
+
+def exit_after_task(id: str, failed: TaskFailed | None) -> NoReturn:
+    """End this child, and leave the cause for the parent. id: Celery's for the task."""
+    try:
+        if failed and Children.causes_out:
+            Children.causes_out.send((id, failed.cause))
+    finally:
+        exit_child(AFTER_TASK)
+
+
+def _start_child(causes_out: Connection, initializer: Callable[..., None], *arguments: Any) -> None:
+    """Give a new child the pipe, which a spawned one does not inherit, and let Celery prepare it."""
+    Children.causes_out = causes_out
+    initializer(*arguments)
+
+
+class Children(AsynPool):  # type: ignore[misc]
+    """Celery's child processes. causes_out: where one that ends itself writes why its task has failed."""
+
+    causes_out: Connection | None = None
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        self._causes_in, causes_out = Pipe(duplex=False)
+        self._causes: dict[str, str] = {}
+        options["initializer"] = partial(_start_child, causes_out, options["initializer"])
+        super().__init__(*arguments, **options)
+
+    def ready(self) -> int:
+        """How many children have loaded."""
+        return len(self._fileno_to_inq)
+
+    def mark_as_worker_lost(self, job: Any, exitcode: int) -> None:
+        """As Celery's, except for a task that was answered before its child ended."""
+        if exitcode != AFTER_TASK:
+            super().mark_as_worker_lost(job, exitcode)
+            return
+        while self._causes_in.poll():
+            self._causes.update([self._causes_in.recv()])
+        try:
+            raise TaskFailed(self._causes.pop(job.correlation_id, "the machine failed: see the worker's log"))
+        except TaskFailed:
+            job._set(None, (True, (1, ExceptionInfo(), 0.0)))  # as if the task had raised it
+
+    def join(self) -> None:
+        """As Celery's, but first kill the children to which a task is being written.
+
+        Celery shuts down inside the signal handler, so the rest of that task would never be written. The child would
+        take the request to exit for a part of it, and wait for ever. The task is not acknowledged, so it comes again.
+        """
+        waiting = [child for fd, child in self._fileno_to_inq.items() if fd in self._active_writes]
+        for child in waiting:
+            self.terminate_job(child.pid, signal.SIGKILL)
+            child.join()
+        if waiting:
+            self._join_exited_workers(shutdown=True)
+        super().join()
+
+    def _join_exited_workers(self, shutdown: bool = False) -> Any:
+        for child in self._pool:
+            if child.exitcode in (AFTER_TASK, BEFORE_TASKS):
+                child._controlled_termination = True  # not an error that Celery should log
+                deadline_s = self._deadline_at(child) if child.exitcode == AFTER_TASK else None
+                if not self._initargs[0].handler.child_failed(child.index, deadline_s):
+                    state.should_stop = EX_FAILURE
+        return super()._join_exited_workers(shutdown)
+
+    def _deadline_at(self, child: Any) -> float:
+        """The deadline of the child's task; 0 if it had none."""
+        jobs = [job for job in self._cache.values() if child.pid in job.worker_pids()]
+        return max((job._soft_timeout or 0.0 for job in jobs), default=0)
+
+    def _repopulate_pool(self, exitcodes: Any) -> None:
+        if state.should_stop is None:
+            super()._repopulate_pool(exitcodes)
+
+
+class Pool(TaskPool):  # type: ignore[misc]
+    """Celery's pool with these children."""
+
+    Pool = Children
+
+    def on_start(self) -> None:
+        """Start the children, and read the queue only while one is free."""
+        super().on_start()
+        Transport.wants = lambda: len(state.reserved_requests) < self._pool.ready()

@@ -1,0 +1,33 @@
+"""What a worker's parent process tells monitors about a task that has failed."""
+
+import re
+from typing import Any
+
+from celery.worker.request import Request as CeleryRequest
+
+from quorate.infra.queues.bus import TaskFailed
+
+
+class Request(CeleryRequest):  # type: ignore[misc]
+    """Celery's record of a task in the parent. It changes the events only, not the acknowledgement."""
+
+    _failed: TaskFailed | None = None
+
+    def on_failure(self, exc_info: Any, *arguments: Any, **options: Any) -> Any:
+        """As Celery's."""
+        error = getattr(exc_info.exception, "exc", exc_info.exception)  # billiard may have wrapped it
+        self._failed = error if isinstance(error, TaskFailed) else None
+        return super().on_failure(exc_info, *arguments, **options)
+
+    def send_event(self, type: str, **fields: Any) -> None:
+        """As Celery's, but a failure has only its cause. Of any other error, a site gives only the class."""
+        failed = self._failed
+        if type == "task-failed" and failed is None and self.app.handler.site:
+            name = re.match(r"\w+(?=\()", fields.get("exception", ""))
+            failed = TaskFailed(f"{name[0] if name else 'an error'}: see the worker's log")
+        if type != "task-failed" or failed is None:
+            super().send_event(type, **fields)
+        elif self.app.is_confined:
+            super().send_event(type, cause=failed.cause, is_late=failed.is_late)
+        else:
+            super().send_event("task-retried" if failed.is_late else type, exception=failed.cause)

@@ -1,0 +1,1 @@
+"""A run's state and its stream, in Redis or in files."""

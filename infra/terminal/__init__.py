@@ -1,0 +1,1 @@
+"""Words, numbers and status lines for people."""

@@ -1,1 +1,0 @@
-"""The command line: `app` lists the commands, and each is in the module of its name."""

@@ -1,0 +1,1 @@
+"""Computes report.json from the journal."""

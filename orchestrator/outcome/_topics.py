@@ -1,0 +1,82 @@
+"""The questions of a report's verdict, in their order and with the words for them."""
+
+from dataclasses import dataclass
+
+from quorate.schemas.report import Report
+from quorate.schemas.scores._paired import RISK_OF_DETAILS, Asked, Difference, quantile
+from quorate.schemas.scores.benefit import Benefit, Change, Gain, Question, Z
+
+WORDS: dict[Asked, str] = {
+    "own_images": "on the owners' own images",
+    "equal_classes": "with each class counting the same",
+    "other_owners": "on the other owners' images",
+}
+"""The three questions, as they end the sentence "Did joining help ...?"."""
+
+
+@dataclass(frozen=True)
+class Topic:
+    """One of the three questions. personal: the same question for the personal models, if they were made for it."""
+
+    key: Asked
+    joint: Question
+    personal: Question | None = None
+
+    @property
+    def words(self) -> str:
+        """Its name in a sentence."""
+        return WORDS[self.key]
+
+
+def topics(report: Report) -> list[Topic]:
+    """The questions in the run's measure. In a mean AUC each label counts the same, so it has only two."""
+    if (ranking := report.ranking) is None:
+        return accuracy_topics(report)
+    asked = [Topic("own_images", ranking.own_images, ranking.personal), Topic("other_owners", ranking.other_owners)]
+    return asked if report.benefit or report.not_compared else []
+
+
+def earlier(report: Report) -> Change | None:
+    """With `start_from`: the result against version 0, in the run's measure. Only the accuracy has classes."""
+    if report.ranking is None:
+        return report.change
+    return Change(**dict(report.ranking.earlier)) if report.ranking.earlier else None
+
+
+def accuracy_topics(report: Report) -> list[Topic]:
+    """All three questions; none if the report has neither a comparison nor a reason for that."""
+    benefit = report.benefit
+    if benefit is None:
+        return [Topic(key, Question(not_asked=report.not_compared)) for key in WORDS if report.not_compared]
+    if benefit.own_images is None:
+        benefit = _with_questions(benefit)
+    unknown = Question(not_asked="the run was made by an earlier release")
+    return [
+        Topic(key, getattr(benefit, key) or unknown, benefit.personal if key == first_key(benefit) else None)
+        for key in WORDS
+    ]
+
+
+def first_key(benefit: Benefit) -> Asked:
+    """The question that `mean`, `clients` and `personal` are about."""
+    return "equal_classes" if benefit.balanced else "own_images"
+
+
+def _with_questions(benefit: Benefit) -> Benefit:
+    """The one question that an earlier release has asked. With personal models, only they have an interval."""
+    has_personal = benefit.mean.personal is not None
+    for_many = quantile(RISK_OF_DETAILS, len(benefit.clients)) / Z if len(benefit.clients) > 1 else 1.0
+
+    def answer(gain: Gain, after: float, factor: float | None) -> Difference:
+        margin = None if factor is None else factor * gain.margin
+        return Difference(before=gain.alone, after=after, gain=after - gain.alone, margin=margin)
+
+    def question(model: str, *, has_interval: bool) -> Question:
+        factor = for_many if has_interval else None
+        owners = {name: answer(gain, getattr(gain, model), factor) for name, gain in benefit.clients.items()}
+        mean = answer(benefit.mean, getattr(benefit.mean, model), 1.0 if has_interval else None)
+        return Question(mean=mean, owners=owners)
+
+    personal = question("federation", has_interval=True) if has_personal else None
+    joint = question("joint", has_interval=not has_personal)
+    return benefit.model_copy(update={first_key(benefit): joint, "personal": personal})

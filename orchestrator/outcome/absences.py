@@ -1,0 +1,129 @@
+"""Who was missing in a run: finds them in its journal, and says so in words."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from quorate.infra.terminal.formatting import counted, listed
+from quorate.orchestrator.outcome.reviews import with_review
+from quorate.orchestrator.storage.journal import read_ends, read_journal
+from quorate.orchestrator.storage.run_folder import REPORT, read_report
+from quorate.schemas import events as kinds
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.report import Absence, Report
+from quorate.schemas.run_records import Event
+
+NOTABLE = 0.2
+"""A site that misses a smaller share of the versions is not worth a word."""
+MOST_NAMED = MOST_SENTENCES = 3
+_UNHEARD = "no update of "
+"""How the engine's warning of owners that never counted begins. Journals have no code for it."""
+
+
+class _Turnout:
+    """Counts versions: by group all that closed, and by owner those that it counted in, or missed.
+
+    An owner misses the versions before it joins, and those that close while it owes an update. owing: its group.
+    """
+
+    def __init__(self, evaluations: Evaluations) -> None:
+        self.evaluations = evaluations
+        self.closed, self.counted, self.missed = Counter[str](), Counter[str](), Counter[str]()
+        self.groups, self.owing, self.refused = defaultdict[str, set[str]](set), dict[str, str](), set[str]()
+        self.joined: set[str] = set()
+        self.takes_turns = evaluations.experiment.get("rounds", {}).get("refill") == "at_arrival"
+
+    def add(self, event: Event) -> None:
+        owner = str(event.client)
+        match facts := kinds.facts_of(event):
+            case kinds.AskedEvent():
+                self.groups[owner].add(facts.group)
+                if not self.takes_turns:  # asynchronous versions close without healthy owners too
+                    self.owing[owner] = facts.group
+            case kinds.LostEvent() | kinds.RejectedEvent() if self.takes_turns:
+                self.owing[owner] = min(self.groups[owner], default=facts.group)
+            case kinds.ClosedEvent():
+                owners = {name for name, _ in facts.updates} | facts.weights.keys()
+                self.closed[facts.group] += 1
+                self.counted.update(owners)
+                self.owing = {name: group for name, group in self.owing.items() if name not in owners}
+                self.missed.update(name for name, group in self.owing.items() if group == facts.group)
+            case kinds.JoinedEvent():
+                self.missed.update(dict.fromkeys(facts.clients, self.closed.total()))
+                self.joined.update(facts.clients)
+                self.refused.discard(facts.site)
+            case kinds.RefusedEvent():
+                self.refused.add(facts.site)
+            case kinds.InvitedEvent():
+                self.refused -= set(facts.sites)
+
+    def absence(self, name: str, *, unscored: bool) -> Absence | None:
+        known, site, times = self.evaluations, self.evaluations.site_of(name), self.counted[name]
+        versions = sum(self.closed[group] for group in self.groups[name]) or self.closed.total()
+        if name in known.held_out or known.clients.get(name, {}).get("train") == 0:
+            versions = 0
+        is_silent = name not in known.clients and name not in known.held_out
+        missed = min(self.missed[name], versions - times)
+        has_gaps = missed > 0 and (not times or (site and missed / versions >= NOTABLE))
+        came_too_late = name in self.joined and versions and not times
+        if not (is_silent or unscored or has_gaps or came_too_late):
+            return None
+        refused = site in self.refused
+        return Absence(name=name, site=site, counted=times, versions=versions, unscored=unscored, refused=refused)
+
+
+def find(events: Iterable[Event], evaluations: Evaluations, version: int) -> tuple[Absence, ...]:
+    """Who is missing from a version or from its scores. evaluations: of these events. Raises ConfigError."""
+    turnout, unscored = _Turnout(evaluations), set(evaluations.unscored(version))
+    for event in events:
+        if event.event != "closed" or event.version <= version:
+            turnout.add(event)
+    names = sorted({*evaluations.clients, *evaluations.silent_sites(), *unscored})
+    return tuple(filter(None, (turnout.absence(name, unscored=name in unscored) for name in names)))
+
+
+def saved_report(folder: Path) -> Report:
+    """The report in a run's folder, with `missing` and `review` even for earlier releases. Raises ConfigError."""
+    report = with_review(read_report(folder / REPORT), folder)
+    with suppress(ConfigError):  # the report stands without its journal
+        has_sites = kinds.first(read_ends(folder), kinds.StartedEvent).experiment.get("sites")
+        has_unheard = any(not (entry.accepted or entry.late) for entry in report.ledger.values())
+        if not report.missing and (has_sites or has_unheard or None in report.accuracy.final.values()):
+            events = read_journal(folder)  # slow, so only where somebody may be missing
+            return report.model_copy(update={"missing": find(events, Evaluations(events), report.version)})
+    return report
+
+
+def sentences(missing: Iterable[Absence], warnings: Sequence[str] = ()) -> Iterator[str]:
+    """A few sentences, the gravest first. warnings: the run's, if they are shown too; they are not repeated."""
+    has_warned = any(warning.startswith(_UNHEARD) for warning in warnings)
+    by_fate = defaultdict[str, list[str]](list)
+    for absence in sorted(missing, key=lambda a: (not a.never_counted, not a.unscored, a.counted)):
+        is_told = absence.refused or (has_warned and not absence.site and not absence.unscored)
+        if not (warnings and is_told):
+            by_fate[_fate(absence)].append(absence.name)
+    for fate, names in list(by_fate.items())[:MOST_SENTENCES]:
+        yield f"{listed(names, MOST_NAMED)} {fate.format(was='were' if names[1:] else 'was')}"
+    if more := sum(map(len, list(by_fate.values())[MOST_SENTENCES:])):
+        yield f"{counted(more, 'more owner')} missed versions or scores"
+
+
+def not_counting(names: Sequence[str]) -> str:
+    """What follows a mean that lacks these owners; empty if there are none."""
+    return f", not counting {listed(names, MOST_NAMED)}" if names else ""
+
+
+def footnote(run: str) -> str:
+    """What the star at a run's mean stands for in a table of runs."""
+    return f"* the mean of {run} is of fewer owners"
+
+
+def _fate(absence: Absence) -> str:
+    if not absence.versions:
+        return "{was} not scored" if absence.unscored else "took no part"
+    said = f"counted in {absence.counted:,} of {counted(absence.versions, 'version')}"
+    if not absence.unscored:
+        return said
+    return f"{said}, {'and' if absence.counted < absence.versions else 'but'} {{was}} not scored"

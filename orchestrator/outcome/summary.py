@@ -1,0 +1,163 @@
+"""What the events of a run add up to: bytes, staleness, the ledger of updates, the report."""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable
+from typing import Any
+
+from quorate.orchestrator.outcome import absences
+from quorate.orchestrator.outcome._trust import trust_at
+from quorate.orchestrator.outcome.ranking import ranking_at
+from quorate.orchestrator.outcome.reviews import review_at
+from quorate.orchestrator.outcome.untested import untested_in
+from quorate.schemas import events as kinds
+from quorate.schemas.errors import RunFailed
+from quorate.schemas.events import AcceptedEvent, AnsweredEvent, AskedEvent, ClosedEvent, Update, of_type
+from quorate.schemas.from_events._questions import Answers
+from quorate.schemas.from_events._reliability import ReportedDoubt
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.totals import Totals
+from quorate.schemas.privacy import PrivacySpent
+from quorate.schemas.report import Best, Report
+from quorate.schemas.run_records import Event, LedgerEntry
+
+UP, DOWN = ("accepted", "late", "rejected"), ("asked",)
+"""Events that carry the bytes of an update, and of a model."""
+
+
+def total(events: Iterable[Event], names: Collection[str], fact: str) -> int:
+    """The sum of a whole number, e.g. `bytes`, over the events with these names."""
+    return sum(int(e.facts.get(fact, 0)) for e in events if e.event in names)
+
+
+def lags(events: Iterable[Event]) -> Counter[int]:
+    """How many counted updates lagged by how many versions."""
+    return Totals(events).lags
+
+
+def wasted_share(events: Collection[Event]) -> float:
+    """The share of the asked updates that were never counted or were replaced by a newer one."""
+    return Totals(events).wasted_share
+
+
+def last_events(events: Iterable[Event]) -> dict[tuple[str, str], Event]:
+    """The last event of each update by (task, client). An update that was given up as lost may still come late."""
+    last: dict[tuple[str, str], Event] = {}
+    for event, facts in of_type(events, Update):
+        key = facts.task, str(event.client)
+        if isinstance(facts, AskedEvent) or key in last:  # ignores updates that nobody asked for
+            last[key] = event
+    return last
+
+
+def ledger(events: Collection[Event], totals: Totals | None = None) -> dict[str, LedgerEntry]:
+    """For each client, what became of the updates it was asked for. totals: of these events, if they are at hand."""
+    weights = (totals or Totals(events)).weights
+    counts: dict[str, Counter[str]] = defaultdict(Counter)
+    for (_, client), last in last_events(events).items():
+        counts[client].update({"asked", last.event})
+    return {c: LedgerEntry(**counts[c], weight=weights[c]) for c in sorted(counts)}
+
+
+def trained_on(events: Collection[Event]) -> Counter[str]:
+    """How many admitted updates each device has trained, as far as it is recorded."""
+    devices = {facts.task: facts.device for _, facts in of_type(events, AnsweredEvent) if facts.device is not None}
+    return Counter(devices[facts.task] for _, facts in of_type(events, AcceptedEvent) if facts.task in devices)
+
+
+def adapters(events: Iterable[Event]) -> dict[str, str]:
+    """The name of each client's adapter; empty if all clients train the same."""
+    return Totals(events).adapters
+
+
+def privacy(events: Iterable[Event]) -> dict[int, PrivacySpent]:
+    """The spent privacy budget by version; empty without differential privacy."""
+    return {event.version: facts.privacy for event, facts in of_type(events, ClosedEvent) if facts.privacy}
+
+
+def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
+    """The fields of a report that say how good one version is."""
+    answers = Answers(evaluations, version)
+    return {
+        "version": version,
+        "accuracy": evaluations.report(version),
+        "ranking": ranking_at(evaluations, version),
+        "cross_validated": evaluations.cross_validated,
+        "benefit": answers.benefit(),
+        "not_compared": answers.why_not_compared(),
+        "change": answers.change(),
+        "trust": trust_at(evaluations, version),
+        "review": review_at(evaluations, version),
+        "untested": untested_in(evaluations),
+        "scores": evaluations.scores(version),
+        "classes": evaluations.class_scores(version),
+        "confusion": evaluations.confusion(version),
+        "reliability": ReportedDoubt(evaluations, version).for_report(),
+    }
+
+
+def at_version(report: Report, events: Collection[Event], version: int) -> Report:
+    """The report with the scores of any version, and with those who were missing up to it."""
+    evaluations = Evaluations(events)
+    missing = absences.find(events, evaluations, version)
+    return report.model_copy(update=scores_at(evaluations, version) | {"missing": missing})
+
+
+def _best(best: dict[str, Any], evaluations: Evaluations) -> Best:
+    if evaluations.score != "accuracy":
+        best = best | {"score": evaluations.score, "validation": evaluations.validation_score(best["version"]) or 0.0}
+    return Best(**best, mean=evaluations.report(best["version"]).mean, left_out=evaluations.left_out(best["version"]))
+
+
+def _warnings(events: Iterable[Event]) -> list[str]:
+    """What the run has warned of, why it paused, and which sites were refused for good."""
+    warnings, refused = [], {}
+    for facts in map(kinds.facts_of, events):
+        match facts:
+            case kinds.WarnedEvent():
+                warnings.append(facts.reason)
+            case kinds.PausedEvent() if (warning := f"the run paused: {facts.reason}") not in warnings:
+                warnings.append(warning)
+            case kinds.RefusedEvent():
+                refused[facts.site] = f"{facts.site} did not take part: {facts.reason}"
+            case kinds.JoinedEvent():
+                refused.pop(facts.site, None)
+            case kinds.InvitedEvent():
+                refused = {site: why for site, why in refused.items() if site not in facts.sites}
+    return [*warnings, *refused.values()]
+
+
+def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> Report:
+    """The report of a run. Raises RunFailed if the run has not ended."""
+    totals = Totals(events)
+    started, finished, lagged = totals.started, totals.finished, totals.lags
+    if not totals.counts["started"] or finished is None:
+        raise RunFailed(f"run {run} has not ended", hint=f"quorate run --resume {run}")
+    return Report(
+        run=run,
+        status=finished.status,
+        reason=finished.reason,
+        code=finished.code,
+        objective=started.experiment.get("objective", "single_label"),
+        **scores_at(totals.evaluations, totals.version),
+        missing=absences.find(events, totals.evaluations, totals.version),
+        seconds=max(0.0, events[-1].wall - events[0].wall),
+        virtual_seconds=events[-1].at - totals.started_at if started.virtual else None,
+        best=_best(finished.best, totals.evaluations) if finished.best else None,
+        privacy=privacy(events).get(totals.version),
+        warnings=(*_warnings(events), *totals.final_warnings()),
+        bytes_up=totals.bytes_up,
+        bytes_down=totals.bytes_down,
+        wasted_share=totals.wasted_share,
+        mean_staleness=sum(lag * n for lag, n in lagged.items()) / lagged.total() if lagged else 0.0,
+        ledger=ledger(events, totals),
+        closed_without={e.version: facts.without for e, facts in of_type(events, ClosedEvent) if facts.without},
+        encodes=totals.encodes,
+        queries=totals.queries,
+        adapter_sha256=adapter_sha256,
+        adapters=totals.adapters,
+        trained_on=dict(trained_on(events)),
+        skipped=totals.described.skipped,
+        seed=started.seed,
+        code_version=started.code_version,
+        backbone_fingerprint=totals.described.fingerprint,
+    )

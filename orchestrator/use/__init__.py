@@ -1,1 +1,0 @@
-"""Uses a finished model: `open_model` opens one, and each folder does the work of one command."""

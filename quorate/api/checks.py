@@ -1,0 +1,264 @@
+"""Finds everything that is wrong with an experiment, or with one site's data, in one go."""
+
+import os
+import re
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from quorate.api import untested_warnings
+from quorate.api._site_weights import check_copies
+from quorate.api.earlier_run_check import after_earlier_run
+from quorate.api.encoding_time import encoding_time
+from quorate.api.findings import Findings
+from quorate.data.encoding._statistics import image_features
+from quorate.data.encoding.features import Features
+from quorate.data.image_copies import with_copies
+from quorate.data.images import UNREADABLE_HINT, Images
+from quorate.data.splitting.owners import Owner, Owners, owners_of, read_images
+from quorate.discovery.check.data_warnings import data_warnings
+from quorate.discovery.check.image_shapes import describe_shapes
+from quorate.discovery.check.leak_checks import leak_warnings
+from quorate.infra.settings import Settings
+from quorate.infra.terminal.formatting import counted, listed, path_text
+from quorate.infra.terminal.status_line import LOADING_S, Status
+from quorate.learning.class_texts import name_warnings
+from quorate.models._base import Backbone
+from quorate.orchestrator.experiment import capacity, preflight, starting_model
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
+from quorate.orchestrator.monitoring.progress_display import backbone_name
+from quorate.pixels import image_files
+from quorate.schemas.disclosure import disclosures
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.objective import FEWEST_CLASSES, IN_WORDS
+from quorate.schemas.privacy import unit_word
+from quorate.workers.execution.site import shared_domains
+from quorate.workers.execution.site_result import split_of
+from quorate.workers.governance import _announcement, _exposure, refusals
+
+BATCH = 256
+"""Images that are handed to the threads at a time."""
+_MOST_NAMED = 4
+"""Classes that the summary names."""
+
+
+def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> None:
+    """Check the data and the backbone."""
+    experiment = plan.experiment
+    classes = starting_model.classes_of(experiment, ())
+    paths: Sequence[Path] = ()
+    owners: Owners | None = None
+    if experiment.data is None:
+        _note_what_sites_send(plan, findings)
+    else:
+        with findings.step("reading the data") as status:
+            images, owners = preflight.read_data(experiment, environment)
+            findings.warnings += data_warnings(images, owners.for_display(experiment.data), untested_warnings.REPLACED)
+            if earlier := starting_model.earlier_run(experiment):
+                owners, classes = after_earlier_run(plan, earlier, images, findings)
+            else:
+                classes = starting_model.classes_of(experiment, owners.classes)
+            paths = images.paths
+            shown = owners.for_display(experiment.data)
+            findings.warnings += untested_warnings.of_experiment(experiment, shown)
+            _check_images(shown, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
+            findings.summary += _unknown_labels(images)
+            findings.problems += preflight.data_problems(experiment, owners)
+            for name in sorted(plan.method.named - {*owners.clients, *owners.held_out}):
+                message = f"the method's parameters name the owner {name}, which nobody has"
+                findings.problems.append(ConfigError(message, hint=f"the owners are {listed([*shown.clients])}"))
+    findings.warnings += [*plan.warnings, *privacy_warnings(plan), *preflight.floor_warnings(plan)]
+    findings.summary.append(f"Method {experiment.method.name} on {backbone_name(experiment)}{_protection(experiment)}.")
+    is_loaded = _check_backbone(plan, classes, environment, findings)
+    with findings.step("looking at the shapes of the images"):
+        _check_shapes(paths, plan.backbone if is_loaded else None, findings)
+    if is_loaded and owners and not findings.problems:
+        _check_size(plan, owners, environment, findings)
+    if is_loaded and plan.backbone.is_slow and not findings.problems:
+        with findings.step("timing the backbone", LOADING_S):
+            features, wider = Features(plan.backbone, environment.cache), experiment.model.inner_blocks
+            for fact in encoding_time(image_features(features, with_statistics=wider), paths):
+                findings.add_fact(fact, is_main=True)
+
+
+def _note_what_sites_send(plan: Plan, findings: Findings) -> None:
+    experiment = plan.experiment
+    sites = ", ".join(experiment.sites or ())
+    findings.add_fact(
+        f"the data are at {sites}: each owner checks them there with `quorate check site.yaml`", is_main=True
+    )
+    for item in disclosures(experiment.model_dump(mode="json")):
+        findings.add_fact(f"leaves each site: {item}")
+    if plan.method.sends:
+        findings.add_fact(f"updates of {experiment.method.name}: {plan.method.sends}")
+
+
+def _check_size(plan: Plan, owners: Owners, environment: Settings, findings: Findings) -> None:
+    """Note the memory, the disk space and the traffic of a simulation, and whether they fit."""
+    with findings.step("estimating the size of the run"):
+        fit = capacity.of_simulation(plan, owners, environment)
+        findings.warnings += fit.warnings
+        findings.problems += fit.problems
+        if fit.line:
+            findings.facts.append(fit.line)
+            findings.summary.append(f"{fit.line[0].upper()}{fit.line[1:]}.")
+
+
+def _protection(experiment: Experiment) -> str:
+    privacy = experiment.privacy
+    parts = [f"privacy per {unit_word(privacy.unit)} (epsilon {privacy.epsilon:g})"] if privacy else []
+    parts += ["masked updates"] if experiment.secure_aggregation else []
+    return f", with {' and '.join(parts)}" if parts else ""
+
+
+def check_site(site: SiteData, environment: Settings, findings: Findings) -> None:
+    """Check what a site offers, without a backbone: each run chooses its own."""
+    check_copies(environment.weights, findings)
+    with findings.step("reading the data") as status:
+        images = with_copies(read_images(site.data, environment.cache), environment.cache)
+        owners = owners_of(images, site.data, seed=0, site="site")
+        findings.warnings += data_warnings(images, owners, untested_warnings.REPLACED)
+        findings.warnings += untested_warnings.of_site(site, images, owners)
+        _check_images(owners, findings, status, decoded=site.data.params.get("on_unreadable") == "skip")
+        findings.summary += _unknown_labels(images)
+        findings.warnings += name_warnings(owners.classes)
+        _check_shapes(images.paths, None, findings)
+        findings.facts += _what_leaves(site, owners)
+        findings.facts += (f"policy: {line}" for line in site.policy.lines())
+        exposure = list(_exposure.of_policy(site.policy, [len(o.parts.train) for o in owners.clients.values()]))
+        findings.facts += exposure
+        findings.summary += _site_summary(site, exposure)
+        everyone, is_masked = (owners.clients | owners.held_out).values(), bool(site.policy.masks or site.key_holder)
+        findings.warnings += (
+            refusal.message for refusal in refusals.of_counts(site.policy, everyone, masked=is_masked)
+        )
+
+
+def _site_summary(site: SiteData, exposure: Sequence[str]) -> Iterator[str]:
+    yield f"Policy: {'; '.join(site.policy.lines())}."
+    images = (
+        f"the images themselves can go to {listed([*map(str, site.endpoints)])}" if site.endpoints else "images do not"
+    )
+    yield f"Names, counts, updates and scores can leave this site; {images}."
+    yield " ".join(f"{sentence[0].upper()}{sentence[1:]}." for sentence in exposure[:2])
+
+
+def _what_leaves(site: SiteData, owners: Owners) -> Iterator[str]:
+    domains = sorted({domain for names in shared_domains(owners, site).values() for domain in names})
+    named = f"the domains {', '.join(domains)}" if domains else "no domain"
+    yield f"names that runs learn: the classes and owners above, and {named}"
+    if _announcement.is_announcing(site.policy):
+        yield "before any run, this site tells the coordinator its classes, and whether an image can have several"
+    yield "what leaves this site in a run:"
+    yield from (f"- {item}" for item in _exposure.may_leave(site))
+    yield from (f"- the images themselves, to {url} (if the experiment names it)" for url in site.endpoints)
+
+
+def _check_images(owners: Owners, findings: Findings, status: Status, *, decoded: bool) -> None:
+    """Note what each owner has, and which images are damaged. decoded: reading the data has shown that already."""
+    classes = (repr(name) if "," in name else name for name in owners.classes)
+    if owners.objective != "single_label":
+        findings.facts.append(f"{IN_WORDS[owners.objective]}, for runs with `objective: {owners.objective}`")
+    if owners.classes:
+        findings.facts.append(f"{counted(len(owners.classes), 'class')}: {', '.join(classes)}")
+    findings.facts += owners.notes
+    if owners.ignored:
+        findings.facts.append(f"ignored (side files, and what operating systems add): {owners.ignored:,}")
+    findings.skipped += map(path_text, owners.skipped)
+    findings.summary += _data_summary(owners)
+    everyone = owners.clients | owners.held_out
+    for name, owner in everyone.items():
+        findings.facts.append(f"{name}{_domain(owner)}: {_counts(owner, held_out=name in owners.held_out)}")
+    damaged = [] if decoded else list(_damaged([p for o in everyone.values() for p in o.images.paths], status))
+    findings.problems += damaged
+    if not damaged:
+        status.text = "looking for test images that are also training images"
+        findings.warnings += leak_warnings(owners)
+
+
+def _data_summary(owners: Owners) -> Iterator[str]:
+    images = counted(sum(len(owner.images) for owner in (owners.clients | owners.held_out).values()), "image")
+    several = ", several per image" if owners.objective == "multi_label" else ""
+    classes = f"of {counted(len(owners.classes), 'class')}{several}: {listed(owners.classes, _MOST_NAMED)}"
+    yield f"{images} {classes if owners.classes else 'with captions'}."
+    headings = {counted(len(owners.clients), "owner"): owners.clients, "Held out of the training": owners.held_out}
+    for heading, some in headings.items():
+        if some and len(owners.clients) + len(owners.held_out) > 1:
+            sizes = [f"{name} ({counted(len(owner.images), 'image')})" for name, owner in some.items()]
+            yield f"{heading}: {listed(sizes, _MOST_NAMED - 1)}."
+
+
+def _unknown_labels(images: Images) -> list[str]:
+    kinds = ("unknown labels", "unknown by label")
+    return [f"{text[0].upper()}{text[1:]}." for text in (str(own) for own in images.findings if own.kind in kinds)]
+
+
+def _counts(owner: Owner, *, held_out: bool) -> str:
+    parts, classes = owner.parts, int((owner.images.class_counts() > 0).sum())
+    what = "with captions" if owner.images.objective == "captions" else f"of {counted(classes, 'class')}"
+    kind = "held out" if held_out else f"{len(parts.train)} train, {len(parts.val)} val"
+    if in_folds := split_of(owner).cross_validated:
+        kept = {"val": len(parts.val), "test": len(parts.test)}
+        others = "".join(f", {count} {part}" for part, count in kept.items() if count)
+        which = "all" if in_folds == len(parts.train) else f"{in_folds} of them"
+        return f"{counted(len(owner.images), 'image')} {what}: {len(parts.train)} train, {which} in folds{others}"
+    return f"{counted(len(owner.images), 'image')} {what}: {kind}, {len(parts.test)} test"
+
+
+def _domain(owner: Owner) -> str:
+    """The domain of an owner as its folder is called, if the owner's name had to be spelled differently."""
+    domains = owner.domains
+    respelled = len(domains) == 1 and re.sub(r"[^a-zA-Z0-9_.-]", "", domains[0]) != domains[0]
+    return f" ({domains[0]})" if respelled else ""
+
+
+def _damaged(paths: Sequence[Path], status: Status) -> Iterator[DataError]:
+    """An error for each image that cannot be decoded completely. Uses all cores."""
+
+    def verify(path: Path) -> DataError | None:
+        try:
+            image_files.verify(path)
+        except DataError as e:
+            return DataError(e.message, hint=e.hint or UNREADABLE_HINT)
+        return None
+
+    with ThreadPoolExecutor(os.cpu_count()) as pool:
+        for start in range(0, len(paths), BATCH):
+            status.text = f"checking the images: {start:,} of {len(paths):,}"
+            yield from filter(None, pool.map(verify, paths[start : start + BATCH]))
+
+
+def _check_backbone(plan: Plan, classes: tuple[str, ...], environment: Settings, findings: Findings) -> bool:
+    """Try the backbone on the classes, if its weights are on this machine or this machine is to do the work.
+
+    Returns whether it could be loaded.
+    """
+    backbone = plan.experiment.model.backbone
+    missing = list(preflight.missing_files(plan.experiment))
+    is_downloaded = (backbone.params.get("pretrained") or backbone.params.get("repo")) and not backbone.params.get(
+        "weights"
+    )
+    if not environment.bus.startswith("local:") and (missing or is_downloaded):
+        findings.add_fact("the workers check the backbone and the class names when a run begins")
+        return False
+    findings.problems += missing
+    if missing:
+        return False
+    with findings.step("loading the backbone", LOADING_S):
+        fingerprint = preflight.backbone_fingerprint(plan.experiment)
+        findings.facts.append(f"backbone {backbone.name}: fingerprint {fingerprint[:12]}")
+        if len(classes) >= FEWEST_CLASSES[plan.experiment.objective]:
+            verdict = preflight.judge_classes(plan, classes, environment)
+            findings.warnings += verdict.warnings
+            findings.problems += filter(None, [verdict.refused])
+        return True
+    return False
+
+
+def _check_shapes(paths: Sequence[Path], backbone: Backbone | None, findings: Findings) -> None:
+    """Note how much of the images the backbone sees."""
+    notes = describe_shapes(paths, backbone)
+    findings.facts += notes.facts
+    findings.warnings += notes.warnings

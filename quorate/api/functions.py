@@ -1,0 +1,360 @@
+"""The functions of `import quorate`. Imports torch only when it is needed."""
+
+import os
+import sys
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import yaml
+
+from quorate.api.comparison import Comparison
+from quorate.api.findings import Findings
+from quorate.api.hints import for_python, python_hints
+from quorate.api.result import Result
+from quorate.api.starting_message import print_starting
+from quorate.infra import logs, settings
+from quorate.infra.disk.file_status import resolve
+from quorate.infra.formats.yaml_files import Document
+from quorate.infra.settings import require_extra
+from quorate.infra.terminal.formatting import plain, print_warning
+from quorate.orchestrator.experiment.shipped import shipped
+from quorate.orchestrator.storage.journal import read_journal, read_short_names
+from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.reports import comparison
+from quorate.schemas.errors import AggregationError, Cancelled, ConfigError, QuorumError, RunFailed
+from quorate.schemas.experiment import Experiment, Model
+from quorate.schemas.from_events.short_names import shortened
+from quorate.schemas.input_parsing import parse_input
+from quorate.use.result_lookup import find_result
+
+if TYPE_CHECKING:
+    from quorate.orchestrator.launching.progress import Progress
+    from quorate.schemas.scores._scored import Evaluation
+    from quorate.use.open_model import Check, Opened
+
+Source = str | Path | Mapping[str, Any] | Experiment
+"""An experiment: a YAML file, the same as a dict, or an Experiment."""
+
+FEDCLIP_PARAMS = {"preset", "optimiser", "lr", "weight_decay", "loss", "batch", "epochs", "weight"}
+
+
+@python_hints()
+def init(
+    images: str | Path,
+    *,
+    layout: str | Sequence[str] = (),
+    exclude: str | Sequence[str] = (),
+    columns: Mapping[str, str | int | None] | None = None,
+    root: str | Path | None = None,
+    encoding: str | None = None,
+    rename: Mapping[str, str] | None = None,
+    roles: Mapping[str, str | Sequence[str] | None] | None = None,
+    unknown: str | Mapping[str, str] | None = None,
+    method: str | None = None,
+    backbone: str | None = None,
+    html: str | Path | None = None,
+    fields: bool = False,
+    verbose: bool = True,
+) -> dict[str, Any]:
+    """An experiment for a folder of images or a table of labels, as a dict for `run`.
+
+    It is what `quorate init` writes: the layout, owners, rounds and a backbone that fit the images.
+    layout, exclude, columns, root, encoding: as in the data sets `folder` and `csv`, if they should not be guessed.
+    rename: other names for classes, such as `{"cats": "cat"}`.
+    roles: the [fields](../data.md#choose-the-roles) of `class`, `owner`, `group` and `split`, such as
+    `{"class": "folder2", "group": "name:1", "owner": None}`. html: a file for the page with the pictures.
+    unknown: what [unknown labels](../labels.md#a-column-for-each-label) mean: "absent", or `{"uncertain": "present"}`.
+    method: such as "fedclip". backbone: "OWNER/NAME" on the Hugging Face hub, or "small" for icons.
+    verbose: print on stderr what was found and left out. fields: list them too. Raises DataError, ConfigError.
+    """
+    logs.set_up_library()
+    from quorate.api.confirmation_page import propose_with_page  # noqa: PLC0415
+    from quorate.discovery.reading import Choices  # noqa: PLC0415
+    from quorate.discovery.show.new_experiment import Training  # noqa: PLC0415
+
+    source = Path(os.path.expanduser(images)).absolute()
+    choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
+    proposal = propose_with_page(source, choices, Path(html).expanduser() if html else None, Training(method, backbone))
+    if verbose:
+        print(*proposal.lines(fields=fields), sep="\n", file=sys.stderr)
+    return _as_dict(proposal.text)
+
+
+def _as_dict(text: str) -> dict[str, Any]:
+    """Return a new experiment with its backbone and method in the long form, to which a program can add `params`."""
+    values = yaml.safe_load(text)
+    model = parse_input(Model, {"backbone": values["model"]["backbone"]}, lambda _: None)
+    backbone = model.backbone.model_dump(exclude_defaults=True)
+    return dict(values, model={**values["model"], "backbone": backbone}, method={"name": values["method"]})
+
+
+@python_hints()
+def run(
+    experiment: Source,
+    *,
+    name: str | None = None,
+    callback: "Callable[[Progress], object] | None" = None,
+    verbose: int = True,
+    **changes: Any,
+) -> Result:
+    """Run an experiment to its end, and return its result, which is also written to `runs/NAME`.
+
+    experiment: a YAML file, a dict with the same keys, or the name of one that comes with Quorate, such as "demo".
+    name: of the run. With a name, the same call continues a run that was interrupted, and returns the result of one
+    that has finished. Without one, each call is a new run, called like the experiment.
+    callback: called with a `Progress` when the run has got further, and about once a second in between. An exception
+    that it raises ends the run.
+    verbose: whether to print the progress on stderr; 2 prints every version and problem.
+    changes: replace values of the experiment, e.g. `seed=1`, `method="fedavg"` or `rounds={"versions": 5}`. A dict
+    changes only the keys that it has, unless it has a `name`.
+
+    Raises ConfigError, DataError, RunFailed (Cancelled), BlobError, StoreError, LeaseLost.
+    """
+    logs.set_up_library()
+    name = None if name is None else str(name)  # numbers are names, too
+    path = _path(experiment)
+    print_starting(path, changes, quiet=not verbose)
+    from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
+    from quorate.orchestrator.launching import launcher  # noqa: PLC0415
+
+    with standard_settings():
+        changed = read(experiment, name, changes)
+        report, folder = launcher.launch(changed, name=name, quiet=not verbose, verbose=verbose == 2, callback=callback)
+    if report.status != "finished":
+        kinds = {kind.code: kind for kind in (QuorumError, AggregationError)}
+        error = Cancelled if report.status == "cancelled" else kinds.get(report.code, RunFailed)
+        reason = shortened(report.reason, read_short_names(folder))
+        raise error(reason or f"run {report.run} was {report.status}", hint=f"see quorate.load({report.run!r})")
+    return Result(folder, plugins=None)
+
+
+def load(
+    run: str | Path,
+    *,
+    variant: str | None = None,
+    owner: str | None = None,
+    weights: str | Path | None = None,
+    plugins: Collection[str] = (),
+    site: str | Path | None = None,
+    version: int | None = None,
+    error_rate: float | None = None,
+    best: bool = False,
+    group: str | None = None,
+    client: str | None = None,
+) -> Result:
+    """The result of an earlier run, by its name or its folder; or the model of an export or an adapter file.
+
+    variant: one of the several models of a run, such as "visitors". owner: whose model to use, if they differ.
+    weights: the file with the weights of the backbone, if it is not where the run had it. plugins: those from outside
+    Quorate (`package.module:Class`) that may be loaded. site: at a site, its site.yaml, if that is not in this folder.
+    version: any stored one, also while the run goes on. What is not in `runs/NAME` is copied to `runs/NAME@VERSION`.
+    error_rate: in place of the run's `evaluate.error_rate`. best: the best version by validation.
+    group, client: other names for `variant` and `owner`.
+
+    Raises ConfigError if there is no such model, or if the name stands for two different ones.
+    """
+    logs.set_up_library()
+    group, client = _either(variant=variant, group=group), _either(owner=owner, client=client)
+    path, kept = (None if file is None else Path(file).expanduser() for file in (weights, site))
+    found = find_result(Wanted(str(run), version, best, client, kept, error_rate, group, path, plugins))
+    return Result(
+        found.file, group=group, client=client, weights=path, plugins=plugins, site=kept, error_rate=error_rate
+    )
+
+
+def _either(**names: str | None) -> str | None:
+    """The value of an argument that has two names. Raises ConfigError if it gets two values."""
+    values = {value for value in names.values() if value is not None}
+    if len(values) > 1:
+        raise ConfigError(f"{' and '.join(names)} are two names of one argument", hint=f"pass only {next(iter(names))}")
+    return next(iter(values), None)
+
+
+def compare(runs: str | Path | Result | Iterable[str | Path | Result]) -> Comparison:
+    """Compare results, or runs by their names or folders. Those that differ only in their seed are summed up.
+
+    Raises ConfigError, also if scipy is missing.
+    """
+    logs.set_up_library()
+    require_extra("a comparison", "scipy")
+    several = [runs] if isinstance(runs, str | Path | Result) else runs
+    results = [run if isinstance(run, Result) else _load_run(run) for run in several]
+    if not results:
+        raise ConfigError("there is nothing to compare", hint="name at least one run")
+    if any(result.is_best for result in results):
+        raise ConfigError("a comparison is of last versions", hint="pass the results without .best")
+    folders: dict[str, Path] = {}
+    for result in results:
+        if resolve(first := folders.setdefault(result.details.run, result.folder)) != resolve(result.folder):
+            raise ConfigError(
+                f"{first} and {result.folder} are both called {result.name}", hint="give each run its own name"
+            )
+    journals = {name: read_journal(folder) for name, folder in folders.items()}
+    return Comparison(comparison.compare(journals), journals)
+
+
+def _load_run(run: str | Path) -> Result:
+    return Result(find_result(Wanted(str(run)), needs_run=True).file)
+
+
+@python_hints()
+def evaluate(
+    model: str | Path | Result,
+    images: str | Path,
+    *,
+    by: str | Sequence[str] = (),
+    against: str | Path | Result | None = None,
+    html: str | Path | None = None,
+    layout: str | Sequence[str] = (),
+    exclude: str | Sequence[str] = (),
+    columns: Mapping[str, str | int | None] | None = None,
+    root: str | Path | None = None,
+    encoding: str | None = None,
+    rename: Mapping[str, str] | None = None,
+    roles: Mapping[str, str | Sequence[str] | None] | None = None,
+    unknown: str | Mapping[str, str] | None = None,
+) -> "Evaluation":
+    """Score a model on all images of a folder, a table, an experiment or a site.yaml, as `quorate evaluate` does.
+
+    model: a run, an export or an adapter file; or a result of `load`, which chooses a variant, an owner or a version.
+    by: columns to split the scores by: those of the table, `owner`, or DICOM tags.
+    against: a second model, to test the difference on the same images. html: a file for the page.
+    layout, exclude, columns, root, encoding, rename, roles, unknown: as in `init`. Raises ConfigError, DataError.
+    """
+    logs.set_up_library()
+    from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
+    from quorate.discovery.reading import Choices  # noqa: PLC0415
+    from quorate.use.scoring import evaluation  # noqa: PLC0415
+
+    choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
+    site = model._wanted.site if isinstance(model, Result) else None
+    with standard_settings(), ExitStack() as stack:
+        models = [_opened(named, stack) for named in (model, against) if named is not None]
+        found = evaluation.evaluate(models, Path(images), choices, [by] if isinstance(by, str) else by, site)
+    if html is not None:
+        evaluation.write_page(shortened(found, read_short_names(models[0].file.parent)), Path(html).expanduser())
+    return found
+
+
+@python_hints()
+def adapt(
+    model: str | Path | Result,
+    images: str | Path,
+    *,
+    to: str | Path,
+    keep_shares: bool = False,
+    shares: Mapping[str, float] | None = None,
+    layout: str | Sequence[str] = (),
+    exclude: str | Sequence[str] = (),
+    columns: Mapping[str, str | int | None] | None = None,
+    root: str | Path | None = None,
+    encoding: str | None = None,
+    rename: Mapping[str, str] | None = None,
+    roles: Mapping[str, str | Sequence[str] | None] | None = None,
+    unknown: str | Mapping[str, str] | None = None,
+    verbose: bool = True,
+) -> Result:
+    """Adapt a model to a few labelled images, as `quorate adapt` does. Returns the new model, which is an export.
+
+    model, images: as in `evaluate`. to: the new folder.
+    keep_shares: expect uneven classes, as in the images or the model's run. shares: name them, as in `{"rare": 0.05}`.
+    layout, exclude, columns, root, encoding, rename, roles, unknown: as in `init`.
+    verbose: whether to print on stderr how the result compares; `Result.adaptation` has the same figures.
+    Raises ConfigError, DataError.
+    """
+    logs.set_up_library()
+    from quorate.api import adapting  # noqa: PLC0415
+    from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
+    from quorate.discovery.reading import Choices  # noqa: PLC0415
+    from quorate.use.adapting.adaptation import check_objective  # noqa: PLC0415
+
+    choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
+    folder, keep = Path(to).expanduser(), adapting.shares_to_keep(keep_shares, shares)
+    adapting.check_target(folder)
+    with standard_settings(), ExitStack() as stack:
+        parent = _opened(model, stack, check_objective)
+        adapted = adapting.adapt_and_export(parent, Path(images), choices, folder, keep=keep)
+    if verbose:
+        print(*map(plain, (*adapted.notes, *map(for_python, adapting.summary(adapted)))), sep="\n", file=sys.stderr)
+    return Result(folder, weights=parent.wanted.weights, plugins=parent.wanted.plugins, site=parent.wanted.site)
+
+
+def _opened(model: str | Path | Result, stack: ExitStack, check: "Check | None" = None) -> "Opened":
+    from quorate.use.open_model import open_model  # noqa: PLC0415
+
+    return model._opened if isinstance(model, Result) else stack.enter_context(open_model(Wanted(str(model)), check))
+
+
+def check(experiment: Source, **changes: Any) -> Findings:
+    """Check an experiment, its data and its backbone, without a run.
+
+    The result has `problems`, which would stop a run, `warnings` and `facts`. The arguments are those of `run`. Raises
+    ConfigError if the experiment itself is wrong.
+    """
+    logs.set_up_library()
+    from quorate.api.checks import check_experiment  # noqa: PLC0415
+    from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
+    from quorate.orchestrator.experiment.preflight import checked_plan  # noqa: PLC0415
+
+    environment, findings = settings.read(), Findings(quiet=True)
+    with standard_settings():
+        check_experiment(checked_plan(read(experiment, None, changes), environment), environment, findings)
+    return findings
+
+
+def read(experiment: Source, name: str | None, changes: Mapping[str, Any]) -> Experiment:
+    """The experiment with its changes. name: of one in a dict that has none. Raises ConfigError."""
+    from quorate.orchestrator.experiment.loader import parse_experiment  # noqa: PLC0415
+
+    path, folder = _path(experiment), Path.cwd()
+    if path is not None:
+        document, folder = Document(path, "the argument"), path.absolute().parent
+    elif not isinstance(experiment, Mapping | Experiment):
+        raise ConfigError(f"an experiment is a YAML file, a dict or 'demo', not {type(experiment).__name__}")
+    else:
+        values = _set_keys(experiment) if isinstance(experiment, Experiment) else experiment
+        document = Document({"name": name or "run", **_plain(values)}, "the argument")
+    document.change(_plain(changes))
+    if path is None and "method" not in document.changed():
+        _keep_fedclip(document)
+    return parse_experiment(document, folder)
+
+
+def _set_keys(experiment: Experiment) -> dict[str, Any]:
+    """The keys that an experiment sets. A dump leaves out `inner_blocks: false`, which `start_from` must not undo."""
+    values = experiment.model_dump(exclude_unset=True)
+    if "inner_blocks" in experiment.model.model_fields_set:
+        values["model"]["inner_blocks"] = experiment.model.inner_blocks
+    return values
+
+
+def _keep_fedclip(document: Document) -> None:
+    """Keep programs working that add parameters of `fedclip` to the dict of `init`, which named it up to 0.3."""
+    match document.values.get("method"):
+        case {"name": "logistic", "params": {**params}} if params and params.keys() <= FEDCLIP_PARAMS:
+            print_warning(f"logistic has no {min(map(str, params))}, so this run uses fedclip (name the method)")
+            document.change({"method": {"name": "fedclip", "params": params}})
+
+
+def _path(experiment: Source) -> Path | None:
+    """The file of an experiment; None for a dict or an Experiment."""
+    if not isinstance(experiment, str | Path):
+        return None
+    if "\n" in str(experiment):
+        raise ConfigError("an experiment is a file, not its text", hint="pass what yaml.safe_load makes of the text")
+    return shipped(str(experiment)) or Path(experiment).expanduser()
+
+
+def _plain(value: Any) -> Any:
+    """A value as YAML would give it: paths are text, arrays and other collections are lists, a result is its file."""
+    if isinstance(value, Mapping):
+        return {str(key): _plain(inner) for key, inner in value.items()}
+    if hasattr(value, "tolist"):  # arrays and numbers of numpy, pandas and torch
+        return _plain(value.tolist())
+    if isinstance(value, Collection | Iterator) and not isinstance(value, str | bytes):
+        return [_plain(inner) for inner in value]
+    if isinstance(value, Path | Result):
+        return str(value.adapter_file if isinstance(value, Result) else value)
+    return value

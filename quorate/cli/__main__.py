@@ -1,0 +1,5 @@
+"""The command line as a program: `python -m quorate.cli`."""
+
+from quorate.cli.app import main
+
+main()

@@ -1,0 +1,66 @@
+"""`quorate evaluate --at SITE`: starts the run that asks the sites, follows it, and prints its scores."""
+
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+from rich.console import Console
+
+from quorate.api.findings import Findings
+from quorate.api.result import Result
+from quorate.cli.site_checks import check_sites
+from quorate.cli.watch import _follow
+from quorate.infra.terminal import formatting
+from quorate.orchestrator.launching import launcher
+from quorate.orchestrator.service import submission
+from quorate.orchestrator.service.follower import Follower
+from quorate.orchestrator.service.spool import Spool
+from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.reports._evaluation_text import print_at_sites
+from quorate.schemas.errors import ConfigError, RunFailed
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.messages import VISITORS
+from quorate.use.scoring.at_sites import experiment_for, scores_of
+
+
+def ask_sites(
+    wanted: Wanted, sites: Sequence[str], overrides: Sequence[str], page: Path | None, *, as_json: bool
+) -> bool:
+    """Whether all sites have sent scores. Raises ConfigError, RunFailed."""
+    if wanted.group not in (None, VISITORS):
+        raise ConfigError(f"with --at, --variant can only be {VISITORS}")
+    experiment = experiment_for(wanted, sites, overrides)
+    if experiment.model.inner_blocks:
+        formatting.print_note("this model is for the owners that trained it; for a new owner, add --variant visitors")
+    result = Result(_run(experiment, quiet=as_json))
+    if result.details.status != "finished":
+        raise RunFailed(result.details.reason or f"run {result.name} was {result.details.status}")
+    found = scores_of(result.details, read_journal(result.folder))
+    if as_json:
+        click.echo(found.model_dump_json(indent=2))
+    else:
+        print_at_sites(found, formatting.stdout())
+    if page:
+        click.echo(f"wrote {formatting.path_text(result.report(page))}", err=as_json)
+    return not found.without_scores
+
+
+def _run(experiment: Experiment, *, quiet: bool) -> Path:
+    """The folder of the ended run. The service of this folder runs it if there is one, and else this process."""
+    spool = Spool()
+    if (service := spool.service()) is None:
+        try:
+            return launcher.launch(experiment, name=None, quiet=quiet)[1]
+        except launcher.Interrupted as e:
+            formatting.print_error(f"interrupted; continue with: quorate run --resume {e.run}")
+            sys.exit(130)
+    plan, findings = submission.checked(experiment, service), Findings(quiet=True)
+    check_sites(experiment, findings)
+    if findings.problems:
+        raise findings.problems[0]
+    job, _ = submission.submit(spool, plan, None)
+    _follow(Follower(spool, job, Console(stderr=True, quiet=quiet, force_jupyter=False), verbose=False))
+    return run_folder.FOLDER / job.name

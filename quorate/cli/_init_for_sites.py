@@ -1,0 +1,82 @@
+"""`quorate init` without images: the coordinator's experiment for the sites that have joined."""
+
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+import click
+
+from quorate.api.findings import Findings
+from quorate.cli.site_checks import check_sites
+from quorate.discovery.show.joint_experiment import MASKS_FROM, PER_IMAGE, joint_experiment
+from quorate.discovery.show.new_experiment import Training, run_name
+from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.access.keyring import Member
+from quorate.infra.settings import Settings
+from quorate.infra.site_access import keyed_settings
+from quorate.infra.sites._classes import announced, announced_objective
+from quorate.infra.terminal.formatting import counted, listed, plain, print_lines, stdout
+from quorate.orchestrator.experiment.loader import plan
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment
+
+
+def write_experiment(target: Path, backbone: str | None, method: str | None = None) -> None:
+    """Write the experiment, and say what it does. Raises ConfigError."""
+    Training(method, backbone)  # refuses wrong names
+    environment = keyed_settings()
+    if environment is None:
+        hint = "name a folder or a table; only in the folder of `quorate up --public` can it be left out"
+        raise ConfigError("IMAGES is missing", hint=hint)
+    members = KeyFolder(Path(environment.keys)).sites()
+    joined = {name: member for name, member in members.items() if _has_joined(member)}
+    sites = [name for name, member in joined.items() if member.invited_as != "key-holder"]
+    if not sites:
+        raise ConfigError("no site has joined yet", hint="`quorate site list` shows who is invited")
+    no_masks = _why_no_masks(environment, joined, len(sites))
+    classes = {name for names in announced(environment, set(sites)).values() for name in names}
+    text, experiment = joint_experiment(
+        run_name(target),
+        sites,
+        backbone,
+        masks=not no_masks,
+        classes=len(classes),
+        method=method or "logistic",
+        objective=announced_objective(environment, sites),
+    )
+    if method:
+        plan(experiment)  # refuses a method that does not go with sites or masks
+    target.write_text(text, encoding="utf-8")
+    click.echo(plain(f"wrote {target} for {counted(len(sites), 'site')}: {listed(sites)}"))
+    left_out = [name for name, member in members.items() if name not in joined and member.invited_as != "key-holder"]
+    print_lines(stdout(), "\n".join(_notes(experiment, no_masks, left_out)), wrap=True)
+    click.echo(plain(f"next: quorate check {target}, then quorate submit {target}"))
+
+
+def _has_joined(member: Member) -> bool:
+    return not all(keys.is_invitation for keys in member.generations)
+
+
+def _why_no_masks(environment: Settings, joined: Mapping[str, Member], sites: int) -> str:
+    """Masks are worth their cost only with a key holder whom the coordinator does not control."""
+    holder = environment.key_holder.removeprefix("site:")
+    if holder == environment.key_holder or holder not in joined:
+        return "no invited key holder has joined"
+    return f"they need {MASKS_FROM} sites or more" if sites < MASKS_FROM else ""
+
+
+def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterator[str]:
+    if repo := experiment.model.backbone.params.get("repo"):
+        model = str(repo).partition("@")[0]
+        yield f"backbone {model}: each site downloads it, or needs a copy from `quorate weights`"
+    yield f"updates are not masked, because {no_masks}" if no_masks else "updates are masked"
+    is_published = bool(repo) and experiment.method.name == "logistic"
+    if is_published and not experiment.model.inner_blocks:
+        yield "inner blocks are off, because the key holder would not take the updates of so many classes"
+    has_line = experiment.method.name in PER_IMAGE and experiment.objective == "single_label"
+    cure = "remove the # before `privacy`" if has_line else "see `quorate list privacy`"
+    yield f"the sums show whether an image was trained on, and its label; to limit that, {cure}"
+    findings = Findings(quiet=True)
+    check_sites(experiment, findings)
+    yield from (f"warning: {warning}" for warning in findings.warnings)
+    if left_out:
+        yield f"warning: left out, because they have not joined yet: {listed(left_out)}"

@@ -1,0 +1,174 @@
+"""`quorate approve`: the owner of a site reads experiments, and approves or refuses them. Never imports torch."""
+
+import textwrap
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+import click
+import yaml
+
+from quorate.cli.options import SITE
+from quorate.infra import settings
+from quorate.infra.plugins import about
+from quorate.infra.terminal import formatting
+from quorate.infra.terminal.formatting import ago, listed, one_line, print_lines, print_warning
+from quorate.schemas.disclosure import disclosures
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.policy import Policy
+from quorate.schemas.privacy import unit_word
+from quorate.schemas.site_records import ApprovalRequest
+from quorate.workers.governance import _exposure
+from quorate.workers.governance.approvals import SHOWN, Approvals, terms_of
+from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.site_file import SITE_FILE, read_site_file
+from quorate.workers.governance.summary import summary
+
+
+@click.command()
+@click.argument("experiment", metavar="[RUN|HASH]", required=False)
+@click.option("--yes", is_flag=True, help="Approve without asking.")
+@click.option("--refuse", is_flag=True, help="Take no part. The coordinator is told, and stops waiting.")
+@click.option("--revoke", is_flag=True, help="Take an approval or a refusal back.")
+@SITE
+def approve(experiment: str | None, yes: bool, revoke: bool, site: Path | None, refuse: bool = False) -> None:
+    """List the experiments that wait for this site, or show that of RUN or HASH and approve or refuse it.
+
+    Experiments wait only if site.yaml has `policy: {approve: true}`. The worker needs no restart.
+    """
+    if refuse and revoke:
+        raise ConfigError("--refuse cannot be combined with --revoke")
+    here = read_site_file(site)
+    approvals = Approvals(here.private)
+    if experiment is None:
+        if yes or revoke or refuse:
+            raise ConfigError("name the experiment by its run or its hash", hint="quorate approve lists them")
+        _print_list(approvals, is_required=here.policy.approve)
+        return
+    sha256, request = _find(approvals.requests(), experiment, here.private)
+    if revoke:
+        approvals.revoke(sha256)
+        click.echo(f"experiment {sha256[:SHOWN]} is not approved any more, nor refused")
+        if not here.policy.approve:
+            click.echo("this site asks for no approval, so it works for the experiment; to stop that, use --refuse")
+        return
+    if refuse:
+        approvals.refuse(sha256)
+        click.echo(f"refused {sha256[:SHOWN]}: the coordinator is told when its run next asks this site")
+        return
+    _print_summary(request, here)
+    _print_experiment(request, here.policy)
+    _print_updates(request.experiment, site or SITE_FILE, here.policy)
+    if not yes:  # on a terminal, the details have pushed these lines out of sight
+        click.echo()
+        _print_summary(request, here)
+    if yes or _is_confirmed(sha256):
+        approvals.approve(sha256)
+        click.echo(f"approved {sha256[:SHOWN]}: the site works for it from the next task on")
+    else:
+        click.echo(f"nothing has changed; to say no, type: quorate approve {sha256[:SHOWN]} --refuse")
+
+
+def _print_list(approvals: Approvals, *, is_required: bool) -> None:
+    rows = [
+        (sha256[:SHOWN], request.run, request.experiment.method.name,
+         _state(approvals, sha256, request.experiment), ago(request.time.timestamp()))
+        for sha256, request in approvals.requests().items()
+    ]  # fmt: skip
+    if rows:
+        formatting.stdout().print(formatting.table(("hash", "run", "method", "state", "asked"), rows, left=4, shrink=2))
+    if not is_required:
+        click.echo("this site asks for no approval: set `policy: {approve: true}` in site.yaml")
+    elif any("waits" in row for row in rows):
+        click.echo("`quorate approve RUN` or `quorate approve HASH` shows an experiment, and asks you")
+    else:
+        click.echo("no experiment waits")
+
+
+def _state(approvals: Approvals, sha256: str, experiment: Experiment) -> str:
+    if approvals.is_refused(sha256):
+        return "refused"
+    if not approvals.covers(experiment):
+        return "waits"
+    is_partly = experiment.use_all_labels and not approvals.is_approved(sha256)
+    return "approved without use_all_labels" if is_partly else "approved"
+
+
+def _find(requests: Mapping[str, ApprovalRequest], name: str, private: Path) -> tuple[str, ApprovalRequest]:
+    """The request whose hash begins like this, or else the one of this run. Raises ConfigError."""
+    found = [sha256 for sha256 in requests if len(name) >= SHOWN and sha256.startswith(name)]
+    if not found:  # a request names only the first run that has asked for it
+        asked = {record.experiment for record in Ledger(private).records(lambda _: None) if record.run == name}
+        found = [sha256 for sha256, request in requests.items() if request.run == name or sha256 in asked]
+    if not found:
+        raise ConfigError(f"no experiment here has the hash or the run {name!r}", hint="quorate approve lists them")
+    if len(found) > 1:
+        hashes = listed([sha256[:SHOWN] for sha256 in found])
+        raise ConfigError(f"{name!r} stands for several experiments", hint=f"name one by its hash: {hashes}")
+    return found[0], requests[found[0]]
+
+
+def _print_summary(request: ApprovalRequest, site: SiteData) -> None:
+    lines = (f"{heading + ':':<13}{one_line(text)}" for heading, text in summary(request, site).items())
+    print_lines(formatting.stdout(), "\n".join([*lines, ""]))
+
+
+def _print_experiment(request: ApprovalRequest, policy: Policy) -> None:
+    terms, console = terms_of(request.experiment), formatting.stdout()
+    set_keys = {key: value for key, value in terms.items() if value not in (None, [])}
+    print_lines(console, yaml.safe_dump(set_keys, sort_keys=False, allow_unicode=True, default_flow_style=None))
+    experiment = request.experiment
+    lines = [
+        f"Run {request.run} plans {experiment.rounds.versions} versions with {', '.join(experiment.sites or ())}, and "
+        f"a floor of {experiment.rounds.floor}. The coordinator may change that schedule without a new approval.",
+        f"Updates are {'masked' if experiment.secure_aggregation else 'not masked'}. With your policy, "
+        "this can leave the site:",
+    ]
+    print_lines(console, "\n".join(lines), wrap=True)
+    for item in disclosures(terms, policy):
+        click.echo(textwrap.fill(str(item), console.width, initial_indent="- ", subsequent_indent="  "))
+
+
+def _print_updates(experiment: Experiment, site: Path, policy: Policy) -> None:
+    """What the updates of this method hold, and what they show."""
+    name, console = experiment.method.name, formatting.stdout()
+    sends = next((p.facts.get("sends") for p in about("quorate.learning.methods") if p.name == name), None)
+    print_lines(console, f"The updates of {name}. {sends or 'The method does not say what they hold.'}", wrap=True)
+    for line in _exposure_of(experiment, site, policy):
+        click.echo(textwrap.fill(line, console.width, initial_indent="- ", subsequent_indent="  "))
+
+
+def _exposure_of(experiment: Experiment, site: Path, policy: Policy) -> Iterator[str]:
+    if privacy := experiment.privacy:
+        yield f"privacy per {unit_word(privacy.unit)} with epsilon {privacy.epsilon:g} limits what the model shows"
+        if privacy.noise_by == "server":
+            yield "the coordinator adds the noise, so it sees the updates, or with masks their sums, without noise"
+    elif experiment.method.name == "logistic":
+        yield from _exposure.of_sums(_training_images(site, experiment.use_all_labels and policy.allows_folds))
+        yield from _exposure.of_folds(policy) if experiment.use_all_labels else ()
+    else:
+        yield "this run has no differential privacy, so its updates can reveal something about the images"
+
+
+def _training_images(site: Path, uses_all_labels: bool) -> list[int]:
+    """Their number for each owner, as a run would split them now; none if the images cannot be read."""
+    from quorate.data.splitting.owners import read_owners  # noqa: PLC0415
+    from quorate.workers.execution.site import read_site  # noqa: PLC0415
+
+    try:
+        owners = read_owners(read_site(site).data, seed=0, cache=settings.read().cache, site="site")
+    except (ConfigError, DataError) as e:
+        print_warning(f"the images cannot be counted: {e}")
+        return []
+    clients = owners.clients.values()
+    if uses_all_labels:  # a test split that the data give stays out
+        return [len(owner.images) - owner.images.parts.count("test") for owner in clients]
+    return [len(owner.parts.train) for owner in clients]
+
+
+def _is_confirmed(sha256: str) -> bool:
+    try:
+        return click.confirm(f"Approve experiment {sha256[:SHOWN]}?")
+    except click.Abort:
+        click.echo()
+        raise ConfigError("the experiment is not approved", hint="answer y, or add --yes") from None

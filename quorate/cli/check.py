@@ -1,0 +1,129 @@
+"""`quorate check`: finds everything that is wrong with an experiment, or with one site's data, in one go.
+
+A terminal gets one screen. A file, a pipe and `--verbose` get the resolved experiment as YAML, with the findings as
+comments. Problems go to stderr.
+"""
+
+import importlib
+import shlex
+import sys
+from collections.abc import Set
+from pathlib import Path
+
+import click
+import yaml
+
+from quorate.api.findings import Findings
+from quorate.api.starting_message import starting
+from quorate.cli.options import EXPERIMENT, SET, _with_weights_beside
+from quorate.cli.site_checks import check_sites
+from quorate.infra import logs, settings
+from quorate.infra.access.signatures import POOL
+from quorate.infra.disk.file_status import resolve
+from quorate.infra.formats.yaml_files import read_mapping
+from quorate.infra.libraries import loading_torch
+from quorate.infra.network import proxy
+from quorate.infra.runtime import connect_worker
+from quorate.infra.settings import Settings, current_worker_key
+from quorate.infra.sites import joining
+from quorate.infra.sites.invitation import Invitation
+from quorate.orchestrator.service.spool import Spool
+from quorate.reports.screen import Step
+from quorate.schemas.errors import ConfigError, StoreError
+from quorate.schemas.experiment import Experiment, SiteData
+from quorate.workers.governance.site_file import SITE_FILE
+
+
+@click.command()
+@click.argument("experiment", type=EXPERIMENT)
+@SET
+@click.option("-v", "--verbose", is_flag=True, help="Print all findings, and the experiment with all defaults.")
+def check(experiment: Path, overrides: tuple[str, ...], verbose: bool = False) -> None:
+    """Check an EXPERIMENT and its data, or a site.yaml, and list everything that would stop a run.
+
+    A file or a pipe gets what --verbose prints, which is valid YAML.
+    """
+    with starting(experiment, overrides):
+        logs.setup("error")
+        is_site = _is_site(read_mapping(experiment).keys())
+        if is_site and overrides:
+            raise ConfigError(f"--set changes an experiment, and {experiment} describes the data of a site")
+        with loading_torch():
+            importlib.import_module("quorate.api.checks")
+    findings = Findings(holds_facts=True)
+    arguments = shlex.join([str(experiment), *(word for o in overrides for word in ("--set", o))])
+    if is_site:
+        _with_weights_beside(click.get_current_context(), None, experiment)
+        document, step = "", _check_site(experiment, settings.read(), findings)
+    else:
+        document, verb = _check_experiment(experiment, overrides, settings.read(), findings)
+        step = Step("run", f"quorate {verb} {arguments}")
+    if verbose or not sys.stdout.isatty():
+        ready = f"ready to {step.purpose}: {step.command}"
+        sys.exit(findings.print_all(ready, subject=str(experiment), document=document))
+    again = f"quorate check {arguments}"
+    details = Step("see all that can leave" if is_site else "see all facts and settings", f"{again} --verbose")
+    sys.exit(findings.print_short(str(experiment), [step, details], again))
+
+
+def _is_site(keys: Set[str]) -> bool:
+    """Whether a file with these keys is meant as a site.yaml, even if one of them belongs into an experiment."""
+    foreign = keys & (Experiment.model_fields.keys() - SiteData.model_fields.keys())
+    has_own = bool(keys & (SiteData.model_fields.keys() - {"data"}))
+    return "data" in keys and "method" not in keys and (has_own or foreign.isdisjoint({"name", "model", "rounds"}))
+
+
+def _check_experiment(
+    path: Path, overrides: tuple[str, ...], environment: Settings, findings: Findings
+) -> tuple[str, str]:
+    """Returns the experiment with all defaults as YAML, and the command that runs it."""
+    from quorate.api.checks import check_experiment  # noqa: PLC0415
+    from quorate.orchestrator.experiment.defaults import with_defaults  # noqa: PLC0415
+    from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+    from quorate.orchestrator.experiment.preflight import checked_plan  # noqa: PLC0415
+
+    experiment = read_experiment(path, overrides)
+    plan = checked_plan(experiment, environment)
+    document = yaml.safe_dump(with_defaults(plan), sort_keys=False, allow_unicode=True)
+    check_experiment(plan, environment, findings)
+    check_sites(experiment, findings)
+    return document, "submit" if experiment.sites and Spool().service() else "run"
+
+
+def _check_site(path: Path, environment: Settings, findings: Findings) -> Step:
+    """Returns how the site starts."""
+    from quorate.api.checks import check_site  # noqa: PLC0415
+    from quorate.workers.execution.site import read_site  # noqa: PLC0415
+
+    check_site(read_site(path), environment, findings)
+    return _next_step(path, _check_connection(path, environment, findings), environment)
+
+
+def _next_step(path: Path, credentials: Invitation | None, environment: Settings) -> Step:
+    """How the site starts. One without an invitation has the addresses of the servers in its settings."""
+    if not credentials and not environment.bus.startswith("local:"):
+        member = (current_worker_key() or "").partition(":")[0]
+        name = "NAME" if member in ("", POOL) else member
+        return Step("join", f"quorate worker --site {name} --data {shlex.quote(str(path))}")
+    steps = [] if resolve(path.parent) == Path.cwd() else [f"cd {shlex.quote(str(path.parent))}"]
+    command = " && ".join([*steps, "quorate join" if credentials else "quorate join INVITATION"])
+    if path.name != SITE_FILE.name:
+        command = f"rename the file to {SITE_FILE}, then {command}"
+    return Step(f"work as {credentials.site}" if credentials else "join", command)
+
+
+def _check_connection(path: Path, environment: Settings, findings: Findings) -> Invitation | None:
+    """Connect as the worker would, if the site has joined or its settings are loaded. Returns its credentials."""
+    credentials = joining.stored_credentials(path.parent / joining.CREDENTIALS)
+    member = (current_worker_key() or "").partition(":")[0]
+    try:
+        if credentials:
+            proxy.use(environment.proxy)
+            joining.check_connection(credentials)
+            findings.add_fact(f"the connection to {credentials.address} works", is_main=True)
+        elif member not in ("", POOL):
+            connect_worker(environment, member)
+            findings.add_fact("the connection to Redis works", is_main=True)
+    except (ConfigError, StoreError) as e:
+        findings.problems.append(e)
+    return credentials

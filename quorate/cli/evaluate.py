@@ -1,0 +1,144 @@
+"""`quorate evaluate`: the scores of a model on labelled images, on this machine or at sites."""
+
+import shlex
+import sys
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from quorate.api.starting_message import print_starting
+from quorate.cli._reading_options import READING, take_choices
+from quorate.cli.choosing import echo
+from quorate.cli.options import FILE, JSON, SiteName
+from quorate.cli.result_options import MODEL, MODEL_NAME, opened_model
+from quorate.infra import logs
+from quorate.infra.disk.file_status import is_dir
+from quorate.infra.terminal import formatting
+from quorate.infra.terminal.formatting import print_error, print_warning
+from quorate.orchestrator.storage.journal import read_short_names
+from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.reports._evaluation_text import next_step, print_ending, print_evaluation, result
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.from_events.short_names import shortened
+
+if TYPE_CHECKING:
+    from quorate.schemas.scores._scored import Evaluation
+
+_MOST_NAMED = 10
+"""How many unreadable files are named. With --json all are."""
+
+_AT_SITES = {"model", "sites", "overrides", "html", "as_json", "best", "version", "group", "plugins"}
+"""The parameters that go with --at."""
+
+_OF_IMAGES = ("images", "roles", "layout", "exclude", "columns", "root", "encoding", "renames")
+_OF_MODEL = ("model", "best", "version", "group", "client", "site", "weights", "plugins")
+"""The parameters that the commands of the next step need again."""
+
+
+@click.command()
+@click.argument("model", type=MODEL_NAME)
+@click.argument("images", type=FILE, required=False)
+@click.option("--by", multiple=True, metavar="COLUMN", help="Split the scores by a column, owner or a DICOM tag.")
+@click.option("--against", type=MODEL_NAME, metavar="MODEL", help="Compare with a second model on the same images.")
+@click.option(
+    "--against-variant", "--against-group", "against_group", metavar="NAME", help="The --variant of the second model."
+)
+@click.option(
+    "--against-owner", "--against-client", "against_client", metavar="NAME", help="The --owner of the second model."
+)
+@click.option("--html", metavar="[FILE]", is_flag=False, flag_value="", help="Write a page (evaluation.html).")
+@JSON
+@click.option(
+    "--at", "sites", multiple=True, type=SiteName(), metavar="SITE", help="Ask this site, in place of IMAGES."
+)
+@click.option("--set", "overrides", multiple=True, metavar="PATH=YAML", help="With --at: change a key, e.g. start_s.")
+@READING
+@MODEL
+def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, **options: Any) -> None:
+    """Score a MODEL (a run, an export or an adapter) on all IMAGES, whatever their split.
+
+    IMAGES is a folder or a table that `quorate init` reads, an experiment, or a site.yaml.
+    The exit code is 1 if an image cannot be read, or if a site sends no scores.
+    """
+    sites, overrides = options.pop("sites"), options.pop("overrides")
+    page = None if html is None else Path(html or "evaluation.html")
+    _check_options(images, page, options, has_sites=bool(sites), has_overrides=bool(overrides))
+    print_starting(None, quiet=as_json)
+    logs.setup("error")
+    if images is None:
+        from quorate.cli._evaluate_at_sites import ask_sites  # noqa: PLC0415
+
+        wanted = Wanted(model, options["version"], options["best"], group=options["group"], plugins=options["plugins"])
+        sys.exit(0 if ask_sites(wanted, sites, overrides, page, as_json=as_json) else 1)
+    found, can_adapt = _evaluated(model, images, options, page, as_json=as_json)
+    if as_json:
+        click.echo(found.model_dump_json(indent=2))
+    else:
+        print_evaluation(found, formatting.stdout())
+    for reason in found.unreadable[:_MOST_NAMED]:
+        print_error(reason)
+    if page:
+        click.echo(f"wrote {formatting.path_text(page)}", err=as_json)
+    if found.unreadable:
+        print_warning(f"the scores leave out {formatting.counted(len(found.unreadable), 'unreadable file')}")
+    if not as_json:
+        step = next_step(found, _as_typed(_OF_IMAGES), _as_typed(_OF_MODEL) if can_adapt else None)
+        print_ending(result(found), step, formatting.stdout())
+    if found.unreadable:
+        sys.exit(1)
+
+
+def _as_typed(names: tuple[str, ...]) -> str:
+    """These parameters of the running command, as words for another one."""
+    given, words = click.get_current_context().params, list[str]()
+    for parameter in evaluate.params:
+        value = given[parameter.name] if parameter.name in names else None
+        flag = parameter.opts[:1] if isinstance(parameter, click.Option) else []
+        for one in value if isinstance(value, tuple) else [value]:
+            words += [] if one is None or one is False else flag if one is True else [*flag, str(one)]
+    return shlex.join(words)
+
+
+def _check_options(
+    images: Path | None, page: Path | None, options: dict[str, Any], *, has_sites: bool, has_overrides: bool
+) -> None:
+    if (images is not None) == has_sites:
+        raise ConfigError("name either the IMAGES, or the sites to ask with --at SITE")
+    if has_overrides and not has_sites:
+        raise ConfigError("--set needs --at")
+    if (options["against_group"] or options["against_client"]) and not options["against"]:
+        raise ConfigError("--against-variant and --against-owner need --against", hint="it may name the same run")
+    if page and (is_dir(page) or not is_dir(page.absolute().parent)):
+        raise ConfigError(f"cannot write {page}", hint="--html takes the name of a file in a folder that exists")
+    for parameter in evaluate.params if has_sites else ():
+        if parameter.name not in _AT_SITES and options.get(parameter.name or ""):
+            raise ConfigError(f"{parameter.opts[0]} does not go with --at", hint="an owner can use it at the site")
+
+
+def _evaluated(
+    model: str, images: Path, options: dict[str, Any], page: Path | None, *, as_json: bool
+) -> tuple["Evaluation", bool]:
+    """The scores, and whether `quorate adapt` takes the model."""
+    from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
+    from quorate.use.scoring import evaluation  # noqa: PLC0415
+
+    choices, by = take_choices(options), options.pop("by")
+    other, group, client = map(options.pop, ("against", "against_group", "against_client"))
+    wanted = Wanted(model, **options)
+    with ExitStack() as stack:
+        models = [stack.enter_context(opened_model(wanted))]
+        if other:
+            second = replace(wanted, run=other, group=group, client=client, best=False, version=None)
+            models.append(stack.enter_context(opened_model(second, is_compared=True)))
+        with showing_encoding(quiet=as_json):
+            found = evaluation.evaluate(models, images, choices, by, wanted.site)
+        shown = shortened(found, read_short_names(models[0].file.parent))
+        can_adapt = models[0].classifier.module.cached and models[0].adapter.facts.objective == "single_label"
+    for note in found.notes[len(models[0].notes) :]:  # those on the model are printed already
+        echo(note, err=True)
+    if page:
+        evaluation.write_page(shown, page)
+    return found if as_json else shown, can_adapt

@@ -1,0 +1,25 @@
+"""`quorate flower`: Celery Flower with the live page of the federation. Never imports torch."""
+
+import click
+
+from quorate.infra import settings
+from quorate.infra.queues import celery_flower
+from quorate.infra.site_access import keyed_settings
+from quorate.schemas.errors import SettingsError
+from quorate.status.live_page import LivePage
+
+
+@click.command(context_settings={"ignore_unknown_options": True})
+@click.argument("options", nargs=-1, type=click.UNPROCESSED)
+def flower(options: tuple[str, ...]) -> None:
+    """Serve Celery Flower and the live page of the runs in this folder. `quorate up` does so itself.
+
+    It needs a password: set FLOWER_BASIC_AUTH=ops:PASSWORD. OPTIONS are Flower's own, such as --port=5556. Unless they
+    say otherwise, it is read-only and listens on 127.0.0.1.
+    """
+    environment = settings.read()
+    if environment.bus.startswith("local:"):
+        raise SettingsError("Celery Flower needs a broker", hint="set QUORATE_BUS, or use `quorate up`")
+    page = LivePage(keyed_settings() or environment)
+    pages: celery_flower.Pages = {celery_flower.HOME: page.render, f"{celery_flower.HOME}/([^/]+)": page.report}
+    celery_flower.serve(options, pages, page.has_ended)

@@ -1,0 +1,198 @@
+"""`quorate join`: a site, or a key holder, accepts its invitation and starts to work."""
+
+import contextlib
+import os
+import sys
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+import click
+
+from quorate.api.findings import Findings
+from quorate.cli.options import FILE
+from quorate.infra import logs, settings
+from quorate.infra.access.worker_stores import SiteState
+from quorate.infra.disk.file_status import exists, resolve
+from quorate.infra.disk.files import write_whole
+from quorate.infra.local.local_servers import refuse_windows
+from quorate.infra.network import proxy
+from quorate.infra.sites import joining
+from quorate.infra.sites._membership import while_member
+from quorate.infra.sites.calls import serve_calls
+from quorate.infra.sites.events import HEARTBEAT_S, EventWriter
+from quorate.infra.sites.invitation import Invitation, join_command, read_invitation
+from quorate.infra.state_store.state import claim_name
+from quorate.infra.terminal.formatting import plain, print_note, print_warning
+from quorate.schemas.errors import BusError, ConfigError, DataError, StoreUnavailable
+from quorate.workers import celery_worker
+from quorate.workers.governance.site_file import SITE_FILE
+
+RETRY_S = 2.0
+CLAIM_S = 5 * HEARTBEAT_S
+
+
+@click.command()
+@click.argument("invitation", type=FILE, required=False)
+@click.argument("images", type=FILE, required=False)
+@click.option("--health", is_flag=True, help="Start nothing; exit with 0 if the coordinator sees this site online.")
+def join(invitation: Path | None, images: Path | None, health: bool) -> None:
+    """Join a federation with an INVITATION and a folder or table of IMAGES, and work until Ctrl-C.
+
+    It checks the connection and the images, and writes site.yaml unless there is one. The current folder then holds
+    the site's credentials, ledger and models. Later, `quorate join` alone starts the site again.
+    """
+    refuse_windows("a site")
+    proxy.use(settings.read().proxy)
+    if health:
+        sys.exit(_print_health(_joined()))
+    credentials = _credentials(invitation, images) if invitation else _joined()
+    _wait_for_coordinator(credentials)
+    os.environ.update(credentials.environment())
+    click.echo(f"{credentials.site} is connected to {credentials.address} with TLS. Ctrl-C stops it.")
+    with while_member(credentials):
+        while True:
+            try:
+                return _work(credentials)
+            except (StoreUnavailable, BusError) as e:
+                print_note(f"{e.message}; starting again")
+            time.sleep(RETRY_S)
+            _wait_for_coordinator(credentials)
+
+
+def _work(credentials: Invitation) -> None:
+    """Raises StoreUnavailable and BusError only while it starts. Later it waits by itself."""
+    if credentials.role == "key-holder":
+        return _hold_keys(credentials)
+    sys.exit(celery_worker.main(pool=False, site=credentials.site, data=SITE_FILE))
+
+
+def _joined() -> Invitation:
+    if (credentials := joining.stored_credentials()) is None:
+        raise ConfigError("no site has joined in this folder", hint="run quorate join INVITATION IMAGES")
+    return credentials
+
+
+def _credentials(file: Path, images: Path | None) -> Invitation:
+    """A service names its invitation at every start, even if that was deleted or replaced after the site had joined."""
+    earlier = joining.stored_credentials()
+    if earlier and not exists(file):
+        print_warning(f"there is no file {file}, so {earlier.site} keeps its credentials")
+        return earlier
+    try:
+        return _accept(read_invitation(file), images)
+    except joining.KeyRefused:
+        if earlier is None:
+            raise
+        print_warning(f"{file} was used or withdrawn, so {earlier.site} keeps its credentials")
+        return earlier
+
+
+def _accept(invitation: Invitation, images: Path | None) -> Invitation:
+    """The site's own credentials. An invitation is used up only after all checks have passed."""
+    if (earlier := joining.stored_credentials()) and earlier.site != invitation.site:
+        raise ConfigError(f"this folder belongs to {earlier.site}", hint=f"use another folder for {invitation.site}")
+    if images and invitation.role == "key-holder":
+        raise ConfigError("a key holder has no images", hint=f"run {join_command(invitation.site, invitation.role)}")
+    if images and exists(SITE_FILE):
+        _check_same_images(images)
+    if own := joining.own_credentials(invitation):
+        return own
+    joining.check_connection(invitation)
+    if invitation.role == "site":
+        _check_data(invitation, images)
+    return joining.accept(invitation)
+
+
+def _check_same_images(images: Path) -> None:
+    from quorate.workers.execution.site import read_site  # noqa: PLC0415
+
+    paths = [Path(value) for value in read_site(SITE_FILE).data.params.values() if isinstance(value, str | Path)]
+    if not any(path.is_absolute() and resolve(path).is_relative_to(resolve(images)) for path in paths):
+        hint = f"leave out {images}, or replace the file: quorate init --site --force {images}"
+        raise ConfigError(f"{SITE_FILE} exists, and names other images than {images}", hint=hint)
+
+
+def _check_data(invitation: Invitation, images: Path | None) -> None:
+    """Print what the site has and what would leave it. Exits if the data have problems."""
+    if not (images or exists(SITE_FILE)):
+        raise ConfigError("a new site needs its images", hint=f"run {join_command(invitation.site, 'site')}")
+    from quorate.api.checks import check_site  # noqa: PLC0415
+    from quorate.workers.execution.site import read_site  # noqa: PLC0415
+
+    logs.setup("error")
+    if images and not exists(SITE_FILE):
+        _write_site_file(images)
+    findings = Findings()
+    check_site(read_site(SITE_FILE), settings.read(), findings)
+    if status := findings.print_all(f"the images are in order; `policy` in {SITE_FILE} limits what runs may ask"):
+        sys.exit(status)
+
+
+def _write_site_file(images: Path) -> None:
+    from quorate.api.confirmation_page import page_beside, write_confirmation  # noqa: PLC0415
+    from quorate.discovery.show.new_experiment import propose_site, run_name  # noqa: PLC0415
+
+    try:
+        proposal = propose_site(images, str(images), settings.read().cache)
+    except (DataError, ConfigError) as e:
+        if "--" in e.hint:  # these are options of init
+            e.hint += "; give that to `quorate init --site`, and then join again"
+        raise
+    page = page_beside(SITE_FILE)
+    if proposal.confirmation:
+        write_confirmation(proposal.confirmation, run_name(images), page)
+    write_whole(SITE_FILE, proposal.text.encode())
+    ending = f"wrote {SITE_FILE}; look at {page}, and correct the reading with `quorate init --site --force --role`"
+    click.echo("\n".join(f"# {plain(line)}" for line in (*proposal.found, ending)))
+
+
+def _wait_for_coordinator(credentials: Invitation) -> None:
+    """A site that has joined may start before its network, or while its coordinator is away or cannot work."""
+    has_said = False
+    while True:
+        try:
+            return joining.check_connection(credentials)
+        except StoreUnavailable as e:
+            if not has_said:
+                print_note(f"{e.message}; waiting for it")
+            has_said = True
+            time.sleep(RETRY_S)
+
+
+def _print_health(credentials: Invitation) -> int:
+    joining.check_connection(credentials)
+    is_online = joining.is_online(credentials)
+    click.echo(f"{credentials.site} is {'online' if is_online else 'offline'} at {credentials.address}")
+    return 0 if is_online else 1
+
+
+def _hold_keys(credentials: Invitation) -> None:
+    from quorate.cli.key_holder import DEFAULT_FOLDER  # noqa: PLC0415
+    from quorate.orchestrator.privacy.key_holder import KeyHolder  # noqa: PLC0415
+    from quorate.orchestrator.privacy.key_holder_events import KeyHolderEvents  # noqa: PLC0415
+    from quorate.workers.execution.heartbeat import repeating  # noqa: PLC0415
+
+    environment, holder, name = settings.read(), KeyHolder(DEFAULT_FOLDER), credentials.site
+    logs.setup(environment.log, json=environment.log_json)
+    state = SiteState(environment.state_url, name)
+    events = KeyHolderEvents(EventWriter(environment.state_url, name, holder.public_key()[:8], "key holder").send)
+    claim = partial(state.acquire, claim_name(name), holder.public_key(), CLAIM_S)
+
+    def show_presence() -> None:
+        events.beat()
+        claim()
+
+    _wait_for_claim(claim, name)
+    with repeating(show_presence, HEARTBEAT_S), contextlib.suppress(KeyboardInterrupt):
+        serve_calls(environment, credentials.worker_key, partial(events.answer, holder))
+
+
+def _wait_for_claim(claim: Callable[[], bool], name: str) -> None:
+    """Two key holders with different keys would spoil each other's sums. The claim of a dead one expires."""
+    until = time.monotonic() + CLAIM_S + 1
+    while not claim():
+        if time.monotonic() > until:
+            raise ConfigError(f"another key holder with another key serves as {name}", hint="stop that one first")
+        time.sleep(0.5)

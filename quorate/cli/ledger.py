@@ -1,0 +1,74 @@
+"""`quorate ledger`: what has left this site. Never imports torch."""
+
+import json
+import sys
+import textwrap
+from collections.abc import Iterator
+from math import fsum
+from pathlib import Path
+
+import click
+from pydantic_core import to_jsonable_python
+
+from quorate.cli.options import JSON, SITE
+from quorate.infra.terminal import formatting
+from quorate.infra.terminal.formatting import counted, one_line, print_error, print_lines
+from quorate.reports import ledger_text
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.policy import Policy
+from quorate.schemas.site_records import SentRecord
+from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.site_file import read_site_file
+
+INDENT = "    "
+
+
+@click.command()
+@click.argument("run", required=False)
+@SITE
+@JSON
+def ledger(run: str | None, site: Path | None, as_json: bool) -> None:
+    """Show the updates and answers that have left this site: a summary of each run, or each one for RUN.
+
+    With RUN, --json has the exact content of every answer. Heartbeats and monitoring events are not recorded. The exit
+    code is 1 if the ledger is damaged.
+    """
+    here, damaged = read_site_file(site), list[int]()
+    book = Ledger(here.private)
+    records = book.records(on_damage=damaged.append)
+    if run is None:
+        _print_summary(records, here.policy, as_json)
+    else:
+        _print_run(records, run, as_json)
+    if damaged:
+        print_error(f"{book.path} is damaged: {counted(len(damaged), 'line')} cannot be read, first line {damaged[0]}")
+        sys.exit(1)
+
+
+def _print_summary(records: Iterator[SentRecord], policy: Policy, as_json: bool) -> None:
+    summaries, console = ledger_text.summarise(records), formatting.stdout()
+    if as_json:
+        click.echo(json.dumps(to_jsonable_python([vars(summary) for summary in summaries]), indent=2))
+        return
+    if not summaries:
+        click.echo("nothing has left this site yet")
+        return
+    console.print(ledger_text.summary_table(summaries))
+    lines = [remark for summary in summaries for remark in ledger_text.remarks(summary)]
+    if (spent := fsum(summary.epsilon or 0 for summary in summaries)) or policy.epsilon:
+        limit = f" of {policy.epsilon:g}" if policy.epsilon else ""
+        lines.append(f"epsilon of all runs with privacy: {spent:g}{limit}")
+    print_lines(console, "\n".join([*lines, "`quorate ledger RUN` lists each update and answer of a run"]), wrap=True)
+
+
+def _print_run(records: Iterator[SentRecord], run: str, as_json: bool) -> None:
+    own, width = [record for record in records if record.run == run], formatting.stdout().width
+    if not own:
+        raise ConfigError(f"nothing has left this site for a run {run!r}", hint="quorate ledger lists the runs")
+    if as_json:
+        click.echo(json.dumps([record.model_dump(mode="json") for record in own], indent=2))
+        return
+    for record in own:
+        click.echo(formatting.plain(ledger_text.heading(record)))
+        for line in ledger_text.details(record):
+            click.echo(textwrap.fill(one_line(line, 10**6), width, initial_indent=INDENT, subsequent_indent=2 * INDENT))

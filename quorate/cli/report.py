@@ -1,0 +1,132 @@
+"""`quorate report`: a run as text, JSON, an HTML page or scalars. Imports torch only to classify pictures."""
+
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import click
+
+from quorate.api.functions import load
+from quorate.cli.options import FILE, VERBOSE
+from quorate.cli.runs import warn_if_incomplete
+from quorate.infra import settings
+from quorate.infra.terminal import formatting
+from quorate.orchestrator.monitoring.mlflow import write as write_to_mlflow
+from quorate.orchestrator.monitoring.tensorboard import write as write_scalars
+from quorate.orchestrator.outcome import summary
+from quorate.orchestrator.service.spool import Spool
+from quorate.orchestrator.storage.keys import valid_run_name
+from quorate.orchestrator.storage.run_folder import FOLDER
+from quorate.reports import next_steps, plain_text, short_report, site_results
+from quorate.reports.html.file import write_page
+from quorate.reports.run_catalog import RunCatalog
+from quorate.schemas.errors import ConfigError, RunFailed, SettingsError
+from quorate.schemas.events import StartedEvent, first
+from quorate.schemas.from_events.short_names import shortened
+from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
+
+
+@click.command()
+@click.argument("name")
+@click.option("--version", type=click.IntRange(1), help="Everything about one version.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON, with the report of a run that has ended.")
+@click.option("--html", metavar="[FILE]", is_flag=False, flag_value="", help="Write a page of plots (NAME.html).")
+@click.option(
+    "--pictures", metavar="[FOLDER]", is_flag=False, flag_value="",
+    help="With --html: show some test images, or images of this folder, with their predictions.",
+)  # fmt: skip
+@click.option("--tensorboard", type=FILE, metavar="DIR", help="Write scalars for TensorBoard into a new folder.")
+@click.option("--mlflow", metavar="URI", help="Log parameters and scalars to this MLflow.")
+@VERBOSE
+def report(
+    name: str,
+    *,
+    version: int | None,
+    as_json: bool,
+    html: str | None,
+    pictures: str | None,
+    tensorboard: Path | None,
+    mlflow: str | None,
+    verbose: bool = False,
+) -> None:
+    """Report on the run NAME, whether it has finished, goes on or was interrupted."""
+    if sum((html is not None, tensorboard is not None, mlflow is not None, as_json or version is not None)) > 1:
+        raise ConfigError("--mlflow, --html and --tensorboard cannot be combined with other options")
+    if pictures is not None and html is None:
+        raise ConfigError("--pictures needs --html")
+    catalog = RunCatalog(settings.read())
+    valid_run_name(name)
+    is_plain = not as_json and all(option is None for option in (version, html, tensorboard, mlflow))
+    if is_plain and (own := _only_at_site(catalog, name)):
+        site_results.print_scores(own, formatting.stdout())
+    elif tensorboard is not None:
+        write_scalars(catalog.events(name), tensorboard)
+        click.echo(f"wrote {tensorboard}/; tensorboard --logdir {tensorboard}", err=True)
+    elif mlflow is not None:
+        write_to_mlflow(catalog.events(name), mlflow, name)
+        click.echo(f"logged {name} to MLflow", err=True)
+    elif html is not None:
+        _write_page(catalog, name, Path(html or f"{name}.html"), pictures)
+    elif is_plain:
+        _print_run(catalog, catalog.timeline(name), verbose=verbose)
+    else:
+        _print(shortened(catalog.timeline(name), {} if as_json else catalog.short_names(name)), version, as_json)
+    warn_if_incomplete(catalog)
+
+
+def _only_at_site(catalog: RunCatalog, name: str) -> list[dict[str, Any]]:
+    """The own scores of the site in this folder, unless the coordinator's record of the run is here too."""
+    own = [row for row in site_results.scores_here() if row["run"] == name]
+    with suppress(SettingsError):  # a site has no storage credentials
+        return [] if own and name in catalog.names() else own
+    return own
+
+
+def _print_run(catalog: RunCatalog, run: RunTimeline, *, verbose: bool) -> None:
+    """Print the answer, and with verbose each version and all figures."""
+    console, started = formatting.stdout(), None
+    if run.report is None and run.status not in ("running", "unfinished"):  # it has ended, but only the store has it
+        events = catalog.events(run.run)
+        started = first(events, StartedEvent)
+        with suppress(RunFailed):  # it was cancelled while no loop was there to record that
+            run = run.model_copy(update={"report": summary.build_report(run.run, events, None)})
+    run = shortened(run, catalog.short_names(run.run))
+    if run.report and not verbose:
+        plain_text.print_summary(run.report, FOLDER / run.run, console, started=started)
+        return
+    answer = short_report.opening(run.report, run.method) if run.report else None
+    said = answer or short_report.so_far(run, *catalog.scores(run))
+    formatting.print_lines(console, "\n".join(said), wrap=True)
+    if verbose:
+        console.print()
+        plain_text.print_timeline(run, console)
+    else:
+        steps = next_steps.while_running(run, is_submitted=Spool().job(run.run).is_open())
+        plain_text.print_steps(list(steps), console)
+
+
+def _print(timeline: RunTimeline, version: int | None, as_json: bool) -> None:
+    shown = timeline if version is None else _round(timeline, version)
+    if as_json:
+        click.echo(shown.model_dump_json(indent=2))
+    elif isinstance(shown, TimelineRound):
+        status = plain_text.open_round_status(timeline) if shown == timeline.open else ""
+        plain_text.print_round(shown, formatting.stdout(), status=status)
+
+
+def _round(timeline: RunTimeline, version: int) -> TimelineRound:
+    """The round of one version. Raises ConfigError if there is none."""
+    rounds: dict[int, TimelineRound] = {r.version: r for r in (*timeline.rounds, timeline.open) if r is not None}
+    if version not in rounds:
+        hint = f"it has versions 1 to {max(rounds)}" if rounds else "it has no version yet"
+        raise ConfigError(f"run {timeline.run} has no version {version}", hint=hint)
+    return rounds[version]
+
+
+def _write_page(catalog: RunCatalog, name: str, path: Path, pictures: str | None) -> None:
+    events = catalog.events(name)
+    if pictures is None:
+        write_page(catalog.timeline(name), events, path)
+    else:
+        load(FOLDER / name).report(path, pictures=pictures or True)
+    click.echo(f"wrote {path} ({formatting.size(path.stat().st_size)})", err=True)

@@ -1,0 +1,57 @@
+"""How the commands that use a model choose it."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
+
+import click
+
+from quorate.cli.options import BEST, CLIENT, GROUP, PLUGIN, SITE, WEIGHTS, together
+from quorate.infra.libraries import loading_torch
+from quorate.infra.terminal.formatting import print_note
+from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.use.result_lookup import Found, find_result
+
+if TYPE_CHECKING:
+    from quorate.use.open_model import Opened
+
+VERSION = click.option(
+    "--version", type=click.IntRange(0), metavar="N", help="Use this stored version, also while the run goes on."
+)
+_ERROR_RATE = click.option(
+    "--error-rate", type=float, metavar="SHARE", help="Keep this one, e.g. 0.02, in place of evaluate.error_rate."
+)
+
+MODEL = together(BEST, VERSION, GROUP, CLIENT, SITE, WEIGHTS, PLUGIN, _ERROR_RATE)
+"""The options that choose a model. Each is a field of `Wanted`."""
+MODEL_NAME = click.Path(readable=False)
+"""The type of a model's name. It stays text, because a Path would drop the `./` that tells a folder from a run."""
+
+
+@contextmanager
+def result_folder(wanted: Wanted) -> Iterator[Found]:
+    """The result, in a temporary folder unless it has one. Says on stderr which version that is."""
+    with TemporaryDirectory(prefix="quorate-") as folder:
+        found = find_result(wanted, Path(folder))
+        if found.note:
+            print_note(found.note)
+        yield found
+
+
+@contextmanager
+def opened_model(wanted: Wanted, *, is_compared: bool = False) -> Iterator["Opened"]:
+    """The model that the options of MODEL choose. Prints its notes on stderr.
+
+    is_compared: it is the model of --against, so advice on its use is left out, and the other notes name it.
+    """
+    with loading_torch():
+        from quorate.compute.device import use_exact_arithmetic  # noqa: PLC0415
+        from quorate.use.open_model import open_model  # noqa: PLC0415
+
+    use_exact_arithmetic()
+    with open_model(wanted) as opened:
+        for note in opened.notes_on_choice if is_compared else opened.notes:
+            print_note(f"--against: {note}" if is_compared else note)
+        yield opened

@@ -1,0 +1,93 @@
+"""`quorate run`."""
+
+import sys
+from pathlib import Path
+
+import click
+
+from quorate.api.starting_message import starting
+from quorate.cli.options import EXPERIMENT, REPORT_JSON, RUN_NAME, SEEDS, SET, VERBOSE
+from quorate.infra import logs
+from quorate.infra.libraries import loading_torch
+from quorate.infra.terminal import formatting
+from quorate.orchestrator.storage.journal import read_short_names
+from quorate.reports import plain_text
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.from_events.short_names import shortened
+from quorate.schemas.report import Report
+
+
+@click.command()
+@click.argument("experiment", type=EXPERIMENT, required=False)
+@RUN_NAME
+@click.option("--resume", metavar="RUN", help="Continue a run. An EXPERIMENT may give it more sites or versions.")
+@click.option("--standby", is_flag=True, help="With --resume: wait for the lease as long as it takes.")
+@REPORT_JSON
+@SEEDS
+@SET
+@VERBOSE
+def run(  # noqa: PLR0917 (click names each)
+    experiment: Path | None,
+    name: str | None,
+    resume: str | None,
+    standby: bool,
+    as_json: bool,
+    seeds: str | None,
+    overrides: tuple[str, ...],
+    verbose: bool = False,
+) -> None:
+    """Run an EXPERIMENT, a YAML file or a name from `quorate list examples`, and write the result to runs/NAME."""
+    _check_options(experiment, name, resume, seeds, overrides, standby=standby)
+    with starting(None if seeds is not None else experiment, overrides, quiet=as_json), loading_torch():
+        from quorate.cli.multi_seed import run_seeds  # noqa: PLC0415
+        from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+        from quorate.orchestrator.launching import launcher  # noqa: PLC0415
+        from quorate.orchestrator.monitoring.progress_display import before_summary  # noqa: PLC0415
+
+    logs.setup("error")  # the journal has the warnings of a worker in this process
+    try:
+        if seeds is not None and experiment is not None:
+            sys.exit(run_seeds(experiment, seeds, name=name, as_json=as_json, overrides=overrides, verbose=verbose))
+        read = None if experiment is None else read_experiment(experiment, overrides)
+        with before_summary():
+            report, folder = launcher.launch(
+                read, name=name, resume=resume, standby=standby, quiet=as_json, verbose=verbose
+            )
+    except launcher.Interrupted as e:
+        formatting.print_error(f"interrupted; continue with: quorate run --resume {e.run}")
+        sys.exit(130)
+    print_result(report, folder, as_json=as_json, verbose=verbose, file=experiment)
+    if report.status != "finished":
+        sys.exit(1)
+
+
+def _check_options(
+    experiment: Path | None,
+    name: str | None,
+    resume: str | None,
+    seeds: str | None,
+    overrides: tuple[str, ...],
+    *,
+    standby: bool,
+) -> None:
+    if seeds is not None and experiment is None:
+        raise ConfigError("--seeds needs an experiment file")
+    if experiment is None and resume is None:
+        raise ConfigError("give an experiment file, or --resume RUN")
+    if resume is not None and experiment is not None and (name, seeds) != (None, None):
+        raise ConfigError("--resume names the run, so it cannot be combined with --name or --seeds")
+    if standby and resume is None:
+        raise ConfigError("--standby needs --resume RUN")
+    if overrides and experiment is None:
+        raise ConfigError("--set cannot be combined with --resume alone", hint="give the experiment file too")
+
+
+def print_result(
+    report: Report, folder: Path, *, as_json: bool, verbose: bool = False, file: Path | None = None
+) -> None:
+    """Print the summary of a run that has ended. verbose: with all figures. file: of its experiment."""
+    if as_json:
+        click.echo(report.model_dump_json(indent=2))
+    else:
+        show = plain_text.print_everything if verbose else plain_text.print_summary
+        show(shortened(report, read_short_names(folder)), folder, formatting.stdout(), file)

@@ -1,0 +1,114 @@
+"""`quorate site`: invites, adds, lists and removes sites, each with its keys and its Redis user."""
+
+import json
+from dataclasses import asdict
+
+import click
+
+from quorate.cli._gateway_state import certificate_state, print_warnings
+from quorate.cli.actions import coordinator_actions, print_actions
+from quorate.cli.keys import folder_and_users, key_folder, operator_settings
+from quorate.cli.options import JSON, SiteName
+from quorate.infra.access.keyring import Role
+from quorate.infra.access.permissions import acl_line, user_name
+from quorate.infra.settings import redis_url
+from quorate.infra.sites.address import database, public_address
+from quorate.infra.sites.invitation import join_command
+from quorate.infra.sites.status import site_statuses
+from quorate.infra.terminal.formatting import stdout, table
+from quorate.schemas.errors import ConfigError, StoreError
+from quorate.status import site_rows
+
+NAME = click.argument("name", type=SiteName())
+
+
+@click.group()
+def site() -> None:
+    """Invite, list and remove sites. Each has its own keys and its own Redis user."""
+
+
+@site.command()
+@NAME
+@click.option("--key-holder", is_flag=True, help="Invite the key holder, for QUORATE_KEY_HOLDER=site:NAME.")
+def invite(name: str, key_holder: bool) -> None:
+    """Write the one file with which a site joins. It replaces an invitation that the site has not used."""
+    settings = operator_settings()
+    folder, users = folder_and_users()
+    known = folder.sites().get(name)
+    role: Role = "key-holder" if key_holder else (known and known.invited_as) or "site"
+    folder.invite(name, role, settings.bus, settings.state)
+    users.update(folder.sites())
+    click.echo(f"wrote {folder.invitation_of(name)}\nGive it to the owner of {name} and to nobody else. They run:")
+    click.echo(f"  {join_command(name, role)}")
+    if len(folder.sites()[name].generations) > 1:
+        click.echo(f"{name} has joined before, and that key stays valid. If its owner did not join, run at once:")
+        click.echo(f"  quorate keys retire {name}")
+
+
+@site.command()
+@NAME
+@click.option("--redis", metavar="URL", help="Redis as the site sees it, if that differs: rediss://HOST:PORT.")
+def add(name: str, redis: str | None) -> None:
+    """Write a site's settings as a file for the shell: for SSH, your own TLS, or workers before 0.6."""
+    settings = operator_settings()
+    bus, state = (_at(redis, url) if redis else url for url in (settings.bus, settings.state))
+    folder, users = folder_and_users()
+    if (public := public_address(folder.path)) and not redis:
+        bus, state = public.redis_url(bus), public.redis_url(state)
+    folder.add(name, bus, state)
+    users.update(folder.sites())
+    click.echo(f"wrote {folder.file_of(name)}\nGive it to the owner of {name} and to nobody else. On their machine:")
+    click.echo(f"  . ./{name}.env && quorate worker --site {name} --data site.yaml")
+    if public and public.ca and not redis:
+        click.echo(f"They also need {folder.path / 'gateway/ca.pem'} in QUORATE_CA_FILE (before 0.6: SSL_CERT_FILE).")
+
+
+@site.command()
+@NAME
+def remove(name: str) -> None:
+    """Delete the keys and the Redis user of a site. Runs that need it pause; others go on."""
+    folder, users = folder_and_users()
+    is_gone = name in folder.sites() and users.delete(name)  # first, so that it can be repeated if Redis is down
+    folder.remove(name)
+    if not is_gone:
+        hint = f"run ACL DELUSER {user_name(name)} as an administrator of Redis"
+        raise StoreError(f"the keys of {name} are deleted, but its Redis user still works", hint=hint)
+    click.echo(f"removed site {name}")
+
+
+@site.command("list")
+@JSON
+def list_sites(as_json: bool = False) -> None:
+    """List the sites: whether they are online, their version and device, and the tasks that wait for them.
+
+    It also says who has to act, when the gateway's certificate ends, and which sites need a new invitation.
+    """
+    folder = key_folder()
+    statuses = site_statuses(operator_settings(), folder.sites())
+    if as_json:
+        click.echo(json.dumps([asdict(status) for status in statuses], indent=2))
+    elif statuses:
+        stdout().print(table(site_rows.HEAD, map(site_rows.cells, statuses), left=5))
+    else:
+        click.echo("no sites: `quorate site invite NAME` or `quorate site add NAME` adds one")
+    print_actions(coordinator_actions(), as_json=as_json)
+    if not as_json and (state := certificate_state(folder.path)):
+        click.echo(f"\nthe certificate {state}")
+    print_warnings(folder.path)
+
+
+@site.command()
+def acl() -> None:
+    """Print the users of all sites as lines for an ACL file or redis.conf. Passwords are hashed."""
+    for name, member in key_folder().sites().items():
+        click.echo(acl_line(name, member))
+
+
+def _at(address: str, url: str) -> str:
+    """The database of a URL at another address. Raises ConfigError."""
+    try:
+        if address.startswith("redis") and not {"@", "?"} & set(address):
+            return redis_url(f"{address.rstrip('/')}/{database(url)}")
+    except ValueError:
+        pass
+    raise ConfigError("--redis looks like redis://HOST:PORT or rediss://HOST:PORT, without a user or a database")

@@ -1,0 +1,73 @@
+"""Compares the sites of an experiment with those that the coordinator knows, for `check` and `submit`."""
+
+from pathlib import Path
+
+from quorate.api.findings import Findings
+from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.site_access import keyed_settings
+from quorate.infra.sites._classes import announced
+from quorate.infra.sites.status import site_statuses
+from quorate.infra.terminal.formatting import listed
+from quorate.orchestrator.monitoring.actions import actions, release_of
+from quorate.schemas._site_classes import SiteClasses, lone_class_warnings, overview, unknown_class
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment
+
+_MAIN_LINES = 3
+"""Lines on who has which classes, in the summary."""
+
+
+def check_sites(experiment: Experiment, findings: Findings) -> None:
+    """Note which of the sites are online and which classes they have, if this is the coordinator of sites with keys."""
+    if not experiment.sites or (environment := keyed_settings()) is None:
+        return
+    known = {s.name: s for s in site_statuses(environment, KeyFolder(Path(environment.keys)).sites())}
+    sites = sorted(name for name, status in known.items() if status.role == "site")
+    for name in sorted(set(experiment.sites) - set(sites)):
+        hint = f"the sites are {', '.join(sites) or 'none'}; `quorate site invite {name}` adds it"
+        findings.problems.append(ConfigError(f"there is no site {name}", hint=hint))
+    holder = [environment.key_holder.removeprefix("site:")] if experiment.secure_aggregation else []
+    statuses = [known[name] for name in (*experiment.sites, *holder) if name in known]
+    if online := [status.name for status in statuses if status.state == "online"]:
+        findings.summary.append(f"Online: {listed(online)}.")
+    for status in statuses:
+        if status.state == "online":
+            findings.add_fact(", ".join(filter(None, (f"{status.name} is online", status.version, status.device))))
+            if not status.version and experiment.defaults != "0.3":
+                findings.warnings.append(f'{status.name} runs a release before 0.6; one of 0.3 needs `defaults: "0.3"`')
+        elif absence := {"offline": "is offline", "invited": "has not joined yet"}.get(status.state):
+            findings.warnings.append(f"{status.name} {absence}")
+        for upgrade in actions({}, {status.name: status.version}):
+            keys = _unknown_keys(experiment, status.version) if status.role == "site" else []
+            effect = f"is too old for {', '.join(keys)}, and will refuse the run" if keys else "has an older release"
+            findings.warnings.append(f"{status.name} {effect}; its owner should {upgrade.text}")
+    _compare_classes(experiment, announced(environment, set(experiment.sites) & set(sites)), findings)
+
+
+def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
+    """The common keys of the experiment that a worker of this version does not know."""
+    params, known = experiment.model.backbone.params, release_of(version) or (0, 0)
+    needs = (
+        ("precision: auto", params.get("precision") == "auto", (0, 7)),
+        ("model.inner_blocks", experiment.model.inner_blocks, (0, 8)),
+        ("evaluate.error_rate", experiment.evaluate.error_rate, (0, 9)),
+        ("precision: int8", params.get("precision") == "int8", (0, 11)),
+        ("reduced_decoding", "reduced_decoding" in params, (0, 11)),
+        ("inspect_tower", "inspect_tower" in params, (0, 17)),
+        ("logistic with several labels", experiment.is_logistic_on_labels, (0, 19)),
+    )
+    return [key for key, is_set, since in needs if is_set and known < since]
+
+
+def _compare_classes(experiment: Experiment, sites: SiteClasses, findings: Findings) -> None:
+    """Note who has which class. sites: those that have announced their classes."""
+    silent, named = sorted(set(experiment.sites or ()) - set(sites)), experiment.model.classes
+    for number, line in enumerate(overview(sites)):
+        findings.add_fact(line, is_main=number < _MAIN_LINES)
+    if sites and silent:
+        findings.add_fact(f"classes unknown until the run begins: those of {listed(silent)}")
+    if not silent:  # another site may have the class too
+        findings.warnings += lone_class_warnings(sites, named, are_labels=experiment.objective == "multi_label")
+    for site, classes in sorted(sites.items()):
+        if named is not None and (reason := unknown_class(classes, named)):
+            findings.warnings.append(f"{site} cannot take part: {reason}")

@@ -1,0 +1,78 @@
+"""`quorate submit`."""
+
+from pathlib import Path
+
+import click
+from rich.console import Console
+
+from quorate.api.findings import Findings
+from quorate.api.starting_message import starting
+from quorate.cli.options import EXPERIMENT, RUN_NAME, SET
+from quorate.cli.site_checks import check_sites
+from quorate.infra import logs, settings
+from quorate.infra.libraries import loading_torch
+from quorate.infra.terminal.formatting import print_lines, print_note, print_warning
+from quorate.orchestrator.service.spool import Job, Service, Spool, Submission
+from quorate.reports.plain_text import print_steps
+from quorate.reports.run_catalog import RunCatalog
+from quorate.reports.screen import Step
+from quorate.schemas.errors import ConfigError
+
+
+@click.command()
+@click.argument("experiment", type=EXPERIMENT, required=False)
+@RUN_NAME
+@click.option("--resume", metavar="RUN", help="Let the service continue a stored run, without its file.")
+@SET
+def submit(experiment: Path | None, name: str | None, resume: str | None, overrides: tuple[str, ...]) -> None:
+    """Hand an EXPERIMENT to the service of this folder, and print the name of its run.
+
+    While that run is unfinished, the same command continues it, also with more sites, more versions or a longer
+    deadline.
+    """
+    if (experiment is None) == (resume is None) or (resume and (name or overrides)):
+        raise ConfigError("give an experiment file, or only --resume RUN")
+    spool = Spool()
+    service = spool.service()
+    if service is None:
+        raise ConfigError("no service runs in this folder", hint="start `quorate up` or `quorate service` here")
+    if experiment is None:
+        job, outcome = _resume(spool.job(resume or ""))
+    else:
+        job, outcome = _submit(spool, service, experiment, name, overrides)
+    click.echo(job.name)
+    if job.progress() or resume:
+        print_note("a run keeps the labels that it began with; if some were corrected since, start a new run")
+    console, steps = Console(stderr=True, force_jupyter=False), [Step("follow it", f"quorate watch {job.name}")]
+    print_lines(console, f"Result: run {job.name} {outcome}.", wrap=console.is_terminal)
+    print_steps(steps, console)
+
+
+def _resume(job: Job) -> tuple[Job, str]:
+    if job.is_open():
+        return job, "was submitted before"
+    if not job.exists() and job.name not in RunCatalog(settings.read()).names():
+        raise ConfigError(f"there is no run {job.name!r}", hint="quorate runs lists them")
+    job.submit(Submission(), is_first=not job.exists())
+    return job, "is submitted"
+
+
+def _submit(
+    spool: Spool, service: Service, file: Path, name: str | None, overrides: tuple[str, ...]
+) -> tuple[Job, str]:
+    with starting(file, overrides), loading_torch():
+        from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+        from quorate.orchestrator.service import submission  # noqa: PLC0415
+
+    logs.setup("error")
+    plan = submission.checked(read_experiment(file, overrides), service)
+    findings = Findings(quiet=True)
+    check_sites(plan.experiment, findings)
+    if findings.problems:
+        raise findings.problems[0]
+    for fact in findings.facts:
+        if fact.startswith("classes "):
+            print_note(fact)
+    for warning in (*plan.warnings, *findings.warnings):
+        print_warning(warning)
+    return submission.submit(spool, plan, name)

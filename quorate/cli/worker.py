@@ -1,0 +1,33 @@
+"""`quorate worker`: a Celery worker."""
+
+import sys
+from pathlib import Path
+
+import click
+
+from quorate.api.starting_message import print_starting
+from quorate.cli.options import FILE, SiteName, _with_weights_beside
+from quorate.infra.local.local_servers import refuse_windows
+from quorate.schemas.errors import ConfigError
+
+
+@click.command()
+@click.option("--pool", is_flag=True, help="Work for any simulated owner.")
+@click.option("--site", type=SiteName(), metavar="NAME", help="Work for one site, with its own data.")
+@click.option(
+    "--data",
+    "site_file",
+    type=FILE,
+    metavar="SITE.YAML",
+    callback=_with_weights_beside,
+    help="With --site: describes the data.",
+)
+def worker(pool: bool, site: str | None, site_file: Path | None) -> None:
+    """Start a worker: for simulations, or for one site with its own data."""
+    refuse_windows("a worker")
+    if pool == (site is not None) or (site is not None) != (site_file is not None):
+        raise ConfigError("give --pool, or --site NAME --data SITE.YAML")
+    print_starting(None, quiet=not sys.stderr.isatty())  # elsewhere stderr is a log
+    from quorate.workers import celery_worker  # noqa: PLC0415
+
+    sys.exit(celery_worker.main(pool=pool, site=site, data=site_file))

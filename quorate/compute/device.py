@@ -1,0 +1,187 @@
+"""Chooses the device for the frozen towers, and tests whether it works.
+
+Only this module asks which devices the machine has. `python -m quorate.compute.device` prints `cuda_gpus()`, for
+processes that must not load torch.
+"""
+
+import ctypes
+import json
+import os
+import re
+import warnings
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass
+from functools import cache
+
+import torch
+from torch.nn.attention import SDPBackend, sdpa_kernel
+
+from quorate.infra.settings import forces_cpu
+
+CPU = torch.device("cpu")
+
+DRIVERS = {"12": 525, "13": 580}
+"""The oldest NVIDIA driver for each major version of CUDA (NVIDIA: "Minor Version Compatibility")."""
+
+OLDER = "`make install TORCH_BUILD=cuda12` (for an image, see docs/deploy.md)"
+"""How to get the torch for drivers and cards that CUDA 13 does not support."""
+
+
+@dataclass(frozen=True)
+class DeviceProblem:
+    """Why a device is not used. broken: a restart or a repair may help. Otherwise torch does not support it."""
+
+    why: str
+    broken: bool = True
+
+
+def best() -> torch.device:
+    """The first visible CUDA GPU (see CUDA_VISIBLE_DEVICES), or else Apple's GPU, or else the CPU."""
+    if torch.cuda.is_available():
+        return torch.device("cuda")
+    return torch.device("mps" if torch.backends.mps.is_available() else "cpu")
+
+
+@cache
+def tested() -> tuple[torch.device, DeviceProblem | None]:
+    """The device that this process uses: the best one, or the CPU with the reason why not the best one.
+
+    With QUORATE_DEVICE=cpu it is the CPU, and no GPU is touched.
+    """
+    if forces_cpu():
+        return CPU, None
+    device = best()
+    if device.type != "cpu":
+        problem = test(device)
+    else:
+        count, why = cuda_gpus()
+        problem = DeviceProblem(why, broken=False) if why and (count or _needs_cuda_build()) else None
+    return (CPU, problem) if problem else (device, None)
+
+
+def test(device: torch.device) -> DeviceProblem | None:
+    """What is wrong with a device, found by a small matrix product. Running out of memory is not a defect."""
+    factor = torch.arange(64 * 64).reshape(64, 64) % 7  # small integers, which are exact in every precision
+    try:
+        product = (factor.float().to(device) @ factor.float().to(device)).cpu()
+    except RuntimeError as e:
+        return None if "out of memory" in str(e) else _explained(e)
+    correct = torch.equal(product.long(), factor @ factor)
+    return None if correct else DeviceProblem("it fails a test: a product is wrong")
+
+
+def retest() -> DeviceProblem | None:
+    """What is now wrong with the GPU that this process uses; None if it is fine, or if none is used."""
+    return test(torch.device("cuda")) if torch.cuda.is_initialized() else None  # type: ignore[no-untyped-call]
+
+
+def name(device: torch.device) -> str:
+    """What a run records of a device: `cpu`, or the kind and the name of the card."""
+    return f"cuda: {torch.cuda.get_device_name(device)}" if device.type == "cuda" else device.type
+
+
+def memory(device: torch.device) -> int:
+    """Bytes of memory of a CUDA GPU; 0 for other devices, which share theirs with the rest of the machine."""
+    return int(torch.cuda.get_device_properties(device).total_memory) if device.type == "cuda" else 0
+
+
+def within_memory(module: Callable[[torch.Tensor], torch.Tensor], x: torch.Tensor) -> torch.Tensor:
+    """`module(x)`, in smaller batches if a GPU lacks the memory. Raises OutOfMemoryError if one row is too much."""
+    try:
+        return module(x)
+    except torch.OutOfMemoryError:
+        if len(x) < 2:
+            raise
+    return torch.cat([within_memory(module, half) for half in x.chunk(2)])  # here the failed attempt is freed
+
+
+def use_exact_arithmetic() -> None:
+    """Make this process compute without TF32, which keeps ten bits, and always with the same kernels."""
+    torch.set_float32_matmul_precision("highest")
+    torch.backends.cudnn.enabled = True
+    torch.backends.cudnn.allow_tf32 = False
+    torch.backends.cudnn.benchmark = False
+    torch.backends.cudnn.deterministic = True
+
+
+def repeatable_attention(device: torch.device) -> AbstractContextManager[None]:
+    """In this context, the gradients of attention on a GPU have the same bits each time.
+
+    Faster kernels add up gradients in any order, and PyTorch's setting for that (`use_deterministic_algorithms`) also
+    refuses operations of some towers.
+    """
+    return sdpa_kernel(SDPBackend.MATH) if device.type == "cuda" else nullcontext()
+
+
+def has_fast_bf16(device: torch.device) -> bool:
+    """Whether a device has instructions for products in bf16: AVX-512 BF16, AMX, or compute capability 8.0 (Ampere)."""
+    if device.type == "cuda":
+        return torch.cuda.get_device_capability(device) >= (8, 0)
+    features: dict[str, object] = getattr(torch.cpu, "get_capabilities", dict)()  # an older torch does not tell
+    return device == CPU and any(features.get(name) for name in ("avx512_bf16", "amx_bf16"))
+
+
+def bf16(device: torch.device) -> AbstractContextManager[None]:
+    """In this context, a GPU that supports bf16 computes in it (compute capability 8.0, Ampere, and newer)."""
+    supported = device.type == "cuda" and has_fast_bf16(device)
+    return torch.autocast(device.type, torch.bfloat16) if supported else nullcontext()
+
+
+def cuda_gpus() -> tuple[int, str]:
+    """How many CUDA GPUs this process sees, and why torch cannot use any of them; empty if it can."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # the error of `init` says more
+        count, usable = torch.cuda.device_count(), torch.cuda.is_available()
+    if usable:
+        return count, ""
+    try:
+        torch.cuda.init()  # type: ignore[no-untyped-call]
+    except (RuntimeError, AssertionError) as e:
+        return count, _without_cuda(str(e))
+    return count, ""
+
+
+def _needs_cuda_build() -> bool:
+    """Whether NVIDIA's driver is here for this process, but torch is a build that cannot count its GPUs."""
+    if torch.version.cuda or os.environ.get("CUDA_VISIBLE_DEVICES") in ("", "-1"):
+        return False
+    try:
+        ctypes.CDLL("libcuda.so.1")
+    except OSError:
+        return False
+    return True
+
+
+def _without_cuda(message: str) -> str:
+    if "compiled" in message:
+        return f"this torch was built without CUDA; run `make install-cuda`, or for an older GPU or driver {OLDER}"
+    if "driver" in message and "too old" in message:
+        oldest = DRIVERS.get(_cuda_release())
+        return "the driver is too old" + (f" ({oldest} or newer is needed)" if oldest else "") + _cure_if_too_old()
+    return message.partition("\n")[0]
+
+
+def _explained(error: RuntimeError) -> DeviceProblem:
+    message = str(error).partition("\n")[0]
+    if "no kernel image" not in message:
+        return DeviceProblem(f"it fails a test: {message}")
+    major, minor = torch.cuda.get_device_capability()
+    oldest = min((a for a in torch.cuda.get_arch_list() if re.fullmatch(r"sm_\d+", a)), key=lambda a: int(a[3:]))
+    if 10 * major + minor > int(oldest[3:]):
+        why = f"this torch does not know the card (sm_{major}{minor}); update the driver, and run `make install-cuda`"
+    else:
+        why = f"the card is too old (sm_{major}{minor}; {oldest} or newer is needed){_cure_if_too_old()}"
+    return DeviceProblem(why, broken=False)
+
+
+def _cuda_release() -> str:
+    return str(torch.version.cuda).partition(".")[0]
+
+
+def _cure_if_too_old() -> str:
+    return f"; try {OLDER}" if _cuda_release() == "13" else ""
+
+
+if __name__ == "__main__":
+    print(json.dumps(cuda_gpus()))

@@ -1,0 +1,81 @@
+"""Your own images in folders."""
+
+from pathlib import Path
+from typing import Self
+
+from pydantic import Field, model_validator
+
+from quorate.data.images import Images, OnUnreadable
+from quorate.data.reading.class_folders import Expected
+from quorate.data.reading.layouts import check_layout
+from quorate.data.reading.loader import load_images
+from quorate.data.reading.old_keys import Rules
+from quorate.data.reading.path_patterns import PathPattern, Pattern
+from quorate.data.reading.recipe import Recipe, RoleTexts, parse_roles
+from quorate.data.reading.tables import Join
+from quorate.data.reading.unknown_labels import UnknownLabels
+from quorate.schemas.base import Frozen, Label, Plugin
+
+
+class Folder(Plugin):
+    """Image files in `<root>/<domain>/<class>/<file>`, in `<root>/<class>/<file>`, or in any `layout`.
+
+    Folders called train, val and test are kept as the split.
+    """
+
+    class Params(Frozen):
+        """root: the folder with the images.
+
+        layout: patterns that say what the paths mean, e.g. `"{owner}/{class}/{group}/*.dcm"` or `"{class}_*.jpg"`.
+        exclude: patterns of files and folders to leave out. split_lists: text files that list the images of each part,
+        e.g. `"{split}.txt"`. domains: without a layout, the folders of each domain: `{Real_World: [Real World]}`; the
+        first that exists counts. classes: names for the classes, by the names of their folders: `{"0": bird}`.
+        expect: what must be there: `{classes: 7, images: {photo: 1670}}`.
+        on_unreadable: `fail` stops at a file that is not an image; `skip` leaves it out and counts it. To skip, every
+        file is decoded once more when a worker begins with a run.
+        groups: what ties images together, so that they stay in one part of the split: patterns for their names, such
+        as `"{group}_frame*"`; neighbours in number or time: `{neighbours: 20}`, `{neighbours: 5min}`; or, in older
+        experiments, columns of tables under `root`: `{table: slides.csv, image: file, column: slide}`.
+        roles: the fields that give the class, labels, caption, owner, domain, group or split, whatever the layout
+        says, e.g. `{class: "patients.csv:grade", group: folder1}`.
+        tables: how the tables of these fields are joined to the images, by their paths from `root`, e.g.
+        `{patients.csv: {key: id, matches: folder1}}`.
+        unknown_labels: as in `csv`, if the role `labels` joins columns of 0 and 1: `"t.csv:mass+t.csv:cyst"`.
+        """
+
+        root: Path
+        layout: tuple[Pattern, ...] = ()
+        exclude: tuple[Pattern, ...] = ()
+        split_lists: Pattern | None = None
+        domains: dict[Label, tuple[str, ...]] | None = None
+        classes: dict[Label, Label] = {}
+        expect: Expected | None = None
+        on_unreadable: OnUnreadable = "fail"
+        groups: Rules = Field(default=(), exclude_if=lambda rules: not rules)
+        roles: RoleTexts = Field(default={}, exclude_if=lambda roles: not roles)
+        tables: dict[str, Join] = Field(default={}, exclude_if=lambda tables: not tables)
+        unknown_labels: UnknownLabels = Field(default={}, exclude_if=lambda meanings: not meanings)
+
+        def recipe(self) -> Recipe:
+            """How these parameters read the images. Raises ValueError."""
+            values = {name: getattr(self, name) for name in Folder.Params.model_fields}
+            return Recipe(**values | {"roles": parse_roles(self.roles, self.tables)})
+
+        @model_validator(mode="after")
+        def _check_patterns(self) -> Self:
+            has_labels = self.recipe().target in self.roles
+            if not has_labels and any("class" not in PathPattern(text).fields for text in self.layout):
+                raise ValueError('a layout needs {class}, as in "{class}/{owner}/*"')
+            check_layout(self.layout)
+            self.recipe().check_unknown_labels()
+            if self.layout and self.domains is not None:
+                raise ValueError("give either `layout` or `domains`")
+            if self.split_lists and PathPattern(self.split_lists).fields != ["split"]:
+                raise ValueError('split_lists needs {split} and no other field, as in "*_{split}.txt"')
+            return self
+
+    params: Params
+
+    def images(self, cache: Path) -> Images:
+        """All images under root. Raises DataError."""
+        return load_images(self.params.recipe())

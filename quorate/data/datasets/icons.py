@@ -1,0 +1,86 @@
+"""Icons by thirteen design teams: a data set that needs no download."""
+
+import shutil
+import tempfile
+import zipfile
+from collections import Counter
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+
+from quorate.data.images import Images, ListedImage, build_images
+from quorate.data.train_test_split import PARTS, grouped
+from quorate.infra.disk.file_status import exists
+from quorate.infra.disk.files import whole_folder, write_whole
+from quorate.schemas.base import Frozen, Plugin, digest
+from quorate.schemas.errors import DataError
+
+PACKED = Path(__file__).with_suffix(".zip")
+
+
+class Icons(Plugin):
+    """Things as design teams have drawn them, in the domains outline, solid and emoji; 64 x 64 pixels.
+
+    77 classes. Each team is an owner. The split keeps the styles of one drawing together.
+    CREDITS.md credits the teams.
+    """
+
+    class Params(Frozen):
+        """by_team: each team is an owner; `false` lets a partition divide the icons."""
+
+        by_team: bool = True
+
+    params: Params
+
+    def images(self, cache: Path) -> Images:
+        """The files `<cache>/icons/<key>/<domain>/<class>/<team>_<drawing>_<icon>.png`. Raises DataError."""
+        folder = cache / "icons" / digest(PACKED.read_bytes())[:16]
+        paths = [path for path in unpack(folder) if path.suffix == ".png"]
+        teams = [path.name.partition("_")[0] for path in paths]
+        images = build_images(
+            [ListedImage(p.parents[1].name, p.parent.name, p, team) for p, team in zip(paths, teams, strict=True)]
+        )
+        drawings = [(path.parent.name, *path.name.split("_")[:2]) for path in images.paths]
+        groups = tuple(f"{team} {thing} {number}" for thing, team, number in drawings)
+        return replace(images, groups=groups, clients=images.clients if self.params.by_team else (), is_pinned=True)
+
+
+def unpack(folder: Path) -> list[Path]:
+    """The packed files in this folder, sorted. Those that are missing or incomplete are written. Raises DataError."""
+    paths = []
+    try:
+        with zipfile.ZipFile(PACKED) as archive:
+            for file in archive.infolist():
+                paths.append(path := folder / file.filename)
+                if not exists(path) or path.stat().st_size != file.file_size:
+                    path.parent.mkdir(parents=True, exist_ok=True)
+                    write_whole(path, archive.read(file))
+    except OSError as e:
+        raise DataError(f"cannot write {e.filename}: {e.strerror}", hint="QUORATE_CACHE names the folder") from e
+    return sorted(paths)
+
+
+def write_for_owners(folder: Path, owners: int) -> int:
+    """Deal the teams out and write `<folder>/owner-1/<train, val or test>/<class>/<file>.png`, without the emoji.
+
+    Returns the number of images. Raises DataError, OSError.
+    """
+    with whole_folder(folder) as building, tempfile.TemporaryDirectory() as unpacked:
+        images = Icons(Icons.Params()).images(Path(unpacked))
+        icons = images.take(np.flatnonzero(np.array(images.domains) != "emoji"))
+        teams = [team for team, _ in Counter(icons.clients).most_common()]
+        for number, team in enumerate(teams):
+            _write(
+                icons.take(np.flatnonzero(np.array(icons.clients) == team)), building / f"owner-{number % owners + 1}"
+            )
+    return len(icons)
+
+
+def _write(icons: Images, folder: Path) -> None:
+    parts = grouped(icons.groups, np.random.default_rng(0))
+    for part in PARTS:
+        for path in icons.take(getattr(parts, part)).paths:
+            place = folder / part / path.parent.name / f"{path.parents[1].name}_{path.name}"
+            place.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(path, place)

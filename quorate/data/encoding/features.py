@@ -1,0 +1,345 @@
+"""Frozen features: computed once for each image content and backbone, then read from `feature_cache`.
+
+Features are raw (not normalised) and rounded to float16 before use, so a first run and one that finds everything in the
+cache compute with the same bits. While one chunk of images is encoded, the next one is read and decoded. Images that
+another process is encoding come last.
+
+A deadline may interrupt the work. The chunk under way is still encoded and cached, and chunks are large only where they
+are fast, so that the next attempt continues from there.
+"""
+
+import os
+import struct
+import time
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence, Sized
+from contextlib import closing, nullcontext, suppress
+from dataclasses import dataclass, field, replace
+from functools import cached_property, partial
+from itertools import chain, islice
+from pathlib import Path
+from typing import TypeVar
+
+import numpy as np
+import torch
+
+from quorate.data.encoding.backbone_input import min_side, read_input
+from quorate.data.encoding.encoding_progress import EncodingRate, Step, report
+from quorate.data.encoding.prefetch import decoder_count, decoders, prefetch, run_to_end
+from quorate.data.feature_cache.backbone_cache import BackboneCache
+from quorate.data.feature_cache.cache import IMAGE, FeatureCache, image_key
+from quorate.data.feature_cache.claims import EncodingClaims
+from quorate.data.feature_cache.sqlite_store import Read
+from quorate.infra import activity
+from quorate.infra.plugins import with_defaults
+from quorate.models._base import Backbone
+from quorate.models._reproducible import one_by_one
+from quorate.pixels.decoding_processes import DecodingProcesses, Reader, read_resized
+from quorate.pixels.image_files import read
+from quorate.schemas.base import canonical, digest
+from quorate.schemas.errors import DataError
+
+MAX_CHUNK = 256
+"""Files looked up at a time, and most images decoded, encoded and cached together."""
+
+MIN_CHUNK = 32
+"""Images in the first chunk, so that something is cached soon; later at least as many for each torch thread, because a
+backbone takes as long for fewer."""
+
+MIN_BATCHES = 4
+"""Batches that take the place of MIN_CHUNK if they are fewer images. A CPU may take seconds for each image."""
+
+FAST_S, SLOW_S = 1.0, 4.0
+"""Seconds for a chunk: below the first, later chunks are twice as large; above the second, half as large."""
+
+FEW_FILES = 16
+"""Up to this number, reading the files takes less time than starting threads for it."""
+
+MANY_FILES = 1000
+"""From this number on, processes that decode may save more time than their start takes."""
+
+FEW_CORES = 2
+"""Up to this number, threads decode faster than processes."""
+
+Decode = Callable[[Iterable[str], Iterable[Path]], Iterator[torch.Tensor | DataError]]
+"""From keys and their files to pixels, float32 (3, H, W), or to why there are none, in this order."""
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Encoded:
+    """Features of N images, float32 (N, D), and how many images were encoded to get them."""
+
+    features: torch.Tensor
+    encodes: int
+
+
+@dataclass(frozen=True)
+class _Chunk:
+    """Some files. keys: those of all, in order. cached: features found in the cache.
+
+    fresh: images to encode here, with one file for each key; pixels: theirs, float32 (F, 3, H, W). claimed: images that
+    another process is encoding. unreadable: why files have no pixels. paths: of all files, in order.
+    """
+
+    keys: list[str]
+    cached: dict[str, bytes]
+    fresh: dict[str, Path]
+    pixels: torch.Tensor
+    claimed: dict[str, Path]
+    unreadable: dict[Path, DataError]
+    paths: list[Path] = field(default_factory=list)
+
+
+class _Result:
+    """The features of some files, which go straight into their rows, so that memory holds them only once.
+
+    places: the row of each image's first file. sources: that row for each file so far. claimed: images that another
+    process is encoding. encodes: images encoded here.
+    """
+
+    def __init__(self, files: int, dim: int, *, half: bool) -> None:
+        self.rows = np.zeros((files, dim), np.float16 if half else np.float32)
+        self.places, self.sources, self.claimed, self.encodes = dict[str, int](), list[int](), dict[str, Path](), 0
+
+    def add(self, chunk: _Chunk) -> None:
+        for key in chunk.keys:
+            self.sources.append(self.places.setdefault(key, len(self.sources)))
+        self.fill({key: chunk.cached[key] for key in chunk.keys if key in chunk.cached})
+        self.claimed |= chunk.claimed
+
+    def fill(self, features: dict[str, bytes]) -> None:
+        for key, data in features.items():
+            self.rows[self.places[key]] = np.frombuffer(data, "<f2")
+
+    def encoded(self) -> Encoded:
+        copies = [row for row, source in enumerate(self.sources) if row != source]
+        self.rows[copies] = self.rows[[self.sources[row] for row in copies]]
+        return Encoded(torch.from_numpy(self.rows), self.encodes)
+
+
+class Features:
+    """The features that one backbone computes for images and texts. cache: the folder of the feature cache."""
+
+    def __init__(self, backbone: Backbone, cache: Path) -> None:
+        self.backbone: Backbone = with_defaults(backbone, Backbone)
+        self.backbone.use_cache(cache)
+        self.cache = BackboneCache(cache, self.backbone)
+        self._rate, self._chunk_size, self._cached = EncodingRate(), 0, 0
+
+    @cached_property
+    def _image_cache(self) -> FeatureCache:
+        """The same cache, unless this machine computes images in a lower precision."""
+        if variant := self.backbone.image_variant:
+            return BackboneCache(self.cache.folder, self.backbone, variant)
+        return self.cache
+
+    def images(self, paths: Sequence[Path], *, half: bool = False) -> Encoded:
+        """Features in the order of the paths. half: as float16. Raises DataError naming a file that cannot be read."""
+        with self._image_cache.claims() as claims:
+            result = latest = self._encode_unclaimed(paths, claims, half=half)
+            while latest.claimed:
+                claims.wait(latest.claimed)
+                latest = self._encode_unclaimed(list(latest.claimed.values()), claims)
+                result.rows[[result.places[key] for key in latest.places]] = latest.rows[list(latest.places.values())]
+                result.encodes += latest.encodes
+        return result.encoded()
+
+    def stream(self, paths: Iterable[Path]) -> Generator[torch.Tensor | DataError]:
+        """For each file, in order, its feature float32 (D,), or why it has none. Memory holds two chunks.
+
+        It claims no images, because other processes would then wait for as long as the caller pauses.
+        """
+        paths, count = counted(paths)
+        with closing(self._encoded_chunks(paths, count, None)) as chunks:
+            for chunk, fresh in chunks:
+                for key, path in zip(chunk.keys, chunk.paths, strict=True):
+                    if data := fresh.get(key) or chunk.cached.get(key):
+                        yield torch.from_numpy(np.frombuffer(data, "<f2").astype(np.float32))
+                    elif path in chunk.unreadable:
+                        yield chunk.unreadable[path]
+                    else:  # its chunk has failed, or it is a copy of an unreadable image or of one in the chunk before
+                        yield or_error(lambda one: self.images([one]).features[0], path)
+
+    def missing(self, paths: Sequence[Path]) -> list[Path]:
+        """One file for each image whose feature is not cached. Raises DataError naming a file that cannot be read."""
+        files: dict[str, Path] = {}
+        with self._image_cache.reading() as cached:
+            for start in range(0, len(paths), MAX_CHUNK):
+                by_key = {self._key(path): path for path in paths[start : start + MAX_CHUNK]}
+                known = cached(by_key, 2 * self.backbone.dim)
+                files |= {k: path for k, path in by_key.items() if k not in known}
+        return list(files.values())
+
+    def texts(self, classes: Sequence[str], prompts: Sequence[str]) -> torch.Tensor:
+        """One unit row per class, float32 (K, D): the mean of its normalised prompt embeddings, normalised."""
+        wanted = {f"text:{digest(canonical([name, *prompts]))}": name for name in classes}
+        rows = self.cache.read(wanted, 4 * self.backbone.dim)
+        if fresh := {k: name for k, name in wanted.items() if k not in rows}:
+            rows |= run_to_end(lambda: self.cache.write(self._encode_classes(fresh, prompts)))
+        data = b"".join(rows[k] for k in wanted)
+        return torch.from_numpy(np.frombuffer(data, "<f4").reshape(len(wanted), self.backbone.dim).astype(np.float32))
+
+    def scale(self) -> float:
+        """exp(logit_scale). Cached too, so that CLIP need not be built when nothing is left to encode."""
+        data = self.cache.read(["scale"], 8).get("scale")
+        if data is None:
+            data = run_to_end(lambda: self.cache.write({"scale": struct.pack("<d", self.backbone.scale)}))["scale"]
+        return float(struct.unpack("<d", data)[0])
+
+    def _encode_unclaimed(self, paths: Sequence[Path], claims: EncodingClaims, *, half: bool = False) -> _Result:
+        """Encode the images that no other process is encoding. Holds no claims when it returns."""
+        result = _Result(len(paths), self.backbone.dim, half=half)
+        with closing(self._encoded_chunks(paths, len(paths), claims)) as chunks:
+            for chunk, fresh in chunks:
+                result.add(chunk)
+                result.fill(fresh)
+                result.encodes += len(fresh)
+        return result
+
+    def _encoded_chunks(
+        self, paths: Iterable[Path], count: int, claims: EncodingClaims | None
+    ) -> Generator[tuple[_Chunk, dict[str, bytes]]]:
+        """Each chunk with the features of its fresh images. Raises DataError, unless it is for `stream`.
+
+        count: of the files, as far as it is known. claims: None for `stream`.
+        """
+        began, left, is_loaded = time.monotonic(), count, False
+        self._chunk_size = self._chunk_size or self._min_chunk
+        is_alone = claims is None and count == 1 and self.backbone.device.type != "cpu"
+        encode, threaded = self._encode_alone if is_alone else self._encode, count > min(self._chunk_size, MAX_CHUNK)
+        with closing(prefetch(self._chunks(paths, count, claims), threaded=threaded)) as chunks:
+            for chunk in chunks:
+                left, fresh = max(0, left - len(chunk.keys)), dict[str, bytes]()
+                self._cached += len(chunk.keys) - len(chunk.fresh) - len(chunk.claimed) - len(chunk.unreadable)
+                if chunk.fresh:
+                    began, is_loaded = began + (0 if is_loaded else self._load()), True
+                    with nullcontext() if claims else suppress(DataError):
+                        fresh = run_to_end(partial(encode, chunk))
+                    if claims:
+                        claims.drop(chunk.fresh)
+                    seconds, cached, self._cached = time.monotonic() - began, self._cached, 0
+                    report(Step(len(chunk.fresh), seconds, left, cached, not self._image_cache.has_failed), self._rate)
+                    self._resize_chunks(seconds)
+                activity.report("encoding images" if is_loaded else "reading features", count - left, count)
+                yield chunk, fresh
+                began = time.monotonic()
+
+    def _load(self) -> float:
+        """Load the backbone. Returns the seconds for that, which say nothing about the speed of encoding."""
+        began = time.monotonic()
+        run_to_end(self.backbone.load_for_encoding)
+        return time.monotonic() - began
+
+    def _resize_chunks(self, seconds: float) -> None:
+        """Choose the size of later chunks by how long the last one took."""
+        size = self._chunk_size
+        wanted = 2 * size if seconds < FAST_S else size // 2 if seconds > SLOW_S else size
+        self._chunk_size = min(MAX_CHUNK, max(wanted, self._min_chunk * torch.get_num_threads()))
+
+    @property
+    def _min_chunk(self) -> int:
+        return min(MIN_CHUNK, MIN_BATCHES * self.backbone.image_batch)
+
+    def _chunks(self, paths: Iterable[Path], count: int, claims: EncodingClaims | None) -> Iterator[_Chunk]:
+        """The files in chunks that have at most `_chunk_size` images to encode, already decoded."""
+        seen: set[str] = set()  # keys in earlier chunks: they are encoded already, or about to be
+        rest = iter(paths)
+        with self._image_cache.reading() as cached, DecodingProcesses() as processes, decoders() as pool:
+            pixels = partial(self._pixels, fastest_reader(count, processes))
+            decode: Decode = partial(pool.map, pixels if claims else partial(or_error, pixels))
+            while some := list(islice(rest, MAX_CHUNK)):
+                each = pool.map if len(some) > FEW_FILES else map  # which starts no threads
+                files = list(zip(each(self._key if claims else self._key_or_name, some), some, strict=True))
+                known = cached({k for k, _ in files} - seen, 2 * self.backbone.dim)
+                missing = {k: path for k, path in files if k not in known and k not in seen}
+                known |= self._image_cache.adopt_legacy(missing, 2 * self.backbone.dim, cached, pool)
+                while files:
+                    places = [i for i, (k, _) in enumerate(files) if k not in known and k not in seen]
+                    size = min(self._chunk_size, MAX_CHUNK)
+                    end = places[size] if len(places) > size else len(files)
+                    keys, own = [k for k, _ in files[:end]], [path for _, path in files[:end]]
+                    chunk = self._chunk(dict(files[i] for i in places[:size]), cached, claims, decode)
+                    yield replace(chunk, keys=keys, paths=own, cached=known | chunk.cached)
+                    if not claims:
+                        seen.clear()  # a stream may have any length, and all chunks before this one are cached by now
+                    seen.update(keys if claims else chunk.fresh)
+                    files = files[end:]
+
+    def _chunk(self, missing: dict[str, Path], cached: Read, claims: EncodingClaims | None, decode: Decode) -> _Chunk:
+        """Claim images that were not in the cache, and decode those that no other process has claimed."""
+        mine = self._image_cache.claim(claims, missing) if claims else set(missing)
+        done = cached(mine, 2 * self.backbone.dim)  # since the first look
+        if claims:
+            claims.drop(done)
+        wanted = {k: path for k, path in missing.items() if k in mine and k not in done}
+        claimed = {k: path for k, path in missing.items() if k not in mine}
+        decoded = dict(zip(wanted, decode(wanted, wanted.values()), strict=True))
+        pixels = {k: found for k, found in decoded.items() if isinstance(found, torch.Tensor)}
+        unreadable = {wanted[k]: found for k, found in decoded.items() if isinstance(found, DataError)}
+        fresh, stacked = {k: wanted[k] for k in pixels}, torch.stack(list(pixels.values()) or [torch.zeros(0)])
+        return _Chunk(list(missing), done, fresh, stacked, claimed, unreadable)
+
+    def _key(self, path: Path) -> str:
+        return image_key(read(path), min_side(self.backbone))
+
+    def _key_or_name(self, path: Path) -> str:
+        """A file that cannot be read gets a key that no cache has. It fails again when it is decoded."""
+        key = or_error(self._key, path)
+        return key if isinstance(key, str) else f"unreadable:{digest(os.fsencode(path))}"
+
+    def _pixels(self, reader: Reader, key: str, path: Path) -> torch.Tensor:
+        # The file is read again, because the files of a whole chunk may not fit into memory.
+        content, pixels = read_input(path, self.backbone, reader)
+        if not key.startswith(IMAGE + content):
+            raise DataError(f"cannot use {path}: it was changed while it was read")
+        return pixels
+
+    def _encode(self, chunk: _Chunk) -> dict[str, bytes]:
+        """Encode and cache the fresh images of a chunk."""
+        return self._image_cache.write(self._rows(chunk))
+
+    def _encode_alone(self, chunk: _Chunk) -> dict[str, bytes]:
+        """Encode one image on a GPU without padding. It rounds differently then, so the feature is not cached."""
+        with one_by_one():
+            return self._rows(chunk)
+
+    def _rows(self, chunk: _Chunk) -> dict[str, bytes]:
+        rows = self.backbone.encode_images(chunk.pixels).to(torch.float16)
+        for path, row in zip(chunk.fresh.values(), rows, strict=True):
+            if not bool(row.isfinite().all()):
+                raise DataError(f"cannot use {path}: the backbone's feature of it is not finite in half precision")
+        return {k: row.numpy().astype("<f2").tobytes() for k, row in zip(chunk.fresh, rows, strict=True)}
+
+    def _encode_classes(self, names: dict[str, str], prompts: Sequence[str]) -> dict[str, bytes]:
+        """Features of class names by key. One call encodes all texts, which is faster than one for each class."""
+        rows = self.backbone.encode_texts([p.replace("{}", name) for name in names.values() for p in prompts])
+        return dict(zip(names, map(_mean_direction, torch.split(rows, len(prompts))), strict=True))
+
+
+def _mean_direction(rows: torch.Tensor) -> bytes:
+    mean = torch.nn.functional.normalize(rows, dim=1).mean(dim=0)
+    return torch.nn.functional.normalize(mean, dim=0).numpy().astype("<f4").tobytes()
+
+
+def counted(paths: Iterable[Path]) -> tuple[Iterable[Path], int]:
+    """The same paths, and their number. Those of an iterator are counted only up to MANY_FILES."""
+    if isinstance(paths, Sized):
+        return paths, len(paths)
+    rest = iter(paths)
+    first = list(islice(rest, MANY_FILES))
+    return chain(first, rest), len(first)
+
+
+def or_error(work: Callable[..., T], *args: object) -> T | DataError:
+    """The result of the work, or its DataError without the frames, which hold the content of a file."""
+    try:
+        return work(*args)
+    except DataError as e:
+        e.__cause__ = e.__context__ = None
+        return e.with_traceback(None)
+
+
+def fastest_reader(files: int, processes: DecodingProcesses) -> Reader:
+    """The fastest way to decode so many files on this machine."""
+    return read_resized if files < MANY_FILES or decoder_count() <= FEW_CORES else processes.read_resized

@@ -1,0 +1,248 @@
+"""Matches the rows of a table to images. A row names an image, or a value of a field, such as a patient's folder."""
+
+import os
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain
+from pathlib import Path
+from typing import Literal, Self
+
+from quorate.data.findings import Finding
+from quorate.data.reading.cells import parse_cell
+from quorate.data.reading.image_index import ImageIndex, ambiguous_name, shared_folders
+from quorate.data.reading.name_words import stem, words
+from quorate.data.reading.other_sources import refuse_url
+from quorate.data.reading.path_fields import PATH_FIELD
+from quorate.data.reading.path_patterns import Fields
+from quorate.data.reading.table_paths import TablePaths
+from quorate.data.reading.table_scope import ImagesByKey, lies_in_and_outside, of_own_folder, of_own_part
+from quorate.data.reading.tables import (
+    Join,
+    RowErrors,
+    TableFile,
+    TableRow,
+    check_column,
+    check_last_name,
+    open_by_key,
+    plain,
+    raise_row_errors,
+)
+from quorate.schemas.errors import DataError
+
+Kind = Literal["side", "list", "main"]
+"""What a table is for.
+
+A side table may be about other images too, so its doubtful rows only give warnings. A split list and the main table
+are about these images, so an ambiguous row is an error. Each row of the main table also adds an image.
+"""
+
+DOUBTS = {
+    "ambiguous rows": "may mean several images and are not used",
+    "rows for other folders": "fit only other folders and are not used",
+    "rows for one folder": "fit several folders, but count only for the one that its path names",
+    "rows for two folders": "fit images in its own folder and in another, and count for both",
+    "rows by name alone": "name other folders than their images have, and are matched by the file name alone",
+    "other extensions": "have another extension than their images, and need `any_extension: true`",
+}
+
+
+class JoinedTable:
+    """The rows of each image, from one table or from all that match a pattern.
+
+    index: the images; without any, the keys of a main table are paths. values: those of the field `join.matches`.
+    errors: the rows that are broken. doubts: the keys for each kind in DOUBTS.
+    """
+
+    def __init__(self, join: Join, index: ImageIndex, kind: Kind = "side", values: Sequence[str] = ()) -> None:
+        self.join, self._index, self._kind = join, index, kind
+        self.files: list[TableFile] = []
+        self.rows: dict[str, list[TableRow]] = {}
+        self.errors: RowErrors = []
+        self.doubts = defaultdict[str, list[str]](list)
+        self._pattern = ""
+        self._key_names = list(map(plain, join.key))
+        self._images_by_value = defaultdict[str, list[str]](list)
+        for path, value in zip(index.images, values, strict=False):
+            self._images_by_value[key_of(value)].append(path)
+
+    def read(self, pattern: str) -> Self:
+        """Open and add the tables with this path from the root. Raises DataError."""
+        self._pattern = pattern
+        files = self.join.files(self._index.root, pattern)
+        self.add([open_by_key(file, fields, self.join, self._is_known) for file, fields in files.items()])
+        raise_row_errors(self.errors)
+        return self
+
+    def add(self, files: Sequence[TableFile]) -> Self:
+        """Match the rows of some tables. Raises DataError."""
+        self.files += files
+        keyed = [(file, self._rows_by_key(file)) for file in files]
+        has_exact = not self._index.images or any(
+            self._candidates(key, file.fields) for file, rows in keyed for key in rows
+        )
+        any_extension = self.join.any_extension or not (has_exact or self._kind == "side")
+        for file, rows in keyed:
+            for key, paths in self._images(file, rows, any_extension=any_extension):
+                for path in paths:  # the images of one key share their list
+                    self.rows[path] = [*self.rows[path], *rows[key]] if path in self.rows else rows[key]
+        if self._kind == "side" and not self.join.matches:
+            self.rows |= {path: self._closest(rows, path) for path, rows in self.rows.items() if len(rows) > 1}
+        return self
+
+    @property
+    def header(self) -> list[str]:
+        """The titles of the columns, without those that a table has twice."""
+        titles: dict[str, str] = {}
+        for file in self.files:
+            counts = Counter(map(plain, file.header))
+            for title in file.header:
+                titles.setdefault(plain(title), title if counts[plain(title)] == 1 else "")
+        return list(filter(None, titles.values()))
+
+    def findings(self) -> Iterator[Finding]:
+        """Warnings on the rows that may not have found the right images."""
+        name = self._pattern or self.files[0].text.file.name
+        for kind, keys in self.doubts.items():
+            yield Finding(kind, f"{name}: {len(keys):,} of its rows {DOUBTS[kind]}, such as {keys[0]}")
+
+    def _rows_by_key(self, file: TableFile) -> dict[str, list[TableRow]]:
+        rows = list(file.rows())
+        for title in self.join.key if file.header else ():
+            if plain(title) not in file.columns or self._kind == "main":
+                check_column([file], title)
+        if self._kind == "side" and rows and not file.text.ended:
+            names = [row.cells[-1] for row in rows]
+            if plain(file.header[-1]) not in self._key_names and names[-1][-1:].isalpha():
+                check_last_name(rows[-1], names, fewest=2)
+        found = defaultdict[str, list[TableRow]](list)
+        for place, row in enumerate(rows):
+            key = self._key_of_row(row) if self.join.key else self._number_of_row(row, place)
+            try:
+                self._check(row, key)
+                found[key].append(row)
+            except DataError as e:
+                self.errors.append((row, e))
+        return found
+
+    def _number_of_row(self, row: TableRow, place: int) -> str:
+        expected = place + 1 + (row.table.text.top if self.join.header else 0)
+        if row.number != expected:
+            hint = "its rows count by their order, so delete that one or fill it in"
+            raise DataError(f"{row.table.text.file}: row {expected} is empty", hint=hint)
+        return str(place + (self.join.rows_from or 0))
+
+    def _key_of_row(self, row: TableRow) -> str:
+        return self._key([row.cell(name) for name in self._key_names])
+
+    def _key(self, cells: Sequence[str]) -> str:
+        if len(cells) > 1 and not self.join.matches:
+            return self._index.completed(cells[-1], cells[:-1])
+        return " ".join(cells)
+
+    def _check(self, row: TableRow, key: str) -> None:
+        """Raise DataError for a broken row. A note of several lines is allowed if at most one names an image."""
+        if any(row.cells[len(row.table.header) :]):
+            raise row.wrong_width()
+        if self._kind == "main":
+            parse_cell("path", key, "")
+        table = row.table.text
+        text = table.separator.join(row.cells)
+        if self.join.key and not self.join.matches and ("\n" in text or "\r" in text):
+            lines = (row._replace(cells=line.split(table.separator)) for line in text.splitlines())
+            names = filter(None, (self._key_of_row(line).strip() for line in lines))
+            if sum(os.path.isfile(TablePaths(table.file.parent).find(name)) for name in names) > 1:
+                hint = "a quotation mark within a cell is written twice"
+                raise DataError("a quotation mark opens a cell here that also contains the rows below", hint=hint)
+
+    def _is_known(self, cells: Sequence[str]) -> bool:
+        key = self._key(cells)
+        return bool(self._candidates(key, {}) or self._candidates(stem(key), {}))
+
+    def _candidates(self, key: str, fields: Fields) -> Sequence[str]:
+        if self.join.matches:
+            return self._images_by_value.get(value, ()) if (value := key_of(key)) else ()
+        if not (key and self._index.images):
+            return ()
+        return self._index.candidates(key, fields) if fields and self._kind == "main" else self._index.named(key)
+
+    def _images(
+        self, file: TableFile, rows: Mapping[str, list[TableRow]], *, any_extension: bool
+    ) -> Iterable[tuple[str, Sequence[str]]]:
+        """Each key of a table with the images that it means."""
+        found = {key: self._candidates(key, file.fields) for key in rows}
+        converted = dict(self._converted(found, file)) if self._index.images and not self.join.matches else {}
+        if any_extension:
+            found |= converted
+        elif converted:
+            self.doubts["other extensions"] += converted
+        if self._kind != "side":
+            return self._single_images(file, rows, found)
+        if self.join.matches and not PATH_FIELD.fullmatch(self.join.matches):
+            return self._likely_images(file, found, found, found)
+        in_folder = of_own_folder(found, file.text.file, self._index.root, file.fields)
+        in_part = of_own_part(in_folder, file.text.file, self._index.root, file.fields)
+        return self._likely_images(file, found, in_folder, in_part)
+
+    def _converted(self, found: ImagesByKey, file: TableFile) -> Iterator[tuple[str, list[str]]]:
+        """The keys that name no file, each with the images that only differ in the extension and have no row."""
+        taken = set(chain(*found.values()))
+        for key in (key for key in found if not found[key]):
+            paths = [path for path in self._candidates(stem(key), file.fields) if path not in taken]
+            if paths and not os.path.lexists(self._index.root / key):
+                yield key, paths
+
+    def _likely_images(
+        self, file: TableFile, found: ImagesByKey, in_folder: ImagesByKey, in_part: ImagesByKey
+    ) -> Iterator[tuple[str, Sequence[str]]]:
+        """Choose among the images that were found, by the table's own folder and its part of the split."""
+        for key, named in found.items():
+            near = named if len(named) == 1 and has_folders(key) else in_folder[key]
+            paths = in_part[key] if self.join.matches or len(near) > 1 else near
+            if near and len(paths) != 1 and not self.join.matches:
+                self.doubts["ambiguous rows"].append(key)
+                continue
+            if named and not paths:
+                self.doubts["rows for other folders"].append(key)
+            if 0 < len(in_folder[key]) < len(named) and not file.fields:
+                self.doubts["rows for one folder"].append(key)
+            if lies_in_and_outside(paths, file.text.file, self._index.root):
+                self.doubts["rows for two folders"].append(key)
+            yield key, paths
+
+    def _single_images(
+        self, file: TableFile, rows: Mapping[str, list[TableRow]], found: ImagesByKey
+    ) -> Iterator[tuple[str, Sequence[str]]]:
+        """Require one image for each key. For the main table, that may be a file outside the index."""
+        paths = TablePaths(file.text.file.parent)
+        for key, named in found.items():
+            try:
+                if len(named) > 1:
+                    raise ambiguous_name(key, named)
+                yield key, named if named or self._kind == "list" else [self._as_path(key, paths)]
+            except DataError as e:
+                self.errors.append((rows[key][0], e))
+
+    def _as_path(self, key: str, paths: TablePaths) -> str:
+        if "://" in key:
+            refuse_url(key)
+        return Path(key).as_posix() if self._index.images else str(paths.find(key))
+
+    def _closest(self, rows: list[TableRow], path: str) -> list[TableRow]:
+        """The rows that have most of an image's folders. The others are about missing files with the same name."""
+        keys = list(map(self._key_of_row, rows))
+        shared = [shared_folders(key.replace("\\", "/").split("/")[:-1], path) for key in keys]
+        if not any(shared):
+            return rows
+        return [row for row, key, count in zip(rows, keys, shared, strict=True) if count or not has_folders(key)]
+
+
+def key_of(text: str) -> str:
+    """A key without case, separators, leading zeros, and the folders and the extension of a file."""
+    if (name := stem(text)) != text:
+        return words(name.replace("\\", "/").rpartition("/")[2])
+    return ("-" if text.startswith("-") else "") + words(text.removesuffix(".0"))
+
+
+def has_folders(key: str) -> bool:
+    """Whether a key is a path, and not a bare name."""
+    return "/" in key or "\\" in key

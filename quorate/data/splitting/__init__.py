@@ -1,0 +1,1 @@
+"""Gives each image an owner and a split, and keeps them from run to run."""

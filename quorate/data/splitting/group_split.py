@@ -1,0 +1,118 @@
+"""Changes a split so that the images of a group, and copies of one picture, are in one part, also across owners.
+
+Images that a group or a copy connects form a unit. Like scikit-learn's StratifiedGroupKFold, this deals units out so
+that each class comes close to its shares. Here the shares are unequal, and they hold for each owner.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Mapping, Sequence
+from typing import Generic, TypeVar
+
+import numpy as np
+
+from quorate.data.disjoint_sets import DisjointSets
+from quorate.data.images import Images, Indices, Part
+from quorate.data.train_test_split import PARTS, Parts
+
+SHARES: Mapping[Part, float] = {"train": 0.6, "test": 0.2, "val": 0.2}
+SHARES_WITHOUT_TEST: Mapping[Part, float] = {"train": 0.8, "val": 0.2}
+"""In the order in which parts must not be empty, and win a tie."""
+
+PASSES = 4
+"""How often each unit may move to a better part, at most."""
+
+Stratum = tuple[str, int | None]
+"""The images of an owner: those of one label, or all."""
+Sizes = Counter[Stratum]
+
+P = TypeVar("P", bound=Hashable)
+"""A part, or a fold."""
+
+
+def units_of(images: Images) -> list[str]:
+    """A key for each image, which is the same for all images of a unit."""
+    own = images.copies or [str(i) for i in range(len(images))]
+    sets = DisjointSets((key, f"group {group}") for key, group in zip(own, images.groups, strict=False) if group)
+    return [sets.root(key) for key in own]
+
+
+def kept_together(
+    images: Images, clients: Mapping[str, tuple[Indices, Parts]], generator: np.random.Generator
+) -> dict[str, Parts]:
+    """The parts of each client, with each unit in one part. clients: their images, and the split of these.
+
+    Without groups, only units that lie in several parts move. Of a split that the data give, only the validation images
+    that Quorate has added change.
+    """
+    shares = SHARES if not images.parts else SHARES_WITHOUT_TEST if images.is_val_added else {}
+    units, labels = units_of(images), images.labels.tolist()
+    sizes, places = defaultdict[str, Sizes](Counter), defaultdict[str, set[Part]](set)
+    for name, (mine, parts) in clients.items():
+        for part in shares:
+            for i in mine[getattr(parts, part)].tolist():
+                sizes[units[i]].update(((name, labels[i]), (name, None)))
+                places[units[i]].add(part)
+    fixed = {} if images.groups else {unit: min(found) for unit, found in places.items() if len(found) == 1}
+    dealt = deal(sizes, fixed, shares, generator) if len(fixed) < len(sizes) else {}
+    return {name: _moved(parts, [dealt.get(units[i]) for i in mine], shares) for name, (mine, parts) in clients.items()}
+
+
+def _moved(parts: Parts, targets: Sequence[Part | None], movable: Mapping[Part, float]) -> Parts:
+    """The parts after the images in the movable ones went to their targets."""
+    moved: dict[Part, list[int]] = {part: [] for part in PARTS}
+    for part in PARTS:
+        for i in getattr(parts, part).tolist():
+            moved[(targets[i] or part) if part in movable else part].append(i)
+    return Parts(*(np.array(sorted(moved[part]), dtype=np.int64) for part in PARTS))
+
+
+def deal(
+    sizes: Mapping[str, Sizes], fixed: Mapping[str, P], shares: Mapping[P, float], generator: np.random.Generator,
+    *, fills_gaps: bool = True,
+) -> dict[str, P]:  # fmt: skip
+    """The part of each unit that is not fixed. Large units tend to come first, and small ones then even things out.
+
+    fills_gaps: an owner with few units fills the parts in their order.
+    """
+    tally = _Tally(sizes, shares)
+    for unit, part in fixed.items():
+        tally.have[part].update(sizes[unit])
+    weights = {unit: own.total() * generator.uniform(0.25, 1) for unit, own in sizes.items() if unit not in fixed}
+    order = sorted(weights, key=weights.__getitem__)
+    dealt = {unit: tally.add(sizes[unit], fills_gaps=False) for unit in reversed(order)}
+    for _ in range(PASSES):
+        before = dict(dealt)
+        for unit in order:
+            tally.have[dealt[unit]].subtract(sizes[unit])
+            dealt[unit] = tally.add(sizes[unit], fills_gaps=fills_gaps)
+        if dealt == before:
+            break
+    return dealt
+
+
+class _Tally(Generic[P]):
+    """How many images of each stratum the parts have so far."""
+
+    def __init__(self, sizes: Mapping[str, Sizes], shares: Mapping[P, float]) -> None:
+        self._shares, self._total = shares, Sizes()
+        for own in sizes.values():
+            self._total.update(own)
+        self.have = {part: Sizes() for part in shares}
+
+    def add(self, unit: Sizes, *, fills_gaps: bool) -> P:
+        """Add a unit to the part that suits it best, or first to one that must not be empty. Returns the part."""
+        gaps = [part for part in self._shares if fills_gaps and self._fills_gap(unit, part)]
+        best = gaps[0] if gaps else min(self._shares, key=lambda part: self._cost(unit, part))
+        self.have[best].update(unit)
+        return best
+
+    def _fills_gap(self, unit: Sizes, part: P) -> bool:
+        """An owner should train on each of its classes, and have some images in each part."""
+        return any(not self.have[part][stratum] for stratum in unit if part == "train" or stratum[1] is None)
+
+    def _cost(self, unit: Sizes, part: P) -> float:
+        """Grows with what the unit would add to the chi-squared distance from the shares."""
+        have, cost = self.have[part], 0.0
+        for stratum, count in unit.items():  # `sum` rounds differently in different versions of Python
+            cost += count * (2 * have[stratum] + count) / self._total[stratum]
+        return cost / self._shares[part]

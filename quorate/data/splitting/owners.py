@@ -1,0 +1,298 @@
+"""Divides images among owners: clients, which train, and owners of held-out domains, which are only evaluated."""
+
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from pathlib import Path
+
+import numpy as np
+
+from quorate.data.image_contents import with_contents
+from quorate.data.image_copies import with_copies
+from quorate.data.images import NO_DOMAIN, Images, Indices, Part
+from quorate.data.reading.corrections import Corrections
+from quorate.data.reading.review_tables import unlisted_images, with_listed_review
+from quorate.data.splitting._shared_groups import Overlap, overlaps
+from quorate.data.splitting._validation_units import ValidationUnits, validation_units
+from quorate.data.splitting.group_partition import partition_groups
+from quorate.data.splitting.group_split import kept_together, units_of
+from quorate.data.splitting.owner_names import owner_names
+from quorate.data.train_test_split import (
+    Parts,
+    all_for_testing,
+    grouped,
+    permuted,
+    predefined,
+    stratified,
+    with_independent_parts,
+)
+from quorate.infra.plugins import load
+from quorate.schemas.base import Choice, derive
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Data
+from quorate.schemas.from_events.short_names import short_names
+from quorate.schemas.names import matching_name
+from quorate.schemas.objective import IN_WORDS, Objective
+from quorate.schemas.validation_errors import suggestion
+
+
+@dataclass(frozen=True, eq=False)
+class Owner:
+    """One owner's images and their split. Compared by identity."""
+
+    name: str
+    images: Images
+    parts: Parts
+
+    @property
+    def domains(self) -> tuple[str, ...]:
+        """The domains of its images, sorted."""
+        return tuple(sorted(set(self.images.domains)))
+
+    @cached_property
+    def folders(self) -> tuple[Path, ...]:
+        """The folders that contain its images."""
+        return tuple(sorted({path.parent for path in self.images.paths}))
+
+    def moved_to(self, paths: Sequence[Path | None]) -> "Owner":
+        """The same owner with these files for its images, and without the images that have none."""
+        rest = self.without([i for i, path in enumerate(paths) if path is None])
+        return replace(rest, images=replace(rest.images, paths=tuple(filter(None, paths))))
+
+    def without(self, removed: Collection[int]) -> "Owner":
+        """The same owner without some of its images."""
+        left = np.setdiff1d(np.arange(len(self.images)), list(removed))
+        parts = (self.parts.train, self.parts.val, self.parts.test, self.parts.former_val, *self.parts.folds)
+        train, val, test, former_val, *folds = (np.flatnonzero(np.isin(left, part)) for part in parts)
+        remaining = Parts(train, val, test, folds=tuple(folds), former_val=former_val)
+        return Owner(self.name, self.images.take(left), remaining)
+
+
+@dataclass(frozen=True)
+class Owners:
+    """All owners in one place (the pool, or a site), by name.
+
+    skipped: files left out because they cannot be read. ignored, notes, objective, warnings: as in Images.
+    has_given_split: the data say what each image is for.
+    """
+
+    clients: dict[str, Owner]
+    held_out: dict[str, Owner]
+    classes: tuple[str, ...]
+    skipped: tuple[Path, ...] = ()
+    ignored: int = 0
+    notes: tuple[str, ...] = ()
+    objective: Objective = "single_label"
+    warnings: tuple[str, ...] = ()
+    has_given_split: bool = False
+
+    @cached_property
+    def _owners_per_group(self) -> dict[str, int]:
+        """For each client that shares test groups with others, the most clients that test on one of its groups."""
+        tested = {
+            name: {owner.images.groups[i] for i in owner.parts.tested.tolist()}
+            for name, owner in self.clients.items()
+            if owner.images.groups
+        }
+        counts = Counter(group for groups in tested.values() for group in groups if group)
+        most = {name: max((counts[group] for group in groups), default=1) for name, groups in tested.items()}
+        return {name: count for name, count in most.items() if count > 1}
+
+    @cached_property
+    def _overlaps(self) -> dict[Part, dict[str, Overlap]]:
+        """The overlap of each client with groups, for the images that calibrate the model and those that test that."""
+        found: dict[Part, dict[str, list[str]]] = {"val": {}, "test": {}}
+        for name, owner in self.clients.items():
+            if groups := owner.images.groups:
+                val = owner.parts.tuning
+                found["val"][name] = [groups[i] for i in val.tolist()]
+                found["test"][name] = [groups[i] for i in np.setdiff1d(owner.parts.tested, val).tolist()]
+        return {part: overlaps(groups) for part, groups in found.items()}
+
+    @cached_property
+    def _validation_units(self) -> ValidationUnits:
+        """Found once for all tasks of a run."""
+        return validation_units({name: (owner.images, owner.parts) for name, owner in self.clients.items()})
+
+    def check_objective(self, wanted: Objective) -> None:
+        """Raises ConfigError if the images do not have what a run wants to learn."""
+        if wanted != self.objective:
+            column = {"single_label": "label", "multi_label": "labels", "captions": "caption"}[wanted]
+            hint = f"set `objective: {self.objective}`, or name the column to read as `{column}` in data.params"
+            if (self.objective, wanted) == ("multi_label", "single_label"):
+                hint += "; label_columns with one class for each image need `one_hot: true`"
+            raise ConfigError(f"the data have {IN_WORDS[self.objective]}, but the objective is {wanted}", hint=hint)
+
+    def short_names(self, data: Data | None) -> dict[str, str]:
+        """Return the names that people see, by id."""
+        return short_names(data.model_dump() if data else None, self.clients, self.held_out, self.classes)
+
+    def for_display(self, data: Data | None) -> "Owners":
+        """Return the owners under these names."""
+        names = self.short_names(data)
+        clients = (replace(owner, name=names.get(name, name)) for name, owner in self.clients.items())
+        return replace(self, clients={owner.name: owner for owner in clients})
+
+    def find(self, name: str) -> Owner:
+        """A client or the owner of a held-out domain. Raises DataError."""
+        owner = self.clients.get(name) or self.held_out.get(name)
+        if owner is None:
+            raise DataError(f"there is no owner {name!r} here")
+        return owner
+
+
+def read_owners(data: Data, *, seed: int, cache: Path, site: str | None = None) -> Owners:
+    """The owners of the images that a data set holds now, as in a first run. Raises DataError, PluginError.
+
+    cache: the folder for thumbnails, and data sets that are generated or downloaded. seed, site: as in `owners_of`.
+    """
+    return owners_of(with_copies(read_images(data, cache), cache), data, seed=seed, site=site)
+
+
+def read_images(data: Data, cache: Path) -> Images:
+    """Read the images that a data set holds now, and apply its corrections. Raises DataError, PluginError."""
+    images: Images = load("quorate.data.datasets", Choice(name=data.name, params=data.params)).images(cache)
+    if not len(images):
+        raise DataError(f"data set {data.name} is empty")
+    images = with_listed_review(images, data).with_findings(*unlisted_images(data, images.paths))
+    return Corrections(images, data, Path(data.corrections)).applied() if data.corrections else images
+
+
+def owners_of(
+    images: Images, data: Data, *, seed: int, site: str | None = None, independent: bool = False, secret: int = 0
+) -> Owners:
+    """Set held-out domains aside, divide the other images among clients, and split what each client has.
+
+    Clients and a split that the data set itself gives are kept. In the pool, clients are named by the data set or by
+    the partition; without either there is one, `client-0`. At a site, clients are called `<site>.<client>`, or `<site>`
+    if there is only one, and owners of held-out domains `<site>.<domain>`. A domain such as `Real World` becomes
+    `Real_World` in names. A group stays with one client of a partition, and groups and copies stay in one part.
+    Depends only on the images and the seed. independent: see `with_independent_parts`.
+    secret: takes the place of the seed there. Raises DataError, PluginError.
+    """
+    hold_out = _held_out_domains(data.hold_out, images)
+    images = _with_split_or_domains(images, hold_out)
+    has_given_split = bool(images.parts)
+    if independent:
+        images = with_independent_parts(with_contents(images), secret or seed)
+    kept = np.flatnonzero([d not in hold_out for d in images.domains])
+    if not len(kept):
+        raise DataError("every domain is held out: nothing is left to train on", hint="shorten hold_out")
+    clients = _partition(data.partition, images.take(kept), seed)
+    names = owner_names(filter(None, clients), site) | {"": site or "client-0"}
+    mine = {names[k]: kept[v] for k, v in clients.items()}
+    held = {
+        name: np.flatnonzero([d == domain for d in images.domains])
+        for domain, name in owner_names(hold_out, site, taken=mine).items()
+    }
+    owners = Owners(
+        clients={k: Owner(k, own := images.take(v), _split(data, k, own, seed)) for k, v in sorted(mine.items())},
+        held_out={k: Owner(k, images.take(v), all_for_testing(len(v))) for k, v in sorted(held.items())},
+        classes=images.classes,
+        skipped=images.skipped,
+        ignored=images.ignored,
+        notes=images.notes,
+        objective=images.objective,
+        warnings=images.warnings,
+        has_given_split=has_given_split,
+    )
+    return _with_whole_units(owners, images, mine | held, seed) if _has_units(images, data) else owners
+
+
+def _has_units(images: Images, data: Data) -> bool:
+    """Whether some images must be in one part. Copies alone do not change the paper's split."""
+    has_copies = len(set(images.copies)) < len(images.copies)
+    return not images.is_pinned and (bool(images.groups) or (has_copies and data.split != "permutation"))
+
+
+def _with_whole_units(owners: Owners, images: Images, owned: Mapping[str, Indices], seed: int) -> Owners:
+    """The owners with groups and copies in one part. Held-out images of units that clients learn from are not tested.
+
+    owned: the images of each owner.
+    """
+    before = {name: (owned[name], owner.parts) for name, owner in owners.clients.items()}
+    parts = kept_together(images, before, np.random.default_rng(derive(seed, "units")))
+    units = units_of(images)
+    learned = {units[i] for name, own in parts.items() for i in owned[name][np.concatenate([own.train, own.val])]}
+    held_out = {}
+    for name, owner in owners.held_out.items():
+        test = np.flatnonzero([units[i] not in learned for i in owned[name]])
+        held_out[name] = replace(owner, parts=replace(owner.parts, test=test))
+    clients = {name: replace(owner, parts=parts[name]) for name, owner in owners.clients.items()}
+    return replace(owners, clients=clients, held_out=held_out)
+
+
+def _with_split_or_domains(images: Images, hold_out: Collection[str]) -> Images:
+    """Take folders named like train and test as the split, or as domains if one of them is held out.
+
+    Raises DataError for such a folder beside other domains, because it could be either.
+    """
+    if set(images.splits) & set(hold_out):
+        return replace(images, parts=(), notes=())
+    if images.parts or len(set(images.domains)) == 1:  # a single folder `train` is not a domain either
+        return replace(images, domains=tuple(NO_DOMAIN if d in images.splits else d for d in images.domains))
+    if images.splits:
+        name, domains = images.splits[0], ", ".join(sorted(set(images.domains)))
+        raise DataError(
+            f"is {name!r} a domain, or part of a split? There are {domains}",
+            hint=f"hold_out: [{name}] only tests on it; data.params.domains makes it a domain: "
+            f"{{{name}: [{name}], ...}}",
+        )
+    return images
+
+
+def _partition(choice: Choice | None, images: Images, seed: int) -> dict[str, Indices]:
+    """The images of each client: as the data set says, by a partition, or all of one client without a name."""
+    if images.clients:
+        return _given_clients(choice, images)
+    if choice is None:
+        return {"": np.arange(len(images), dtype=np.int64)}
+    generator = np.random.default_rng(derive(seed, "partition"))
+    partition = load("quorate.data.partitions", choice)
+    if images.groups and not images.is_pinned:
+        return partition_groups(partition, images, generator)
+    shares: dict[str, Indices] = partition.split(images, generator)
+    return shares
+
+
+def _given_clients(choice: Choice | None, images: Images) -> dict[str, Indices]:
+    if choice is not None:
+        raise DataError(
+            f"the data set names the owner of each image, so partition {choice.name} has nothing to divide",
+            hint="leave out the partition, or the owners in the data set",
+        )
+    owners = np.array(images.clients)
+    order = np.argsort(owners, kind="stable").astype(np.int64)
+    names, starts = np.unique(owners[order], return_index=True)
+    return dict(zip(names.tolist(), np.split(order, starts[1:]), strict=True))
+
+
+def _split(data: Data, name: str, images: Images, seed: int) -> Parts:
+    if images.parts:
+        return predefined(images.parts)
+    if data.split == "permutation":
+        return _in_order_of_names(permuted(len(images), seed), images)
+    generator = np.random.default_rng(derive(seed, name, "split"))
+    if images.groups and images.is_pinned:
+        return grouped(images.groups, generator)
+    return stratified(images.labels, generator)
+
+
+def _in_order_of_names(parts: Parts, images: Images) -> Parts:
+    """The parts that the images would have in folders, where they are sorted by domain, class and name."""
+    if not images.names:
+        return parts
+    order = np.lexsort((np.array(images.names), images.labels, np.array(images.domains)))
+    return Parts(*(np.sort(order[part]) for part in (parts.train, parts.val, parts.test)))
+
+
+def _held_out_domains(hold_out: tuple[str, ...], images: Images) -> list[str]:
+    """The held-out domains in the spelling of the data: `sketch` finds a folder `Sketch`. Raises DataError."""
+    known = sorted(set(images.domains))
+    matches = []
+    for domain in hold_out:
+        if (match := matching_name(domain, known)) is None:
+            raise DataError(f"hold_out: the data has no domain {domain!r}", hint=suggestion(domain, known))
+        matches.append(match)
+    return matches

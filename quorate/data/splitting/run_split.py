@@ -1,0 +1,147 @@
+"""The split of one run: decided when the run begins, and the same for every later task on every machine."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Self
+
+import numpy as np
+from pydantic import ValidationError
+
+from quorate.data.image_contents import with_contents
+from quorate.data.images import Images
+from quorate.data.splitting.fold_records import drawn_folds, with_folds, with_more_training
+from quorate.data.splitting.owners import Owners, owners_of
+from quorate.data.splitting.split_records import as_recorded, first_record, next_record, recorded_images
+from quorate.infra.disk.files import read_whole, write_whole
+from quorate.schemas.base import canonical, derive
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Data, Experiment
+from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
+
+LARGEST = 2**30
+"""Bytes of the largest record that is read."""
+
+RECORD, DRAFT = ".json", ".draft"
+
+
+def as_in_0_3(images: Images) -> Images:
+    """The images as Quorate 0.3 split them: it ignored copies, and the original names of files from the hub."""
+    return replace(images, names=(), is_pinned=True)
+
+
+@dataclass(frozen=True)
+class Splitter:
+    """Divides images as `owners_of` does, but keeps the parts that are on record. Raises DataError, PluginError.
+
+    independent: no image affects the part of another, so no record does either.
+    secret: a site's seed for such parts. With seeds of its choice, the orchestrator could solve the counts for names.
+    uses_all_labels: the run cross-validates, or with independent parts trains on the validation images too.
+    keeps_val: cross-validation leaves the validation images alone, because they certify an error rate.
+    """
+
+    data: Data
+    seed: int
+    site: str | None = None
+    independent: bool = False
+    secret: int = field(default=0, repr=False)
+    uses_all_labels: bool = False
+    keeps_val: bool = False
+
+    @classmethod
+    def of(cls, experiment: Experiment, data: Data, site: str | None = None) -> Self:
+        """The one that an experiment asks for."""
+        independent = bool(experiment.privacy and experiment.privacy.is_per_unit)
+        uses_all, keeps_val = experiment.use_all_labels, bool(experiment.evaluate.error_rate)
+        return cls(data, experiment.seed, site, independent, uses_all_labels=uses_all, keeps_val=keeps_val)
+
+    @property
+    def cross_validates(self) -> bool:
+        """Whether its records have folds."""
+        return self.uses_all_labels and not self.independent
+
+    def decide(
+        self, images: Images, earlier: Sequence[SplitRecord] = (), namesake: SplitRecord | None = None
+    ) -> tuple[SplitRecord, SplitChanges | None]:
+        """The record of a run that begins, and what has changed since the earlier runs, if there are any.
+
+        Copies stay in one part if the images come `with_copies`. Later tasks only need the record.
+        namesake: the record of a run with the same name, which may be this one. Images keep their parts and folds.
+        """
+        images, before = with_contents(images), [*earlier, *filter(None, [namesake])]
+        owners = self.owners(images, None)
+        record, changes = next_record(images, owners, before) if before else (first_record(images, owners), None)
+        if not self.cross_validates:
+            return record, changes
+        record = with_more_training(record, images, as_recorded(owners, record), keeps_val=self.keeps_val)
+        generator = np.random.default_rng(derive(self.seed, "folds", self.site or ""))
+        kept = namesake.folds if namesake else ()
+        folds = drawn_folds(images, as_recorded(owners, record), earlier, kept, generator)
+        return record.model_copy(update={"folds": folds}), changes
+
+    def guess(self, images: Images) -> SplitRecord:
+        """Stands in for a missing record. It is right if that was a first run on exactly these images.
+
+        Copies that this run would have had to move are left in several parts, so the next run tests on none of them.
+        """
+        return self.decide(replace(images, names=(), copies=()))[0].model_copy(update={"is_complete": False})
+
+    def as_in(self, earlier: EarlierRun) -> Self:
+        """The one of an earlier run, as far as it is known."""
+        return replace(self, seed=earlier.seed, uses_all_labels=earlier.has_folds and self.uses_all_labels)
+
+    def owners(self, images: Images, record: SplitRecord | None) -> Owners:
+        """The owners in a run with this record. Runs of Quorate 0.3 have none."""
+        if record is None:
+            return self._drawn(images)
+        images = recorded_images(with_contents(images), record)
+        if images.groups and not record.keeps_groups:  # an earlier release made it, which could not read DICOM
+            images = replace(images, is_pinned=True, groups=images.groups if any(images.groups) else ())
+        drawn = self._drawn(images)
+        recorded = as_recorded(drawn, record)
+        if self.independent:
+            return replace(recorded, clients=drawn.clients)
+        return with_folds(recorded, record) if record.folds else recorded
+
+    def _drawn(self, images: Images) -> Owners:
+        owners = owners_of(
+            images, self.data, seed=self.seed, site=self.site, independent=self.independent, secret=self.secret
+        )
+        if not (self.independent and self.uses_all_labels):
+            return owners
+        clients = {name: replace(owner, parts=owner.parts.without_val()) for name, owner in owners.clients.items()}
+        return replace(owners, clients=clients)
+
+
+@dataclass(frozen=True)
+class SiteRecords:
+    """The records of a site's runs. They hold hashes of files, so they stay in the site's private folder."""
+
+    private: Path
+
+    def read(self, run: str, *, draft: bool = False) -> SplitRecord | None:
+        """The record of a run, if there is one. draft: its draft comes first. Raises ConfigError."""
+        return (self._read(run, DRAFT) if draft else None) or self._read(run)
+
+    def confirm(self, run: str) -> None:
+        """Make the draft of a run its record, if there is one. Raises OSError."""
+        with suppress(FileNotFoundError):
+            self._path(run, DRAFT).replace(self._path(run))
+
+    def _read(self, run: str, ending: str = RECORD) -> SplitRecord | None:
+        try:
+            return SplitRecord.model_validate_json(read_whole(self._path(run, ending), LARGEST))
+        except (FileNotFoundError, NotADirectoryError):
+            return None
+        except (OSError, ValidationError):
+            hint = f"restore {run}{ending} in .splits of the site's private folder, or delete it"
+            raise ConfigError(f"the record of the split of run {run} cannot be read", hint=hint) from None
+
+    def write(self, run: str, record: SplitRecord) -> None:
+        """A record with folds is only a draft, because the run may still give them up. Raises OSError."""
+        self._path(run).parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        write_whole(self._path(run, DRAFT if record.folds else RECORD), canonical(record))
+
+    def _path(self, run: str, ending: str = RECORD) -> Path:
+        return self.private / ".splits" / f"{run}{ending}"  # no run has this name

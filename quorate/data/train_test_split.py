@@ -1,0 +1,154 @@
+"""Splits the images of one owner into train, validation and test: 60/20/20 by class or by chance, or as given."""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass, field, replace
+from itertools import zip_longest
+from typing import get_args
+
+import numpy as np
+
+from quorate.data.findings import note
+from quorate.data.images import Images, Indices, Part
+from quorate.schemas.base import derive
+
+PARTS: tuple[Part, ...] = get_args(Part)
+FIFTHS: tuple[Part, ...] = ("train", "train", "train", "val", "test")
+
+
+@dataclass(frozen=True)
+class Parts:
+    """Disjoint sorted indices. They cover all images of an owner, except the few that `permuted` drops.
+
+    folds: with cross-validation, the training images of each fold. Some training images may be in none.
+    former_val: the validation images, if the joint model trains on them without folds. They still tune local models.
+    """
+
+    train: Indices
+    val: Indices
+    test: Indices
+    _: KW_ONLY
+    folds: tuple[Indices, ...] = ()
+    former_val: Indices = field(default_factory=lambda: np.empty(0, dtype=np.int64))
+
+    @property
+    def tuning(self) -> Indices:
+        """The images that calibrate the model, and tune the owner's own and personal ones."""
+        return self.folds[0] if self.folds else self.former_val if len(self.former_val) else self.val
+
+    @property
+    def test_folds(self) -> tuple[Indices, ...]:
+        """The folds, unless they only choose the settings because there is a test part."""
+        return () if len(self.test) else self.folds
+
+    @property
+    def tested(self) -> Indices:
+        """The images that the scores are about, fold after fold."""
+        return np.concatenate([self.test, *self.test_folds])
+
+    def with_turn(self, val: Indices, test: Indices) -> "Parts":
+        """The split in which these images validate and test, and the other training images train."""
+        return Parts(np.setdiff1d(self.train, np.concatenate([val, test])), val, test)
+
+    def without_val(self) -> "Parts":
+        """The split that trains on the validation images too."""
+        return replace(self, train=np.union1d(self.train, self.val), val=self.val[:0], former_val=self.val)
+
+
+def stratified(labels: Indices, generator: np.random.Generator) -> Parts:
+    """Split each label 60/20/20 by chance. labels: int64 (N,). Each label that occurs is in train.
+
+    Rounding carries over: what val and test lack at one label they get at the next, so that many small classes still
+    add up to 60/20/20. Two images of one label are enough for a test image.
+    """
+    train, val, test = [], [], []
+    due_test, due_val = 3, 2  # in fifths of an image: an owner of two images gets a test image, of three also a val one
+    for label in np.unique(labels):
+        mine = generator.permutation(np.flatnonzero(labels == label))
+        share, due_test, due_val = -(-len(mine) // 5), due_test + len(mine), due_val + len(mine)
+        tests = min(due_test // 5, share, len(mine) - 1)
+        vals = min(due_val // 5, share, len(mine) - 1 - tests)
+        due_test, due_val = due_test - 5 * tests, due_val - 5 * vals
+        test.append(mine[:tests])
+        val.append(mine[tests : tests + vals])
+        train.append(mine[tests + vals :])
+    return Parts(train=_concatenate(train), val=_concatenate(val), test=_concatenate(test))
+
+
+def grouped(groups: Sequence[str], generator: np.random.Generator) -> Parts:
+    """Split the groups 60/20/20 by chance. groups: one per image. Two groups are enough for a test part."""
+    names, group = np.unique(np.array(groups), return_inverse=True)
+    share = min(-(-len(names) // 5), len(names) - 1)
+    cuts = (len(names) - share - min(share, len(names) - 1 - share), len(names) - share)
+    return Parts(*(np.flatnonzero(np.isin(group, part)) for part in np.split(generator.permutation(len(names)), cuts)))
+
+
+def permuted(count: int, seed: int) -> Parts:
+    """The split of FedCLIP's released code: one permutation by numpy's old generator, cut at 60 %, 20 %, 20 %.
+
+    Shares are rounded down, and the one or two images left over are dropped. Images must be in ImageFolder's order.
+    """
+    order = np.random.RandomState(seed % 2**32).permutation(count)
+    train, fifth = 3 * count // 5, count // 5
+    cuts = (train, train + fifth, train + 2 * fifth)
+    return Parts(*(np.sort(part).astype(np.int64) for part in np.split(order, cuts)[:3]))
+
+
+def predefined(parts: Sequence[Part]) -> Parts:
+    """The split that comes with a data set. parts: one per image."""
+    return Parts(*(np.flatnonzero(np.array(parts) == part) for part in PARTS))
+
+
+def with_independent_parts(images: Images, seed: int) -> Images:
+    """The images with parts that no other image affects: a hash of the group, or else of the file, decides 60/20/20.
+
+    Differential privacy needs this, because one more image or another label reshuffles a stratified split. Parts that
+    the data give are kept. The images need their `contents`.
+    """
+    if images.parts and not images.is_val_added:
+        return images
+    keys = (group or content for content, group in zip_longest(images.contents, images.groups))
+    parts = tuple(FIFTHS[derive(seed, "part", key) % len(FIFTHS)] for key in keys)
+    if images.parts:
+        pairs = zip(images.parts, parts, strict=True)
+        parts = tuple(given if given == "test" else "val" if drawn == "val" else "train" for given, drawn in pairs)
+    return replace(images, parts=parts, is_val_added=False)
+
+
+def all_for_testing(count: int) -> Parts:
+    """All images for testing, as for an owner whose domain is held out."""
+    none = np.empty(0, dtype=np.int64)
+    return Parts(train=none, val=none, test=np.arange(count, dtype=np.int64))
+
+
+def complete_split(images: Images, names: Mapping[str, Part]) -> Images:
+    """Images that come with a split, with missing parts added and a note of that. names: of its folders or tables.
+
+    Without test images, those for validation are tested on. Without validation images, every fifth training image of a
+    class becomes one; `group_split` later keeps groups and copies together. No image that is tested on is trained on.
+    """
+    parts, added = images.parts, ""
+    if "test" not in parts and "val" in parts:
+        parts = tuple("test" if part == "val" else part for part in parts)
+        added = "; the validation images are tested on, because there are no test images"
+    if "val" not in parts and "val" in (parts := _with_val(images, parts)):
+        images = replace(images, is_val_added=True)
+        which = "about a fifth of the training images" if images.groups else "every fifth training image"
+        added += f"; {which} of each class is for validation"
+    *others, last = sorted(names, key=lambda name: (PARTS.index(names[name]), name))
+    kept = f"{', '.join(others)} and {last} are" if others else f"{last} is"
+    return replace(images, parts=parts).with_findings(note("given split", f"{kept} kept as the split{added}"))
+
+
+def _with_val(images: Images, parts: Sequence[Part]) -> tuple[Part, ...]:
+    """The parts, with every fifth training image of each class in each domain moved to val."""
+    seen: Counter[tuple[str, int]] = Counter()
+    result: list[Part] = []
+    for part, domain, label in zip(parts, images.domains, images.labels.tolist(), strict=True):
+        seen[domain, label] += part == "train"
+        result.append("val" if part == "train" and seen[domain, label] % 5 == 0 else part)
+    return tuple(result)
+
+
+def _concatenate(parts: list[Indices]) -> Indices:
+    return np.sort(np.concatenate([np.empty(0, dtype=np.int64), *parts]))

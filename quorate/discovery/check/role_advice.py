@@ -1,0 +1,187 @@
+"""Names fields that may deserve a role which the reading has not given them. It only advises."""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+
+from quorate.data.findings import Finding
+from quorate.data.images import Images
+from quorate.data.reading.cells import are_marks
+from quorate.data.reading.name_words import stem, words
+from quorate.data.reading.part_names import part_named, parts_of, parts_within
+from quorate.data.reading.tables import is_group_name
+from quorate.discovery.check.trial import Trial
+from quorate.discovery.options import Option, either
+from quorate.discovery.propose.class_answers import class_answers
+from quorate.discovery.propose.columns import divide_alike, label_rank
+from quorate.discovery.propose.fields import (
+    DIGIT,
+    MOST,
+    MOST_CLASSES,
+    ColumnField,
+    Field,
+    PathField,
+    below,
+    class_candidates,
+)
+from quorate.discovery.propose.files import Files
+from quorate.discovery.propose.sheets import shape
+from quorate.discovery.propose.tables import NOT_LABELS
+from quorate.infra.terminal.formatting import counted
+
+FEWEST_NAMES = 40
+"""Fewer names that repeat are probably views or positions, such as `left`."""
+
+LIKE_TEST = re.compile(r"(validat(e|ing)|evaluat(e|ing)|h[eo]ld[ _-]?out|unseen)(?![a-z])", re.IGNORECASE)
+
+MANY = 0.2
+"""A table that names this share of the number of images may be the real data, beside copies and crops."""
+
+
+def role_advice(trial: Trial, files: Files) -> Iterator[Finding]:
+    """Warn of roles that may belong to other fields, each with the option that changes it."""
+    if not files.choices.names_classes:
+        yield from _other_classes(trial, files)
+        yield from _unread_with_classes(trial.images, files)
+    yield from list(_parts_as_classes(trial.images)) or _unused_split(trial, files)
+    yield from list(_with_the_same_counts(trial, files)) or _with_the_same_names(trial.images)
+
+
+def _parts_as_classes(images: Images) -> Iterator[Finding]:
+    """Warn of a class such as `test`. `valid` may be a real class, and so may `train` among several."""
+    for name in filter(part_named, images.classes):
+        if part_named(name) == "test" or (part_named(name) == "train" and len(images.classes) == 2):
+            cure = "if so, leave its images out with --exclude, or choose other classes with --role class=FIELD"
+            yield Finding("part as class", f"the class {name!r} may be a part of a split", option=cure, role="class")
+
+
+def _unread_with_classes(images: Images, files: Files) -> Iterator[Finding]:
+    """Warn if a part of the split is not read, although another field has the same classes for its images."""
+    read, classes = {i for i in files.places(images.paths) if i is not None}, set(images.classes)
+    if "skip" in files.choices.roles or len(read) == len(files.tree.images):
+        return
+    for split in (field for field in files.fields if isinstance(field, PathField) and field.gives_split):
+        unread = [i for i, value in enumerate(split.values) if i not in read and part_named(value)]
+        first, second = (_field_with(classes, places, files.fields) for places in (list(read), unread))
+        if first and second:
+            option = Option(roles={"class": tuple(dict.fromkeys([first.name, second.name])), "split": (split.name,)})
+            text = f"{second.name} has these classes for {counted(len(unread), 'unread image')}"
+            yield Finding("unread part", text, option=f"to read them, add {option}", role="class")
+            return
+
+
+def _with_the_same_counts(trial: Trial, files: Files) -> Iterator[Finding]:
+    """Warn if two owners have as many images of each class, and that is no balanced design."""
+    images = trial.images
+    are_preselected = not (trial.has_simulated_owners or "owner" in files.choices.roles)
+    if not are_preselected or any(doubt.kind == "copies" for doubt in trial.doubts):
+        return
+    counts, seen = defaultdict[str, Counter[int]](Counter), dict[object, str]()
+    for owner, label in zip(images.clients or images.domains, images.labels.tolist(), strict=True):
+        counts[owner][label] += 1
+    for owner, own in counts.items():
+        first = seen.setdefault(frozenset(own.items()), owner)
+        if first != owner and own.total() >= FEWEST_NAMES and len(set(own.values())) > 1:
+            text = f"the owners {first} and {owner} have the same number of images in each class"
+            yield Finding("same counts", text, option="if one is a resized or edited copy, leave it out with --exclude")
+            return
+
+
+def _with_the_same_names(images: Images) -> Iterator[Finding]:
+    """Warn if most names occur in several classes or at several owners, and are more than running numbers."""
+    names = [stem(path.name) for path in images.paths]
+    if images.groups or 3 * len(set(names)) > 2 * len(names) or len(set(names)) < FEWEST_NAMES:
+        return
+    for role, values in {"owners": images.clients or images.domains, "classes": images.labels.tolist()}.items():
+        counts = Counter(name for name, _ in set(zip(names, values, strict=True)))
+        shared = [name for name in names if counts[name] > 1 and shape(name).count("0") != 1]
+        if 2 * len(shared) > len(names):
+            cure = "if they are versions of the same pictures, exclude all but one, or add --role group=name"
+            text = f"several {role} have files with the same names, such as {shared[0]}"
+            yield Finding("same names", text, option=cure, role="group")
+            return
+
+
+def _field_with(classes: set[str], places: Sequence[int], fields: Sequence[Field]) -> Field | None:
+    """The first field that has several of these classes, and hardly anything else, for some images."""
+    for field in fields:
+        known = [value for place in places if (value := field.values[place]) in classes]
+        if len(set(known)) > 1 and len(known) >= MOST * len(places):
+            return field
+    return None
+
+
+def _other_classes(trial: Trial, files: Files) -> Iterator[Finding]:
+    """Offer the columns that may have the classes, if paths or several columns with 0 and 1 were preselected."""
+    recipe = trial.reading.recipe
+    columns = [field for field in class_candidates(files.fields) if isinstance(field, ColumnField)]
+    if trial.reading.is_folder:
+        text = "the classes come from the paths, but a table may have them"
+        columns = _disagreeing([own for own in columns if _may_have_labels(own, files)], trial.images, files)
+    elif recipe.flags and recipe.target == "labels":
+        text = "the columns with 0 and 1 are taken as labels, but another may have the classes"
+        columns = [own for own in columns if not (are_marks(own.counts) or any(map(DIGIT.search, own.counts)))]
+    else:
+        return
+    if answers := class_answers(columns, files):
+        yield Finding("other classes", text, option=f"if so, add {either(answers)}", role="class")
+
+
+def _may_have_labels(column: ColumnField, files: Files) -> bool:
+    """Whether a column has no other role, and its table is unlikely to fit the images by chance."""
+    taken = {name.rpartition(":")[2] for names in files.choices.roles.values() for name in names}
+    is_far = column.join.matches and column.source.table.startswith("../")
+    is_vague = column.join.header and not (column.join.key or label_rank(column.title))
+    return bool(column.column) and not (column.title in taken or is_group_name(column.title) or is_far or is_vague)
+
+
+def _disagreeing(columns: Sequence[ColumnField], images: Images, files: Files) -> list[ColumnField]:
+    """Return the columns that say other things about many images; none if a column confirms their classes."""
+    labels, names = images.labels.tolist(), list(map(words, images.classes))
+    different, of_many = [], set()
+    for column, read in zip(columns, files.for_images(columns, images), strict=True):
+        known = [(value, label) for value, label in zip(read.values, labels, strict=True) if value]
+        covers_half = 2 * len(known) >= len(images)
+        if covers_half and divide_alike(*zip(*known, strict=True)):
+            return []
+        is_for_all_parts = column.family and not parts_within(below(column.table, files.tree.root))
+        if covers_half or (is_for_all_parts and column.counts.total() >= MANY * len(images)):
+            of_many.add(column.title)
+        if len(known) < column.counts.total() or any(words(value) != names[label] for value, label in set(known)):
+            different.append(column)
+    return [own for own in different if own.title in of_many and not NOT_LABELS.search(own.title)]
+
+
+def _unused_split(trial: Trial, files: Files) -> Iterator[Finding]:
+    """Warn if the reading has no split, although a field divides its images into parts such as train and test."""
+    images = trial.images
+    if images.parts or images.splits or files.choices.names_split:
+        return
+    fields = [field for field in files.fields if len(field.counts) <= MOST_CLASSES and parts_of(field.counts)]
+    fields = files.for_images(fields, images)
+    if best := max((own for own in fields if own.gives_split), key=lambda own: own.counts.total(), default=None):
+        count = sum(best.counts[value] for value in parts_of(best.counts))
+        tables = _test_table(best, images, files)
+        count += sum(tables.values())
+        option = Option(roles={"split": (best.name, *tables)})
+        text = f"the data give a split of {counted(count, 'image')}"
+        yield Finding("unused split", text, option=f"to keep it, add {option}", role="split")
+        return
+    used = {*trial.data.hold_out, *images.classes, *trial.reading.recipe.classes}
+    used |= set(images.clients) if "owner" in files.choices.roles else set()
+    for field in (own for own in fields if isinstance(own, PathField) and not own.span and len(own.counts) > 1):
+        tests = (value for value in field.counts if parts_within(value) == {"test"} or LIKE_TEST.match(value))
+        if value := next((value for value in tests if value not in used), None):
+            option = Option(roles={"test": (f"{field.name}={value}",)})
+            text = f"the images in the folder {value} are trained on too"
+            yield Finding("test folder", text, option=f"exclude it, or test on them with {option}", role="split")
+            return
+
+
+def _test_table(split: Field, images: Images, files: Files) -> dict[str, int]:
+    """The table for the test beside the train and val of a fold, with the number of its images; or none."""
+    columns = [own for own in files.fields if isinstance(own, ColumnField) and parts_within(own.table.name) == {"test"}]
+    for column in files.for_images(columns, images):
+        if column.counts and not any(map(all, zip(column.values, split.values, strict=True))):
+            return {below(column.table, files.tree.root): column.counts.total()}
+    return {}

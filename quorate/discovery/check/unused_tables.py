@@ -1,0 +1,88 @@
+"""Names the tables that a recipe does not read, and those that it should perhaps not read."""
+
+import os
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from itertools import chain
+from pathlib import Path
+
+from quorate.data.findings import Finding
+from quorate.data.reading.fields import MAIN
+from quorate.data.reading.file_tree import FileTree, folder_entries
+from quorate.data.reading.layouts import matching_files
+from quorate.data.reading.old_keys import TableRule
+from quorate.data.reading.recipe import Recipe
+from quorate.data.reading.tables import table_files
+from quorate.discovery.propose.files import Files, tables_of_other_files
+from quorate.discovery.propose.sheets import shape
+from quorate.discovery.propose.split_lists import unused_lists
+from quorate.discovery.propose.tables import TABLE_NAME, without_side_files
+from quorate.infra.disk.file_status import is_file
+from quorate.infra.terminal.formatting import listed, path_text
+from quorate.schemas.errors import DataError
+
+SYSTEM_PREFIXES = ("._", "~$")
+"""How the names of the files begin that macOS and Excel put beside a table."""
+
+FEW_ALIKE, MOST_NAMED = 3, 30
+"""Of more tables whose names differ only in numbers, one is named. A line has at most so many names."""
+
+
+def table_findings(recipe: Recipe, files: Files) -> Iterator[Finding]:
+    """Name the tables and lists in and beside a folder that give no role, and a used one that lists other files."""
+    if files.is_huggingface:
+        return
+    used = _used_tables(recipe)
+    joined = (field.table for field in files.columns if field.column and is_file(field.table))
+    long = (sheet.file for family in files.families for sheet in family.sheets if len(sheet.rows) > 5)
+    yield from _unused({*_tables_in(files.tree), *files.side_tables, *joined, *long}, used)
+    yield from unused_lists(files.tree, used)
+    if used and recipe.root:  # without a root, a table's own files are read
+        texts = [text for table, text in tables_of_other_files(files.columns, files).items() if table in used]
+        for text in texts[:1]:
+            yield Finding("other files", text, "use it only if these images are versions of them")
+
+
+def unused_tables_nearby(recipe: Recipe) -> Iterator[Finding]:
+    """Name the unused tables of an experiment or a site. It looks only into the root and beside the used ones."""
+    with suppress(DataError):  # an entry of `tables` that no role needs may match nothing
+        used, found = _used_tables(recipe), list[Path]()
+        for folder in filter(None, {recipe.root, *(table.parent for table in used)}):
+            names = [entry.name for entry in folder_entries(folder)]
+            images = [name for name in names if "." in name and not TABLE_NAME.fullmatch(name)]
+            found += _tables_in(FileTree(folder, images, others=names))
+        yield from _unused(found, used)
+
+
+def _tables_in(tree: FileTree) -> list[Path]:
+    named = [path for path in (*tree.others, *tree.excluded) if TABLE_NAME.fullmatch(path)]
+    return [tree.root / path for path in without_side_files(named, tree) if not path.lower().endswith(".txt")]
+
+
+def _used_tables(recipe: Recipe) -> set[Path]:
+    main = list(table_files(recipe.file, recipe.tables[MAIN].skip_tables)) if recipe.file else []
+    root = recipe.root or next(iter(main), Path()).parent
+    patterns = [recipe.split_lists, *(rule.table for rule in recipe.groups if isinstance(rule, TableRule))]
+    files = [matching_files(root / pattern, reads_json=True) for pattern in patterns if pattern]
+    files += [join.files(root, name) for name, join in recipe.tables.items() if name != MAIN]
+    return {Path(os.path.abspath(file)) for file in chain(main, *files)}
+
+
+def _unused(found: Iterable[Path], used: set[Path]) -> Iterator[Finding]:
+    read, alike = set(map(os.path.realpath, used)), defaultdict[str, list[str]](list)
+    tables = {os.path.abspath(file) for file in found if not file.name.startswith(SYSTEM_PREFIXES)}
+    unread = sorted(file for file in tables if os.path.realpath(file) not in read)
+    for name in map(short_path, unread):
+        alike[shape(name)].append(name)
+    names = [
+        ", ".join(own) if len(own) <= FEW_ALIKE else f"{own[0]} and {len(own) - 1:,} like it" for own in alike.values()
+    ]
+    if names:
+        text = f"tables that were not used: {listed(names, MOST_NAMED)}"
+        yield Finding("unused tables", text, level="note", paths=unread)
+
+
+def short_path(path: Path | str) -> str:
+    """Return a path without the current folder, so that a line of a terminal holds it."""
+    return path_text(Path(os.path.abspath(path))).removeprefix(f"{os.getcwd()}{os.sep}")

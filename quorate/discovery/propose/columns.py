@@ -1,0 +1,264 @@
+"""Guesses what the columns of a table mean, from their names and their values."""
+
+import re
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import cached_property
+
+from quorate.data.reading.cells import CHOICES, FLAGS, NO_LABEL, SLIPS, are_flags, cell_values, loose_id
+from quorate.data.reading.old_keys import TARGETS
+from quorate.data.reading.part_names import part_named
+from quorate.data.reading.path_patterns import Fields
+from quorate.data.reading.rows import FEW_DISPUTED
+from quorate.data.reading.tables import ANNOTATOR, column_indices, is_group_name, plain
+from quorate.discovery.options import Option, Question
+from quorate.discovery.propose.sheets import Sheet
+from quorate.schemas.errors import DataError
+from quorate.schemas.names import reading
+
+LABEL_WORDS = (
+    *("label", "class", "classification", "diagnosis", "dx", "category"),
+    *("target", "finding", "defect", "choice", "species"),
+)
+"""Words in the name of a column with labels, the likeliest first."""
+
+CAPTION_NAMES = ("caption", "captions", "text")
+ROLE_NAMES = {
+    "split": re.compile(r".*split.*|set|subset|partition|usage"),
+    "client": re.compile(r"(client|owner|site|hospital|clinic|cent(er|re)|institution|factory)([ _-]?(id|name))?"),
+    "domain": re.compile("domain"),
+}
+
+PERSON = re.compile("pat|subject|person|mrn|pid", re.IGNORECASE)
+
+FEWEST_GROUPS = 8
+"""With fewer values, a column such as `part` names kinds, not pieces."""
+
+NO_FINDING = re.compile(r"no[ _-]?findings?")
+"""The title of a label column, although it has one of LABEL_WORDS."""
+
+NO_LABEL_NAMES = ("sex", "gender")
+"""Columns that often have 0 and 1 beside those of the labels."""
+
+MOST_OPTIONS = 6
+_MANY_VALUES = 12
+
+
+class Columns:
+    """The roles of the columns of a sheet, as indices. chosen: those that the user has named. Raises DataError.
+
+    classes: the column that the user has chosen for one label or several, or the columns with 0 or 1 for each class.
+    flags: such columns, even if there is only one.
+    unlabelled: the number of rows without a label, which `whole` has and `sheet` has not.
+    """
+
+    def __init__(
+        self, sheet: Sheet, chosen: Mapping[str, str | None], classes: Sequence[str] = (), *, flags: Sequence[str] = ()
+    ) -> None:
+        self.whole = self.sheet = sheet
+        self.unlabelled = 0
+        self._chosen_flags = [*flags, *(name for name in classes if name in sheet.header and classes[1:])]
+        if len(classes) == 1:
+            chosen = {**chosen, self._kind_of_target(sheet.index_of(classes[0])): classes[0]}
+        self._chosen = chosen
+        self._find_roles(chosen)
+        if "label" in self.roles and not NO_LABEL.isdisjoint(cells := sheet.values(self.roles["label"])):
+            labelled = [row for row, cell in zip(sheet.rows, cells, strict=True) if cell not in NO_LABEL]
+            self.sheet = replace(sheet, rows=labelled or sheet.rows)  # the other rows may lack more than a label
+            self.unlabelled = len(sheet.rows) - len(self.sheet.rows)
+            self._find_roles({**chosen, "label": sheet.header[self.roles["label"]]})
+
+    def _find_roles(self, chosen: Mapping[str, str | None]) -> None:
+        sheet = self.sheet
+        self.roles = {"path": sheet.path} | {role: sheet.index_of(name) for role, name in chosen.items() if name}
+        for role in (*ROLE_NAMES, "group"):
+            if role not in chosen and (fitting := [i for i in self._free if self._fits(role, i)]):
+                self.roles[role] = min(fitting, key=self._preference)
+        if self.target is None and not self._chosen_flags:
+            self.roles |= self._guess_target()
+
+    @property
+    def target(self) -> int | None:
+        """The column with the labels or captions, if there is a single one."""
+        return next((self.roles[role] for role in TARGETS if role in self.roles), None)
+
+    @cached_property
+    def flags(self) -> dict[str, list[bool | None]]:
+        """The columns with 0 or 1 for one class each, if no single column has the labels. None is any other cell."""
+        sheet = self.sheet
+        names = self._chosen_flags or (self._flags_among(self._free) if self.target is None else [])
+        if len(names) < 2 and not self._chosen_flags:
+            return {}
+        cells = {name: [cell.lower() for cell in sheet.values(sheet.index_of(name))] for name in names}
+        has_zeros = any(FLAGS.get(cell) is False for own in cells.values() for cell in set(own))
+        marks = FLAGS if has_zeros else FLAGS | {"": False}
+        return {name: list(map(marks.get, own)) for name, own in cells.items()}
+
+    @cached_property
+    def possible_flags(self) -> list[str]:
+        """These columns, or a single one. That may be one of several labels if other tables have other ones."""
+        if self.flags or self.target is None:
+            return list(self.flags) or self._flags_among(self._free)
+        is_guess = not (self._chosen.keys() & TARGETS or label_rank(self.whole.header[self.target]))
+        return self._flags_among([self.target]) if is_guess else []
+
+    def as_flags(self) -> "Columns":
+        """The same table with its possible flags as the labels."""
+        return self if self.flags else Columns(self.whole, self._chosen, flags=self.possible_flags)
+
+    @property
+    def has_several_labels(self) -> bool:
+        """Whether an image may have several labels, or none. One class per image allows only a few unknown cells."""
+        rows = [row for row in zip(*self.flags.values(), strict=True) if set(row) != {None}]
+        has_gaps = any(own.count(None) > round(SLIPS * len(rows)) for own in zip(*rows, strict=True))
+        return "labels" in self.roles or has_gaps or any(row.count(True) > 1 or set(row) == {False} for row in rows)
+
+    @property
+    def separator(self) -> str | None:
+        """A separator that leaves the commas in Label Studio's single choices alone, if that is needed."""
+        single = [cell for cell in self.labels if not CHOICES.fullmatch(cell)] if "labels" in self.roles else []
+        return "|" if len(single) < len(self.labels) and re.search("[,;]", "".join(single)) else None
+
+    @cached_property
+    def labels(self) -> list[str]:
+        """What each row says that its image shows; empty if that is not known."""
+        if self.target is not None:
+            return self.sheet.values(self.target)
+        rows = zip(*self.flags.values(), strict=True)
+        return ["|".join(name for name, is_set in zip(self.flags, row, strict=True) if is_set) for row in rows]
+
+    @property
+    def tags(self) -> Counter[str]:
+        """How often each label occurs in a column with several for each image."""
+        found, separator = Counter[str](), self.separator
+        for cell in self.labels if "labels" in self.roles else ():
+            with suppress(DataError):  # reported with its row when the table is read
+                found.update(cell_values("labels", cell, separator))
+        return found
+
+    @property
+    def candidates(self) -> list[int]:
+        """The unused columns that could hold classes. Those with very many values come last."""
+        found = [i for i in self._free if 2 <= self._distinct(i) <= max(2, len(self.sheet.rows) // 2)]
+        return sorted(found, key=lambda i: (not label_rank(self.sheet.header[i]), self._distinct(i) > _MANY_VALUES))
+
+    def is_like(self, other: "Columns") -> bool:
+        """Whether one recipe reads both tables: their columns have the same titles, or the same places."""
+        one, two = ({role: plain(own.sheet.header[i]) for role, i in own.roles.items()} for own in (self, other))
+        if self.possible_flags and other.possible_flags and all(key in TARGETS for key, _ in one.items() ^ two.items()):
+            return True
+        if self.flags.keys() & other.flags.keys():
+            return False
+        has_same_places = self.roles == other.roles and len(self.sheet.header) == len(other.sheet.header)
+        return has_same_places or (one == two and not (self.flags or other.flags))
+
+    def question(self) -> DataError | None:
+        """Asks which column has the images or the labels, if that is not known."""
+        sheet = self.sheet
+        if sheet.rival is not None:
+            answers = [(Option(columns={"path": sheet.header[i]}), "") for i in (sheet.path, sheet.rival)]
+            return Question(f"{sheet.file}: which column names the images?", answers)
+        if self.labels:
+            return None
+        message = f"{sheet.file}: which column has the classes?"
+        answers = [
+            (Option(columns={"labels" if self._has_several_labels(i) else "label": sheet.header[i]}), sheet.examples(i))
+            for i in self.candidates
+        ]
+        if not answers:
+            return DataError(message, hint="it needs two different labels")
+        return Question(message, answers[:MOST_OPTIONS])
+
+    @property
+    def _free(self) -> list[int]:
+        return [i for i, name in enumerate(self.sheet.header) if name and i not in self.roles.values()]
+
+    def _flags_among(self, columns: Sequence[int]) -> list[str]:
+        """The titles of those columns that have 0 or 1 for a label."""
+        sheet = self.whole
+        named = (i for i in columns if sheet.has_header and plain(sheet.header[i]) not in NO_LABEL_NAMES)
+        return [sheet.header[i] for i in named if are_flags(sheet.values(i))]
+
+    def _distinct(self, column: int) -> int:
+        return len(set(self.sheet.values(column)) - {""})
+
+    def _preference(self, column: int) -> tuple[bool, int]:
+        """A person comes first, and then the column with fewer values, because a lot has several parts."""
+        return not PERSON.search(self.sheet.header[column]), self._distinct(column)
+
+    def _fits(self, role: str, column: int) -> bool:
+        name, values = plain(self.sheet.header[column]), set(self.sheet.values(column))
+        if role == "group":
+            fewest = 3 if PERSON.search(name) else FEWEST_GROUPS
+            return is_group_name(name) and fewest <= len(set(map(loose_id, values))) < len(self.sheet.rows)
+        is_named = bool(ROLE_NAMES[role].fullmatch(name))
+        if role == "split":
+            is_mostly = is_named and nearly_all(self.sheet.values(column), part_named)
+            return is_mostly or (all(map(part_named, values)) and len(values) > 1)
+        return is_named
+
+    def _guess_target(self) -> dict[str, int]:
+        """The column with labels or captions, if the names or the values leave no doubt."""
+        ranks = {i: rank for i in self._free if (rank := label_rank(self.sheet.header[i]))}
+        if any(NO_FINDING.fullmatch(plain(self.sheet.header[i])) for i in ranks):
+            flags = self._flags_among(self._free)
+            ranks = {i: rank for i, rank in ranks.items() if len(flags) < 2 or self.sheet.header[i] not in flags}
+        captions = [i for i in self._free if plain(self.sheet.header[i]) in CAPTION_NAMES]
+        if captions and not ranks:
+            return {"caption": captions[0]}
+        if not ranks and (len(self._free) != 1 or not self.candidates):
+            return {}
+        column = min(ranks, key=ranks.__getitem__) if ranks else self.candidates[0]
+        return {"labels": column} if self._has_several_labels(column) else {"label": self._in_words(column)}
+
+    def _kind_of_target(self, column: int) -> str:
+        if plain(self.sheet.header[column]) in CAPTION_NAMES:
+            return "caption"
+        return "labels" if self._has_several_labels(column) else "label"
+
+    def _has_several_labels(self, column: int) -> bool:
+        """Whether cells list several labels, or one annotator has given more than a few images different ones."""
+        sheet, cells = self.sheet, self.sheet.values(column)
+        is_plural = plain(sheet.header[column]).endswith("labels")
+        separators = re.compile(r"^\[|[|;,]|^$" if is_plural else r"^\[|\|")
+        if any(separators.search(cell) or CHOICES.fullmatch(cell) for cell in set(cells)):
+            return True
+        annotators = sheet.values(column_indices(sheet.header).get(ANNOTATOR, sheet.path))
+        rows = zip(sheet.values(sheet.path), annotators, cells, strict=True)
+        answers = {(path, annotator, reading(cell)) for path, annotator, cell in rows if cell not in NO_LABEL}
+        tasks = {(path, annotator) for path, annotator, _ in answers}
+        return len(answers) - len(tasks) > FEW_DISPUTED * len(tasks)
+
+    def _in_words(self, column: int) -> int:
+        """The column, or one that has a word for each of its numbers."""
+        numbers = self.sheet.values(column)
+        if not all(map(str.isdecimal, numbers)):
+            return column
+        same = (i for i in self._free if divide_alike(self.sheet.values(i), numbers))
+        return next((i for i in same if not any(map(str.isdecimal, self.sheet.values(i)))), column)
+
+
+def united(tables: Sequence[tuple[Columns, Fields]]) -> Sequence[tuple[Columns, Fields]]:
+    """Tables that are read together. If they have different columns of 0 and 1, each of these is a label."""
+    titles = {frozenset(map(plain, columns.possible_flags)) for columns, _ in tables}
+    return [(columns.as_flags(), fields) for columns, fields in tables] if all(titles) and len(titles) > 1 else tables
+
+
+def nearly_all(cells: Sequence[str], is_known: Callable[[str], object]) -> bool:
+    """Whether all cells are known but for a few slips, which the reader then names."""
+    slips = sum(count for cell, count in Counter(cells).items() if not is_known(cell))
+    return slips <= round(SLIPS * len(cells))
+
+
+def label_rank(name: str) -> tuple[int, int] | None:
+    """How much the name of a column suggests labels: the lower, the more. None if it does not."""
+    words = re.findall(r"[^\W_]+", plain(re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name)))
+    ranks = [i for i, known in enumerate(LABEL_WORDS) if {known, f"{known}s"} & set(words)]
+    return (len(words), ranks[0]) if ranks else None
+
+
+def divide_alike(one: Sequence[object], other: Sequence[object]) -> bool:
+    """Whether two lists of names differ only in what they call things."""
+    return len(set(one)) == len(set(other)) == len(set(zip(one, other, strict=True)))

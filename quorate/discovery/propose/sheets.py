@@ -1,0 +1,195 @@
+"""Opens a table of which nothing is known, and finds the column that names the images."""
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from itertools import dropwhile, filterfalse, islice, takewhile
+from pathlib import Path
+from posixpath import dirname
+from typing import TypeVar
+
+from quorate.data.reading.image_index import ImageIndex
+from quorate.data.reading.name_words import stem, words
+from quorate.data.reading.tables import column_indices, plain
+from quorate.infra.formats.tables import WITH_SPACES, Fit, Table, open_table
+from quorate.schemas.errors import DataError
+from quorate.schemas.validation_errors import shorten, suggestion
+
+T = TypeVar("T")
+
+PATH_NAMES = (re.compile("path|file|image|img|photo|picture"), re.compile("name|id"))
+"""Words in the name of the column with the images, the likeliest first."""
+
+SAMPLE = 200
+"""Rows in which a column is tried as the one with the images."""
+
+SAMPLED_NAMES = 300
+"""Names with which a pattern or a join is tried."""
+
+MOST_TRIED = 2000
+"""Rows in which an image is looked for, if the first rows name none."""
+
+EXAMPLES = 4
+
+WIDE, MEASUREMENT = 20, re.compile(r"-?\d{1,4}\.\d{6,}(e[-+]?\d+)?")
+"""A table of features has more columns, and such cells. Looking them all up as images would take minutes."""
+
+
+@dataclass(frozen=True)
+class Sheet:
+    """A whole table. header: the columns' names, or their numbers. path: the index of the column with the images.
+
+    rival: another column that fits just as well, but names other images.
+    folders: the columns that tell images with one name apart. The column `path` then has their whole paths.
+    has_other_extensions: some rows name an image as it was before a conversion, such as `7.dcm` for `7.png`.
+    """
+
+    file: Path
+    header: Sequence[str]
+    rows: Sequence[Sequence[str]]
+    path: int = 0
+    has_header: bool = True
+    rival: int | None = None
+    folders: tuple[str, ...] = ()
+    has_other_extensions: bool = False
+    encoding: str | None = None
+
+    def values(self, column: int) -> list[str]:
+        """The cells of a column."""
+        return [row[column] if column < len(row) else "" for row in self.rows]
+
+    def has_measurements(self, column: int) -> bool:
+        """Whether this is a column of a table of features."""
+        cells = [row[column] for row in self.rows[:SAMPLE] if column < len(row)]
+        return len(self.header) > WIDE and 2 * sum(bool(MEASUREMENT.fullmatch(cell)) for cell in cells) > len(cells)
+
+    def index_of(self, name: str) -> int:
+        """The index of a column by its name or its number. Raises DataError."""
+        indices = column_indices(self.header)
+        if plain(name) not in indices:
+            raise DataError(f"{self.file}: no column {name!r}", hint=suggestion(name, self.header))
+        return indices[plain(name)]
+
+    def examples(self, column: int) -> str:
+        """Some values of a column."""
+        values = sorted(set(self.values(column)) - {""})
+        more = ", ..." if len(values) > EXAMPLES else ""
+        return ", ".join(shorten(value, 12) for value in values[:EXAMPLES]) + more
+
+
+def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | None = None) -> Sheet | None:
+    """A table, if one of its columns names images of the index. path: that column, if known. Raises DataError."""
+
+    def names_image(cells: Sequence[str]) -> int:
+        """A name counts more than a number, which may be the end of `0,5` in a table with semicolons."""
+        names = filterfalse(MEASUREMENT.fullmatch, cells) if len(cells) > WIDE else cells
+        fits = (1 if cell.isdecimal() else 2 for cell in names if index.named(cell))
+        return max(fits, default=0) if len(cells) > 1 else 0
+
+    table = open_table(file, names_image, encoding, separators=WITH_SPACES)
+    if not any(names_image(cells) for _, cells in islice(table.rows(table.top), 1)):
+        table = _with_late_top(file, encoding, names_image)
+    table = _below_header(table, index)
+    rows = [cells for _, cells in table.rows()]
+    above = [cells for number, cells in takewhile(lambda row: row[0] < table.top, table.rows())]
+    if len(rows) <= len(above) or len(first := rows[len(above)]) < 2:
+        return None
+    header = next((cells for cells in above if _is_as_wide(cells, first)), None)
+    header = None if header and _is_like_a_row(header, first, index) else header
+    body = list(dropwhile(lambda cells: cells != header, rows))[1:] if header else rows
+    titles = header or [str(i + 1) for i in range(len(first))]
+    sheet = Sheet(file, titles, body, has_header=bool(header), encoding=encoding)
+    columns = [sheet.index_of(path)] if path else [i for i, name in enumerate(sheet.header) if name]
+    scores = {column: _path_score(sheet, column, index) for column in columns}
+    best = max(scores, key=scores.__getitem__)
+    equals = (i for i in columns if i != best and scores[i] == scores[best])
+    rival = next((i for i in equals if _images(sheet, i, index) != _images(sheet, best, index)), None)
+    sheet = replace(sheet, path=best, rival=rival)
+    if not scores[best][0] or lists_folders(sheet, index):
+        return None
+    are_converted = (index.named(cell) and cell in index.converted for cell in sheet.values(best))
+    return _with_folders(replace(sheet, has_other_extensions=any(are_converted)), index)
+
+
+def lists_folders(sheet: Sheet, index: ImageIndex) -> bool:
+    """Whether each row is a folder of several images. Its numbers, such as ages, then name images only by chance."""
+    if not "".join(sheet.values(sheet.path)).isdecimal() or 2 * len(sheet.rows) > len(index.images):
+        return False
+    folders = {words(name) for folder in set(map(dirname, index.images)) for name in folder.split("/")}
+    return any(
+        len(folders & set(map(words, sheet.values(i)))) > 0.7 * len(sheet.rows) for i in range(len(sheet.header))
+    )
+
+
+def _with_folders(sheet: Sheet, index: ImageIndex) -> Sheet:
+    """If rows repeat a name that several folders have, other cells may name the folder: `train`, or a class."""
+    counts = Counter(sheet.values(sheet.path))
+    rows = [row for row in sheet.rows if len(row) >= len(sheet.header) and counts[row[sheet.path]] > 1]
+    rows = [row for row in sample(rows, SAMPLE) if len(index.named(row[sheet.path])) > 1]
+
+    def path_of(row: Sequence[str], columns: Sequence[int]) -> str:
+        return index.completed(row[sheet.path], [row[i] for i in columns if i < len(row)])
+
+    def is_mostly(found: Iterable[object]) -> bool:
+        return sum(map(bool, found)) >= 0.9 * len(rows) > 0
+
+    named = [i for i, name in enumerate(sheet.header) if name and i != sheet.path]
+    columns = [i for i in named if is_mostly(index.named(path_of(row, [i])) for row in rows)]
+    choices = [*([i] for i in columns), columns]
+    columns = next((own for own in choices if is_mostly(path_of(row, own) in index.images for row in rows)), [])
+    if not columns:
+        return sheet
+    whole = [[path_of(row, columns) if i == sheet.path else cell for i, cell in enumerate(row)] for row in sheet.rows]
+    return replace(sheet, rows=whole, folders=tuple(sheet.header[i] for i in columns))
+
+
+def _with_late_top(file: Path, encoding: str | None, fit: Fit) -> Table:
+    """The table of a user who lacks the images of its first rows. Its separator is that of the widest row."""
+    table = open_table(file, len, encoding)
+    if all(len(cells) < 2 for _, cells in islice(table.rows(table.top), 1)):
+        table = open_table(file, len, encoding, separators=WITH_SPACES)
+    rows = list(table.rows())
+    return replace(table, top=next((number for number, cells in sample(rows, MOST_TRIED) if fit(cells)), 1))
+
+
+def _below_header(table: Table, index: ImageIndex) -> Table:
+    """A header can seem to name an image, as `Cat` does beside `cat.jpg`. The rows name theirs in other columns."""
+    rows = list(islice(table.rows(table.top), 2))
+    places = [{i for i, cell in enumerate(cells) if index.named(cell)} for _, cells in rows]
+    return replace(table, top=rows[1][0]) if len(rows) == 2 and places[1] and places[0].isdisjoint(places[1]) else table
+
+
+def _is_like_a_row(cells: Sequence[str], row: Sequence[str], index: ImageIndex) -> bool:
+    """Whether the cells name an image as the row does, and so are no header, although that image is missing."""
+    pairs = ((cell, name) for cell, name in zip(cells, row, strict=False) if index.named(name))
+    return any(stem(cell) != cell or shape(cell) == shape(name) for cell, name in pairs)
+
+
+def shape(text: str) -> str:
+    """What texts have in common that differ only in their numbers."""
+    return re.sub(r"\d+", "0", text)
+
+
+def _is_as_wide(cells: Sequence[str], row: Sequence[str]) -> bool:
+    """Whether the cells could name the columns of the row, unlike a title. pandas does not name its index."""
+    return sum(map(bool, cells)) >= max(2, sum(map(bool, row)) - 1)
+
+
+def _path_score(sheet: Sheet, column: int, index: ImageIndex) -> tuple[float, bool, list[bool]]:
+    """The share of cells that name another image each; whether they are more than numbers; how well the name fits."""
+    images, cells = _images(sheet, column, index), sheet.values(column)[:SAMPLE]
+    fits = [bool(name.search(plain(sheet.header[column]))) for name in PATH_NAMES]
+    share, has_names = len(set(images) - {""}) / len(images), not "".join(cells).isdecimal()
+    return round(share, 1) or (share if has_names else 0), has_names, fits
+
+
+def _images(sheet: Sheet, column: int, index: ImageIndex) -> list[str]:
+    """The image that each of some cells names; empty for none."""
+    cells = sample(sheet.values(column), SAMPLE)
+    return [next(iter(index.named(cell)), "") if cell else "" for cell in cells]
+
+
+def sample(items: Sequence[T], most: int = SAMPLED_NAMES) -> Sequence[T]:
+    """Some of the items, evenly spread."""
+    return items[:: len(items) // most + 1]

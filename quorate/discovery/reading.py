@@ -1,0 +1,151 @@
+"""What the user has chosen, and a proposed way to read the files."""
+
+import os
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any, Self
+
+from quorate.data.findings import Finding
+from quorate.data.reading.layouts import check_layout
+from quorate.data.reading.old_keys import COLUMNS, TARGETS
+from quorate.data.reading.path_patterns import Exclusions, placeholders_in
+from quorate.data.reading.recipe import SELECTIONS, Recipe
+from quorate.data.reading.unknown_labels import Meanings, parse_meanings
+from quorate.data.train_test_split import PARTS
+from quorate.infra.formats.text_encoding import text_encoding
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Data
+from quorate.schemas.validation_errors import suggestion
+
+COLUMN_OF = {"class": "label", "owner": "client", "group": "group", "split": "split", "domain": "domain"}
+"""The roles that a field can have, each with its name among the columns of a table."""
+
+ROLES = (*COLUMN_OF, *SELECTIONS)
+"""The last ones are for some values of a field: `test=fold=1`."""
+
+RoleNames = Mapping[str, str | Sequence[str] | None]
+"""The field of each role, as users give it. A role may have several; None or an empty text means none."""
+
+
+@dataclass(frozen=True)
+class Reading:
+    """A proposed recipe, and roughly what it would find.
+
+    images: how many it reads. classes: images by label. dropped: those that it leaves out but that may have a class.
+    score: how likely it is meant, among readings of the same images; 0 is plausible.
+    question: what the user must decide before it can be used.
+    usual_layout: that of the usual folders, which the recipe does not need to name.
+    are_domains_owners: without clients, each domain is an owner.
+    huggingface: such a data set. Its own library reads it, so the recipe only has its folder.
+    """
+
+    recipe: Recipe
+    images: int
+    classes: Counter[str] = field(default_factory=Counter)
+    owners: tuple[str, ...] = ()
+    score: float = 0.0
+    findings: tuple[Finding, ...] = ()
+    question: DataError | None = None
+    dropped: Sequence[str] = ()
+    usual_layout: tuple[str, ...] = ()
+    are_domains_owners: bool = True
+    huggingface: Data | None = None
+
+    @property
+    def is_folder(self) -> bool:
+        """Whether it reads the images in a folder, and not those that a table lists."""
+        return not (self.recipe.file or self.huggingface)
+
+    @property
+    def layout(self) -> tuple[str, ...]:
+        """The patterns that its paths follow."""
+        return self.recipe.layout or self.usual_layout
+
+    def with_recipe(self, **changes: Any) -> Self:
+        """The reading with other attributes of its recipe."""
+        return replace(self, recipe=replace(self.recipe, **changes))
+
+    def with_findings(self, *findings: Finding) -> Self:
+        """The reading with further findings."""
+        return replace(self, findings=(*self.findings, *findings))
+
+
+@dataclass(frozen=True)
+class Choices:
+    """What the user has decided. roles: the names of the fields for each role.
+
+    The others mean the same as the parameters of the data sets `folder` and `csv`.
+    """
+
+    layout: tuple[str, ...] = ()
+    exclude: tuple[str, ...] = ()
+    columns: Mapping[str, str | None] = field(default_factory=dict)
+    root: Path | None = None
+    encoding: str | None = None
+    classes: Mapping[str, str] = field(default_factory=dict)
+    roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    unknown_labels: Meanings = field(default_factory=dict)
+
+    @property
+    def names_classes(self) -> bool:
+        """Whether the user has said where the classes are."""
+        in_layout = "class" in placeholders_in(*self.layout)
+        return in_layout or "class" in self.roles or bool(self.columns.keys() & TARGETS)
+
+    @property
+    def names_split(self) -> bool:
+        """Whether the user has said where the split is, or that there is none."""
+        return bool(self.roles.keys() & {"split", *PARTS})
+
+    @classmethod
+    def checked(
+        cls,
+        layout: str | Sequence[str],
+        exclude: str | Sequence[str],
+        columns: Mapping[str, str | int | None] | None,
+        root: str | Path | None,
+        encoding: str | None,
+        *,
+        classes: Mapping[str, str] | None = None,
+        roles: RoleNames | None = None,
+        unknown: str | Mapping[str, str] | None = None,
+    ) -> Self:
+        """The choices as users give them. Raises ConfigError."""
+        layout, exclude = ((texts,) if isinstance(texts, str) else tuple(texts) for texts in (layout, exclude))
+        columns = columns or {}
+        if wrong := sorted(columns.keys() - set(COLUMNS)):
+            raise ConfigError(f"no column has the role {wrong[0]!r}", hint=suggestion(wrong[0], COLUMNS))
+        try:
+            check_layout(layout)
+            Exclusions(exclude)
+            encoding = encoding and text_encoding(encoding)
+            meanings = parse_meanings(unknown)
+        except ValueError as e:
+            raise ConfigError(str(e)) from None
+        names = {role: None if name is None else str(name) for role, name in columns.items()}
+        folder = Path(os.path.abspath(os.path.expanduser(root))) if root else None
+        fields = _checked_roles(roles or {}, names)
+        return cls(layout, exclude, names, folder, encoding, dict(classes or {}), fields, meanings)
+
+
+def _checked_roles(roles: RoleNames, columns: Mapping[str, str | None]) -> dict[str, tuple[str, ...]]:
+    """Raises ConfigError."""
+    found = {}
+    for role, names in roles.items():
+        if role not in ROLES:
+            raise ConfigError(f"there is no role {role!r}", hint=f"the roles are {', '.join(ROLES)}")
+        if twice := columns.keys() & (
+            TARGETS if role == "class" else [COLUMN_OF.get(role, "split" if role in PARTS else "")]
+        ):
+            raise ConfigError(f"the role {role} and the column {min(twice)} say the same", hint="give only one of them")
+        found[role] = tuple(filter(None, [names] if isinstance(names, str) else names or ()))
+        if role in PARTS and (roles.get("split") or not found[role]):
+            raise ConfigError(
+                f"the role {role} needs a field, and replaces the role split",
+                hint=f"write only --role {role}=FIELD=VALUE",
+            )
+    if found.get("class") == ():
+        raise ConfigError("the role class needs a field", hint="write --role class=folder1, for example")
+    return found

@@ -1,0 +1,96 @@
+"""Proposes the experiment of a coordinator, who sees no images: a YAML text with comments."""
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import yaml
+
+from quorate.discovery.show import new_experiment
+from quorate.infra.formats.yaml_files import Document
+from quorate.models._recommended import SIGLIP
+from quorate.orchestrator.experiment.capacity import too_large_to_unmask
+from quorate.orchestrator.experiment.estimate import SIGLIP_TOWER, Shapes, Tower
+from quorate.orchestrator.experiment.loader import parse_experiment, plan
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.objective import Objective
+
+MASKS_FROM = 3
+"""Of a sum of two, each site could work out the other's update."""
+
+VERSIONS, VERSIONS_WITH_FOLDS = 20, 12
+"""What releases up to 0.15 wrote. Programs may import them."""
+
+OTHER_PARAMS = new_experiment.OTHER_PARAMS
+
+PER_IMAGE = ("logistic", "clipped_logistic")
+"""The methods that allow privacy per image."""
+PRIVACY = "\n# privacy: {epsilon: 3, unit: image}  # limits what the sums show of one image, at a cost in accuracy"
+EACH_COUNTS = "\n  min_updates: 1  # wait for a slow site"
+
+TOO_LARGE = "with {} classes, masked updates would be too large for the key holder"
+FEWER_CANDIDATES = ("{priors: [0.5]}", "{priors: [0.5], penalties: [0.03], whitened_penalties: []}")
+"""Parameters of `logistic` with 5 and 1 of its 15 candidates."""
+
+TEXT = """\
+# `quorate check --verbose` shows all other settings with their defaults.
+name: {name}
+sites: {sites}
+model:
+  backbone: {backbone}{inner_blocks}
+  # classes: [CLASS, CLASS]  # then a site with another class cannot take part
+{method}
+secure_aggregation: {masks}  # with masks the coordinator sees only sums over several sites{privacy}
+rounds:  # each round asks all sites, and quorum and floor follow their number
+{ending}{min_updates}
+{evaluate}"""
+
+
+def joint_experiment(
+    name: str,
+    sites: Sequence[str],
+    backbone: str | None,
+    *,
+    masks: bool,
+    classes: int = 0,
+    method: str = "logistic",
+    objective: Objective = "single_label",
+) -> tuple[str, Experiment]:
+    """The text and its experiment. backbone: a bundled one or one on the hub; by default that for photographs.
+
+    masks: with an invited key holder. classes, objective: as the sites have announced them. Raises ConfigError.
+    """
+    parts = {
+        "name": json.dumps(name),
+        "sites": json.dumps(list(sites)),
+        "masks": json.dumps(masks),
+        "privacy": PRIVACY if method in PER_IMAGE and objective == "single_label" else "",
+        "min_updates": "" if method == "logistic" else EACH_COUNTS,
+        **new_experiment.training_texts(method, backbone or SIGLIP, classes, objective=objective, owners=len(sites)),
+    }
+    for text in _ever_smaller(parts, classes):
+        experiment = parse_experiment(Document(yaml.safe_load(text), name), Path())
+        if not (masks and method == "logistic") or _fits_key_holder(experiment, classes):
+            return text, experiment
+    raise ConfigError(TOO_LARGE.format(f"{classes:,}"), hint="let it serve a port with `quorate key-holder serve`")
+
+
+def _ever_smaller(parts: dict[str, str], classes: int) -> Iterator[str]:
+    """The text as it is, then without inner blocks, and then with fewer and fewer candidates."""
+    yield TEXT.format(**parts)
+    why = TOO_LARGE.format(f"{classes:,}")
+    if parts["inner_blocks"]:
+        parts = parts | {"inner_blocks": f"\n  inner_blocks: false  # {why}"}
+        yield TEXT.format(**parts)
+    for params in FEWER_CANDIDATES:
+        method = f"method:\n  name: logistic\n  # fewer candidates: {why}\n  params: {params}"
+        yield TEXT.format(**parts | {"method": re.sub("(?m)^method: .*", method, parts["method"])})
+
+
+def _fits_key_holder(experiment: Experiment, classes: int) -> bool:
+    """Whether the first update does. Folds do not count, because a run drops those that are too large."""
+    planned = plan(experiment.with_all_labels(False))
+    tower = SIGLIP_TOWER if planned.backbone.is_slow else Tower.of(planned)
+    return not too_large_to_unmask(planned, Shapes.for_classes(planned, classes, tower), "site:")

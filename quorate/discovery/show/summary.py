@@ -1,0 +1,73 @@
+"""What `quorate init` says about the data that it has found."""
+
+import os
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from quorate.data.findings import Finding
+from quorate.data.splitting.owners import Owners
+from quorate.data.train_test_split import PARTS
+from quorate.discovery.check.trial import Trial
+from quorate.discovery.show.origins import MOST_OWNERS, Origins, class_counts
+from quorate.infra.terminal.formatting import counted, listed, plain
+
+
+def reading_lines(trial: Trial, findings: Iterable[Finding], root: Path) -> list[str]:
+    """Say where each role came from, and then the findings. Paths begin at the current folder, or else at the root."""
+    lines = [*_found(trial), *(finding.line(has_options=True) for finding in findings)]
+    lines = [plain(line.replace(f"{os.getcwd()}{os.sep}", "")) for line in lines]
+    return [line.replace(f" {root}{os.sep}", f" {root.name}{os.sep}") for line in lines]
+
+
+def _found(trial: Trial) -> Iterator[str]:
+    images, recipe = trial.images, trial.reading.recipe
+    origins = Origins(images, trial.data, replace(recipe, layout=trial.reading.layout))
+    layout = " and ".join(recipe.layout)
+    has_labels = recipe.flags or recipe.main_column(recipe.target)
+    how = [f"{'labels' if has_labels else 'roles'} from {recipe.file}"] if recipe.file else []
+    groups = f" in {counted(len(set(images.groups) - {''}), 'group')}" if images.groups else ""
+    yield ", ".join([f"{counted(len(images), 'image')}{groups}", *how, *([f"layout {layout}"] if layout else [])])
+    if images.classes:
+        yield f"{counted(len(images.classes), 'class')}: {class_counts(images)}; from {origins.of_classes}"
+        if images.objective == "multi_label":
+            several, without = sum(len(own) > 1 for own in images.texts), images.texts.count(())
+            none = "no known one" if images.unknown else "none"
+            yield f"an image may have several labels: {several:,} have more than one, and {without:,} have {none}"
+    else:
+        yield f"captions from {origins.of_classes}"
+    sizes = [f"{name} ({len(owner.images):,})" for name, owner in trial.owners.clients.items()]
+    source = (
+        f"from {origins.of_owners}"
+        if origins.of_owners and len(sizes) > 1 and not trial.has_simulated_owners
+        else trial.note
+    )
+    yield f"{counted(len(sizes), 'owner')}: {listed(sizes, MOST_OWNERS)}; {source}"
+    yield from () if trial.has_simulated_owners or len(sizes) < 2 else _respelled(trial.owners)
+    if trial.owners.held_out:
+        yield f"only tested on: {listed(list(trial.owners.held_out))}"
+    yield from origins.domains()
+    yield origins.groups()
+    yield (
+        f"split from {origins.of_split}{_parts(trial)}" if origins.of_split else "no split is given: Quorate makes one"
+    )
+    yield from origins.joins()
+
+
+def _respelled(owners: Owners) -> list[str]:
+    """A line on the owners whose names in the data have letters that a run's names cannot have."""
+    names = {name: (owner.images.clients or owner.images.domains)[0] for name, owner in owners.clients.items()}
+    pairs = [f"{name} is {own}" for name, own in names.items() if not own.isascii()]
+    return [f"owners get names in ASCII: {listed(pairs, MOST_OWNERS)}"] if pairs else []
+
+
+def _parts(trial: Trial) -> str:
+    """Count the images of each part. Added validation images count after the groups were kept together."""
+    sizes = Counter(trial.images.parts)
+    if trial.images.is_val_added:
+        val = sum(len(owner.parts.val) for owner in trial.owners.clients.values())
+        sizes["train"], sizes["val"] = sizes["train"] + sizes["val"] - val, val
+    counts = [f"{part} ({sizes[part]:,})" for part in PARTS if sizes[part]]
+    given = f"; val is part of the {sizes['train'] + sizes['val']:,} given for training" * trial.images.is_val_added
+    return f": {', '.join(counts)}{given}" if counts else ""

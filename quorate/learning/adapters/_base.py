@@ -1,0 +1,30 @@
+"""What an adapter must have, and what it may have."""
+
+from abc import abstractmethod
+from typing import Protocol
+
+import torch
+from torch import nn
+
+from quorate.learning.setting import Setting
+from quorate.learning.training import Recipe
+
+
+class Adapter(Protocol):
+    """Builds a trainable model on top of a frozen CLIP."""
+
+    cached: bool = True
+    """Whether the model takes cached features. False if it takes images."""
+    learns_words: bool = False
+    """Whether the model learns a prompt, which needs a backbone with a text tower."""
+
+    @abstractmethod
+    def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
+        """The model, with initial values from the generator.
+
+        It takes raw features float32 (B, D), or preprocessed images (B, 3, H, W), and returns logits (B, K).
+        """
+
+    def recipe(self, asked: Recipe, setting: Setting) -> Recipe:
+        """How this model is trained, if the experiment asks for `asked`."""
+        return asked

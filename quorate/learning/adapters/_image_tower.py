@@ -1,0 +1,85 @@
+"""The common base of adapters that change the weights of CLIP's image tower.
+
+The tower is shared: it is neither copied nor sent, and stays in evaluation mode on the backbone's device. The model
+itself may be elsewhere: its parameters and images are then copied to the tower in each step.
+"""
+
+import copy
+from abc import abstractmethod
+from collections.abc import Callable
+from contextlib import nullcontext
+from typing import Literal
+
+import torch
+from torch import nn
+from torch.func import functional_call
+
+from quorate.compute.device import bf16, repeatable_attention
+from quorate.compute.tensors import Tensors, on_device
+from quorate.learning.readout import Cosine
+from quorate.learning.setting import Setting
+from quorate.schemas.errors import ConfigError
+
+Precision = Literal["fp32", "bf16"]
+
+
+def image_tower(setting: Setting) -> nn.Module:
+    """The image tower of the run's backbone. Raises ConfigError if it cannot be trained."""
+    if setting.vision is None:
+        raise ConfigError("the image tower of this backbone cannot be trained")
+    return setting.vision.image_tower()
+
+
+def parameter_name(name: str) -> str:
+    """The name of a weight of the tower without dots, which torch does not allow in names of parameters."""
+    return name.replace(".", "-")
+
+
+class TowerModel(nn.Module):
+    """logits = scale * cos(tower(x; weights), class text), with weights that a subclass makes of its parameters."""
+
+    def __init__(self, tower: nn.Module, texts: torch.Tensor, scale: float, precision: Precision = "fp32") -> None:
+        super().__init__()
+        self.precision = precision
+        self.readout = Cosine(texts, scale)
+        self.tower: Callable[[], nn.Module] = lambda: tower  # not a submodule, so that copies of this model share it
+
+    @abstractmethod
+    def weights(self) -> Tensors:
+        """The changed weights by their names in the tower. Gradients reach the parameters."""
+
+    def trained_weights(self, device: torch.device) -> Tensors:
+        """The same on the tower's device, for a pass whose gradients are needed."""
+        return on_device(self.weights(), device)
+
+    def forward(self, x: torch.Tensor) -> torch.Tensor:
+        """Preprocessed images (B, 3, H, W) -> logits (B, K)."""
+        tower = self.tower()
+        device = next((p.device for p in tower.parameters()), x.device)
+        weights = self.trained_weights(device) if torch.is_grad_enabled() else on_device(self.weights(), device)
+        with repeatable_attention(device), bf16(device) if self.precision == "bf16" else nullcontext():
+            features = self.features(x.to(device), weights)
+        return self.readout(features.float().to(x.device))
+
+    def features(self, x: torch.Tensor, weights: Tensors) -> torch.Tensor:
+        """The output of the tower with these weights, (B, D). Everything is on the tower's device."""
+        features: torch.Tensor = functional_call(self.tower(), weights, (x,))
+        return features
+
+    @torch.no_grad()
+    def settled(self) -> nn.Module:
+        """The trained model with its own copy of the tower, for predictions."""
+        tower = copy.deepcopy(self.tower()).cpu().eval()
+        tower.load_state_dict({name: t.detach() for name, t in self.weights().items()}, strict=False)
+        return nn.Sequential(tower, self.readout)
+
+
+def matrices(tower: nn.Module) -> Tensors:
+    """The weights of linear layers, attention projections and ungrouped convolutions, by name."""
+    weights: Tensors = {}
+    for prefix, module in tower.named_modules():
+        if isinstance(module, nn.MultiheadAttention) and module.in_proj_weight is not None:
+            weights[f"{prefix}.in_proj_weight".lstrip(".")] = module.in_proj_weight
+        elif isinstance(module, nn.Linear) or (isinstance(module, nn.Conv2d) and module.groups == 1):
+            weights[f"{prefix}.weight".lstrip(".")] = module.weight
+    return weights

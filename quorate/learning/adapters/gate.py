@@ -1,0 +1,66 @@
+"""FedCLIP's attention gate on the image feature."""
+
+import torch
+from torch import nn
+
+from quorate.learning.layers import random_linear
+from quorate.learning.readout import Cosine
+from quorate.learning.setting import Setting
+from quorate.learning.training import Recipe
+from quorate.schemas.base import Frozen, Plugin
+
+WIDTH = 256
+"""The length of features up to which a gate takes the whole learning rate."""
+
+
+class AttentionGate(nn.Module):
+    """FedCLIP's adapter (arXiv 2302.13485): a = softmax(W2 tanh(W1 f + b1) + b2), then the cosine of a * f.
+
+    hidden is W1, b1 and gate is W2, b2. They start from U(-1/sqrt(D), 1/sqrt(D)), so a is nearly uniform. Because a * f
+    is normalised, the untrained model is nearly zero-shot.
+    """
+
+    def __init__(self, texts: torch.Tensor, scale: float, generator: torch.Generator) -> None:
+        super().__init__()
+        dim = texts.shape[1]
+        self.hidden, self.gate = random_linear(dim, dim, generator), random_linear(dim, dim, generator)
+        self.readout = Cosine(texts, scale)
+
+    def attention(self, x: torch.Tensor) -> torch.Tensor:
+        """Raw features (B, D) -> a (B, D), positive, rows sum to 1. Normalised features would be too small for tanh."""
+        return torch.softmax(self.gate(torch.tanh(self.hidden(x))), dim=1)
+
+    def forward(self, x: torch.Tensor) -> torch.Tensor:
+        """Features (B, D) -> logits (B, K)."""
+        return self.readout(self.attention(x) * x)
+
+    def from_hidden(self, x: torch.Tensor, outputs: torch.Tensor) -> torch.Tensor:
+        """As `forward`, if the first layer has these outputs."""
+        return self.readout(torch.softmax(self.gate(torch.tanh(outputs)), dim=1) * x)
+
+
+def for_gate(recipe: Recipe, setting: Setting) -> Recipe:
+    """The recipe on centred features, with a lower learning rate for longer ones.
+
+    Adam moves every weight by about the learning rate, so the outputs of a wider layer move further.
+    """
+    return recipe.conditioned(lr=recipe.lr * min(1, WIDTH / setting.dim), cautious=False)
+
+
+class Gate(Plugin):
+    """A positive gate on the feature: two D x D layers and a softmax weight its numbers. Nearly zero-shot at first."""
+
+    paper = (
+        "Lu et al., FedCLIP: Fast Generalization and Personalization for CLIP in Federated Learning, arXiv 2302.13485"
+    )
+
+    class Params(Frozen):
+        """No parameters."""
+
+    def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
+        """The model, with 2 (D^2 + D) parameters."""
+        return AttentionGate(setting.texts, setting.scale, generator)
+
+    def recipe(self, asked: Recipe, setting: Setting) -> Recipe:
+        """With `auto_steps`, the features are centred, and the learning rate follows their length."""
+        return for_gate(asked, setting) if asked.is_automatic(setting.experiment) else asked

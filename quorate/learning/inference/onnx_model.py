@@ -1,0 +1,110 @@
+"""Writes a classifier with its image tower as an ONNX model, and checks the file with onnxruntime."""
+
+import logging
+import warnings
+from collections.abc import Iterator
+from contextlib import contextmanager
+from importlib.util import find_spec
+from pathlib import Path
+
+import torch
+from PIL import Image
+from torch import nn
+
+from quorate.data.shapes import generator
+from quorate.data.shapes.styles import PAINTERS
+from quorate.data.shapes.things import THINGS
+from quorate.learning.inference.classifier import Classifier
+from quorate.models import _export
+from quorate.models._weights import one_line
+from quorate.schemas.errors import ConfigError
+
+LIBRARIES = ("onnx", "onnxscript", "onnxruntime")
+OPSET = 18
+
+TOLERANCE = 5e-3
+"""The largest difference of a probability. Features are rounded to half precision, which onnxruntime may skip."""
+
+
+class _WholeModel(nn.Module):
+    """Preprocessed images -> the probabilities, and then each flag of the model, unless a single output is wanted."""
+
+    def __init__(self, classifier: Classifier, *, single_output: bool) -> None:
+        super().__init__()
+        self.adapter, self.flags = classifier.module.cpu(), None if single_output else classifier._flags
+        backbone = classifier.features.backbone
+        self.encoder = _export.ImageEncoder(backbone, classifier._blocks) if self.adapter.cached else nn.Identity()
+
+    def forward(self, images: torch.Tensor) -> tuple[torch.Tensor, ...]:
+        x = self.encoder(images)
+        probabilities = self.adapter(x)
+        flags = {} if self.flags is None else self.flags(x, probabilities)
+        return probabilities, *flags.values()
+
+
+def require_libraries() -> None:
+    """Raises ConfigError if a library for ONNX is missing."""
+    if missing := [name for name in LIBRARIES if find_spec(name) is None]:
+        raise ConfigError(f"the ONNX export needs {', '.join(missing)}", hint=f"pip install {' '.join(missing)}")
+
+
+def write(classifier: Classifier, path: Path, *, single_output: bool = False) -> float:
+    """Write the model from preprocessed images to probabilities and flags. Returns its largest difference from torch.
+
+    single_output: leave out the flags. Raises ConfigError if it cannot be exported or computes something else; OSError.
+    """
+    backbone, model = classifier.features.backbone, _WholeModel(classifier, single_output=single_output).eval()
+    first = "embeddings" if classifier.module.objective == "captions" else "probabilities"
+    drawn = (generator.image(0, style, thing, 0) for style, thing in zip(PAINTERS, THINGS, strict=False))
+    images = torch.stack([backbone.preprocess(Image.fromarray(pixels)) for pixels in drawn])
+    try:
+        _save(model, images[:2], [first] if single_output else [first, *classifier._flags.names], path)
+        difference = _difference(model, images, path)
+    except OSError:
+        raise
+    except Exception as e:  # torch and onnxruntime raise dozens of kinds
+        message = f"cannot export method {classifier.facts.method.name} to ONNX: {one_line(e.__cause__ or e)}"
+        raise ConfigError(message, hint="try pip install --upgrade torch onnxscript, or export without ONNX") from e
+    if not difference <= TOLERANCE:
+        message = f"the ONNX model differs from torch by {difference:.2g}, and {TOLERANCE} is allowed"
+        raise ConfigError(message, hint="export without ONNX")
+    return difference
+
+
+def _save(model: nn.Module, images: torch.Tensor, outputs: list[str], path: Path) -> None:
+    from onnx_ir.passes.common import ClearMetadataAndDocStringPass  # noqa: PLC0415
+
+    with _quiet():
+        program = torch.onnx.export(
+            model, (images,), input_names=["images"], output_names=outputs, dynamic_shapes=({0: "batch"},),
+            opset_version=OPSET, dynamo=True, verbose=False,
+        )  # fmt: skip
+        if program is None:
+            raise RuntimeError("torch returned no model")
+        ClearMetadataAndDocStringPass()(program.model)  # stack traces, with paths of this machine
+        program.save(path)
+
+
+@torch.no_grad()
+def _difference(model: nn.Module, images: torch.Tensor, path: Path) -> float:
+    """Compares batches of other sizes than the exported one. Embeddings count relative to their largest value."""
+    import onnxruntime  # noqa: PLC0415
+
+    session = onnxruntime.InferenceSession(path, providers=["CPUExecutionProvider"])
+    found = [torch.from_numpy(session.run(None, {"images": x.numpy()})[0]) for x in (images[:1], images[1:])]
+    expected = model(images)[0]
+    return float((torch.cat(found) - expected).abs().max() / expected.abs().max().clamp(min=1))
+
+
+@contextmanager
+def _quiet() -> Iterator[None]:
+    """The exporter warns about its own internals, which users cannot change."""
+    levels = {logger: logger.level for logger in map(logging.getLogger, ("torch.onnx", "onnxscript", "onnx_ir"))}
+    for logger in levels:
+        logger.setLevel(logging.ERROR)
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            yield
+    finally:
+        for logger, level in levels.items():
+            logger.setLevel(level)

@@ -1,0 +1,283 @@
+"""Penalised logistic regression by ADMM on sums: the client's step and the server's fit.
+
+Each image has a row z = (f / |f|, 1) and target logits t. The server fits the head to the targets by ridge regression,
+for which the sums Z^T Z and Z^T T suffice. A client then moves the targets of its images by a proximal step of the
+cross-entropy. This is ADMM in its Douglas-Rachford form, and its fixed point is the penalised logistic regression.
+
+A feature may have several parts. Each part then has its own row, head and targets, and the logits are the mean over the
+parts. The fixed point is still the regression on the whole feature, but the server needs Z^T Z only within each part.
+With seven parts that is a seventh of the bytes, and a fiftieth of the work to solve. Boyd et al. call this splitting
+across features (Distributed Optimization and Statistical Learning via ADMM, section 8.3).
+
+With cross-validation, all models of `folds` share Z^T Z. An image that a model leaves out has no loss there, so
+its targets only follow that model's logits, and its label has no effect. The same holds for a label that is unknown.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import product
+from typing import TypeVar
+
+import torch
+from torch.nn import functional
+
+from quorate.compute.lasting_threads import side_by_side
+from quorate.compute.tensors import Tensors
+from quorate.data.encoding.half_features import CHUNK, dense, parts_of
+from quorate.data.encoding.lazy_images import select
+from quorate.learning.linear import losses
+from quorate.learning.linear.folds import learns, votes
+from quorate.learning.method import Examples
+
+PRODUCTS, TARGETS, CANDIDATES, SCORES = "products", "targets", "candidates", "scores"
+"""Tensors of each part: the sum Z^T T, the targets (N, C, K), and the heads (K, C, D + 1) with the bias last. SCORES
+are the summed Brier scores of the C candidates."""
+
+RELAXATION = 1.6
+"""The length of a step. ADMM converges for any below 2."""
+
+BIAS_PENALTY = 0.1
+"""On the logits of the average image. It keeps a class without training images possible."""
+
+MIN_VARIANCE = 1e-4
+ROUNDING = 1.2e-7
+"""How far float32 can move an eigenvalue of Z^T Z, per image. With a smaller penalty the steps could diverge."""
+
+VARIANCE_FLOOR = 0.1
+"""What is added to the variance of a number before it is standardised, as a share of the mean variance."""
+
+T = TypeVar("T")
+
+Parts = Sequence[torch.Tensor]
+"""One tensor for each part of the feature."""
+
+
+@dataclass(frozen=True)
+class Penalty:
+    """plain: on the squared weights, times the features' total variance. whitened: on the variance of the logits."""
+
+    plain: float = 3e-5
+    whitened: float = 0.0
+
+    @property
+    def rho(self) -> float:
+        """ADMM's weight, which only affects its speed. With these values 20 rounds suffice."""
+        return 0.04 if self.whitened else float(0.1 * self.plain**0.3)
+
+    def matrix(self, gram: torch.Tensor, *, standardised: bool = False) -> torch.Tensor:
+        """The P of the penalty w P w, (D + 1, D + 1), which leaves the bias free.
+
+        standardised: the plain penalty acts as if each number of the feature had the same variance.
+        """
+        images = gram[-1, -1]
+        mean = gram[-1, :-1] / images
+        covariance = gram[:-1, :-1] / images - torch.outer(mean, mean)
+        variance = covariance.trace().clamp(min=MIN_VARIANCE)
+        if standardised:
+            variance = len(mean) * covariance.diagonal().clamp(min=0) + VARIANCE_FLOOR * variance
+        ridge = self.plain * variance + self.rho * ROUNDING * images
+        return functional.pad(self.whitened * covariance + torch.diag(ridge.expand(len(mean))), (0, 1, 0, 1))
+
+
+class Regression:
+    """Fits one part's head to any targets: the W with the least rho |Z W - T|^2 + penalty(W - prior W0).
+
+    It keeps a factored matrix for each penalty. gram: Z^T Z. start: W0, (K, D + 1). With several models, K is the
+    number of classes times that of models. step: divides rho; the clients must multiply their loss by it.
+    """
+
+    def __init__(
+        self, gram: torch.Tensor, start: torch.Tensor, penalties: Sequence[Penalty],
+        *, standardised: bool, step: float = 1.0,
+    ) -> None:  # fmt: skip
+        self.gram, self.start, self.step, self._systems = gram, start, step, []
+        mean = gram[-1] / gram[-1, -1]
+        for penalty in penalties:
+            rho, pull = penalty.rho / step, penalty.matrix(gram, standardised=standardised)
+            matrix = rho * gram + pull + BIAS_PENALTY * torch.outer(mean, mean)
+            self._systems.append((rho, start @ pull, torch.linalg.lu_factor_ex(matrix)))
+
+    def heads(self, products: torch.Tensor, priors: Sequence[float]) -> torch.Tensor:
+        """The W of each pair of a penalty and a prior, from its Z^T T. Both are (K, C, D + 1)."""
+        heads, weights = [], torch.tensor(priors, dtype=torch.float64)
+        for (rho, pulled, factors), some in zip(self._systems, torch.split(products, len(priors), 1), strict=True):
+            wanted = rho * some + weights[:, None] * pulled[:, None]
+            heads.append(
+                torch.linalg.lu_solve(factors.LU, factors.pivots, wanted.flatten(0, 1).T).T.reshape(wanted.shape)
+            )
+        return torch.cat(heads, dim=1)
+
+
+@dataclass(frozen=True)
+class Solver:
+    """Trains a candidate for each pair of a penalty and a weight of the prior, on the first parts of the features.
+
+    widths: of these parts. The first is the embedding; the others are standardised. prefix: of its tensors' names.
+    regressions: the last ones that it made, which only save time. The moments change only when a new client counts.
+    models: how often it trains all candidates, which then follow each other model by model (see `folds`).
+    """
+
+    penalties: tuple[Penalty, ...]
+    priors: tuple[float, ...]
+    widths: tuple[int, ...]
+    prefix: str = ""
+    regressions: dict[str, Regression] = field(default_factory=dict, compare=False)
+    models: int = 1
+
+    @property
+    def grid(self) -> list[tuple[Penalty, float]]:
+        """The penalty and the prior of each candidate of one model."""
+        return list(product(self.penalties, self.priors))
+
+    @property
+    def count(self) -> int:
+        """The candidates of all models."""
+        return self.models * len(self.grid)
+
+    @property
+    def scores(self) -> str:
+        """The name of its scores."""
+        return self.prefix + SCORES
+
+    def names(self, kind: str) -> list[str]:
+        """The name of each part's tensor of one kind, e.g. `inner_blocks.0.targets`."""
+        return [f"{self.prefix}{part}.{kind}" for part in range(len(self.widths))] if self.prefix else [kind]
+
+    def shapes(self, classes: int) -> list[tuple[int, int, int]]:
+        """Of each part's heads and products."""
+        return [(classes, self.count, width + 1) for width in self.widths]
+
+    def first_heads(self, start: Parts) -> Parts:
+        """The candidates of version 0: each is its prior. start: as for `Regression`; priors are its multiples."""
+        heads = (torch.stack([prior * head for _, prior in self.grid], dim=1) for head in start)
+        return [head.view(-1, self.count, head.shape[2]) for head in heads]
+
+    def advance(
+        self, heads: Parts, examples: Examples, places: torch.Tensor, weights: torch.Tensor, kept: Tensors,
+        *, folds: torch.Tensor | None = None,
+    ) -> tuple[Tensors, Tensors]:  # fmt: skip
+        """Move the targets of some images one step. Returns the change of the products, and all targets.
+
+        places: of these images among the targets. weights: of each class in the loss. kept: the targets so far, if any.
+        folds: of the images that have targets. Without them, all models learn from all images.
+        """
+        names, (classes, count, _) = self.names(TARGETS), heads[0].shape
+        old = [kept[name] if kept else heads[0].new_zeros(len(examples), count, classes) for name in names]
+        new, changes = [t.clone() for t in old], [torch.zeros_like(head, dtype=torch.float64) for head in heads]
+
+        def of_chunk(images: Examples, some: torch.Tensor) -> Parts:
+            rows, before = _rows(images.x, self.widths), torch.stack([t[some] for t in old])
+            logits, own_folds = _logits(rows, heads), None if folds is None else folds[some]
+            after = self._step(before if kept else logits, logits, images.y, weights, own_folds)
+            for targets, own in zip(new, after, strict=True):
+                targets.index_copy_(0, some, own)
+            steps = (one.double() - other.double() for one, other in zip(after, before, strict=True))
+            return [torch.einsum("nck,nd->kcd", step, z.double()) for step, z in zip(steps, rows, strict=True)]
+
+        pairs = zip(_split(examples), torch.split(places, CHUNK), strict=True)
+        for of_parts in _computed((partial(of_chunk, *pair) for pair in pairs), weights.device):
+            for change, more in zip(changes, of_parts, strict=True):
+                change.add_(more)
+        sent = dict(zip(self.names(PRODUCTS), (change.float().contiguous() for change in changes), strict=True))
+        return sent, dict(zip(names, new, strict=True))
+
+    def brier_scores(
+        self, heads: Parts, examples: Examples, weights: torch.Tensor, folds: torch.Tensor | None = None
+    ) -> torch.Tensor:
+        """For each candidate, the weighted sum of the squared errors of its probabilities.
+
+        With the folds of the images, the sums are for each choice of `folds.votes` in place of each model.
+        """
+        logits = torch.cat([_logits(rows, heads).mean(dim=0) for rows, _ in chunks(examples, self.widths)])
+        errors, of_images = losses.brier_errors(logits, examples.y, weights)
+        if folds is not None:
+            errors = (votes(folds) @ errors.view(len(folds), self.models, len(self.grid))).flatten(1)
+        return of_images @ errors
+
+    def fit(self, grams: Parts, sums: Tensors, start: Parts, step: float = 1.0) -> Parts:
+        """The candidates that fit the targets best. grams: Z^T Z of each part. start: as for `first_heads`."""
+        pairs = enumerate(self.names(PRODUCTS))
+        return list(side_by_side(partial(self._fit, i, grams[i], sums[name], start[i], step) for i, name in pairs))
+
+    def _fit(self, part: int, gram: torch.Tensor, sums: torch.Tensor, start: torch.Tensor, step: float) -> torch.Tensor:
+        name = self.names(PRODUCTS)[part]
+        known = self.regressions.get(name)
+        if not (known and known.step == step and known.gram.equal(gram) and known.start.equal(start)):
+            known = self.regressions[name] = Regression(gram, start, self.penalties, standardised=part > 0, step=step)
+        return known.heads(sums.reshape(-1, len(self.grid), len(gram)), self.priors).float().reshape(sums.shape)
+
+    def _step(
+        self, targets: torch.Tensor, logits: torch.Tensor, y: torch.Tensor, weights: torch.Tensor,
+        folds: torch.Tensor | None,
+    ) -> torch.Tensor:  # fmt: skip
+        """The next targets (parts, N, C, K). logits: what the server has made of the present ones.
+
+        The loss sees only the mean over the parts, so its proximal step moves all parts by the same amount.
+        """
+        rho = logits.new_tensor([[penalty.rho] for penalty, _ in self.grid * self.models])
+        reflected = 2 * logits - targets
+        mean = reflected.mean(dim=0)
+        moved = losses.proximal_step(mean, y, weights, rho)
+        if folds is not None:
+            moved = torch.where(learns(folds).repeat_interleave(len(self.grid), dim=1)[:, :, None], moved, mean)
+        return targets + RELAXATION * (reflected - mean + moved - logits)
+
+
+def turned(before: Parts, after: Parts, grams: Parts, *, are_labels: bool = False) -> torch.Tensor:
+    """For each candidate, the sine of the angle between its logits of all training images before and after: (C,).
+
+    So neither a common factor of the logits counts, which the temperature undoes, nor a shift of all classes.
+    are_labels: the logits are those of several labels. Each label's mean over the images is then taken out instead.
+    It is large for a rare label, and would hide how the order of the images changes.
+    """
+    products = torch.zeros(before[0].shape[1], 2, 2, dtype=torch.float64)
+    for old, new, gram in zip(before, after, grams, strict=False):
+        heads = torch.stack([old, new]).double()
+        if are_labels:
+            heads[..., -1] -= heads @ gram[-1] / gram[-1, -1]
+        else:
+            heads -= heads.mean(dim=1, keepdim=True)
+        products += torch.einsum("akcd,bkcd->cab", heads @ gram, heads)
+    squared_cosine = products[:, 0, 1].square() / (products[:, 0, 0] * products[:, 1, 1]).clamp(min=1e-30)
+    return (1 - squared_cosine).clamp(min=0).sqrt()
+
+
+def chunks(examples: Examples, widths: Sequence[int]) -> Iterator[tuple[Parts, torch.Tensor]]:
+    """The rows z of each part, and the labels, of CHUNK images at a time."""
+    return ((_rows(images.x, widths), images.y) for images in _split(examples))
+
+
+def second_moments(examples: Examples, widths: Sequence[int]) -> Parts:
+    """The upper triangle of each part's Z^T Z."""
+    grams = [examples.y.new_zeros(width + 1, width + 1, dtype=torch.float64) for width in widths]
+    for rows, _ in chunks(examples, widths):
+        for gram, more in zip(grams, _computed((partial(_gram, z) for z in rows), examples.y.device), strict=True):
+            gram.add_(more)
+    return [gram[tuple(torch.triu_indices(len(gram), len(gram)))].float() for gram in grams]
+
+
+def _gram(z: torch.Tensor) -> torch.Tensor:
+    precise = z.double()
+    return precise.T @ precise
+
+
+def _computed(jobs: Iterable[Callable[[], T]], device: torch.device) -> Iterator[T]:
+    """The results of jobs on a chunk each. A GPU gains nothing from several threads."""
+    return side_by_side(jobs, CHUNK) if device.type == "cpu" else (job() for job in jobs)
+
+
+def _split(examples: Examples) -> Iterator[Examples]:
+    """CHUNK images at a time. HalfFeatures stay that."""
+    for start in range(0, max(1, len(examples)), CHUNK):
+        x, some = examples.x, slice(start, start + CHUNK)
+        yield Examples(x[some] if torch.is_tensor(x) else select(x, torch.arange(len(x))[some]), examples.y[some])
+
+
+def _rows(x: torch.Tensor, widths: Sequence[int]) -> Parts:
+    return [functional.pad(functional.normalize(dense(part), dim=1), (0, 1), value=1.0) for part in parts_of(x, widths)]
+
+
+def _logits(rows: Parts, heads: Parts) -> torch.Tensor:
+    """(parts, N, C, K)."""
+    return torch.stack([torch.einsum("nd,kcd->nck", z, head).contiguous() for z, head in zip(rows, heads, strict=True)])

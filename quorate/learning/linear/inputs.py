@@ -1,0 +1,228 @@
+"""The inputs of an owner's own regression, as its solver uses them. C candidates are solved at once, for K classes."""
+
+import math
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
+from typing import Protocol
+
+import torch
+from torch.nn import functional
+
+from quorate.data.encoding.half_features import Rows, in_chunks, stored_parts
+
+BIAS_INPUT = 1.0
+"""The constant feature whose weight is the bias. Its penalty keeps the scores of absent classes finite."""
+
+VARIANCE_FLOOR = 0.1
+"""What is added to the variance of a statistic before it is standardised, as a share of the mean variance."""
+
+MOST_KEPT = 2**28
+"""Bytes of standardised features that are kept. More are read from their float16 form in each step."""
+
+BLOCK_BYTES = 10**6
+"""Features that are made at a time. Blocks of 1 MiB or more would each get new pages (see `freed_memory`), which
+doubles the time of a fit."""
+
+LARGE_BLOCK = 2048
+"""Images in a block that is kept."""
+
+AXES_FROM, AXES = 512, 256
+"""The preconditioner takes so many principal axes, from so many images."""
+
+
+class Inputs(Protocol):
+    """A matrix X (N, R), whose last column is BIAS_INPUT."""
+
+    def times(self, w: torch.Tensor) -> torch.Tensor:
+        """Return X w: (C, R, K) -> (C, N, K)."""
+
+    def transposed_times(self, errors: torch.Tensor) -> torch.Tensor:
+        """Return X^T errors: (C, N, K) -> (C, R, K)."""
+
+    def preconditioned(self, gradient: torch.Tensor, curvature: float, penalty: torch.Tensor) -> torch.Tensor:
+        """Return about (curvature X^T X + penalty)^-1 gradient. penalty: (C, 1, 1)."""
+
+
+class Orthogonal:
+    """Centred features (N, D) along their principal axes (R - 1, D), so that the columns are orthogonal."""
+
+    def __init__(self, x: torch.Tensor, axes: torch.Tensor) -> None:
+        self._matrix = x @ functional.pad(axes, (0, 0, 0, 1)).T
+        self._matrix[:, -1] = BIAS_INPUT
+        self._energies: torch.Tensor = torch.linalg.vector_norm(self._matrix, dim=0).square()[:, None]
+
+    def times(self, w: torch.Tensor) -> torch.Tensor:
+        """See Inputs."""
+        return _stacked(_as_rows(w) @ self._matrix.T, len(w))
+
+    def transposed_times(self, errors: torch.Tensor) -> torch.Tensor:
+        """See Inputs."""
+        return _stacked(_as_rows(errors) @ self._matrix, len(errors))
+
+    def preconditioned(self, gradient: torch.Tensor, curvature: float, penalty: torch.Tensor) -> torch.Tensor:
+        """See Inputs."""
+        return gradient / (self._energies * curvature + penalty)
+
+
+class _Kept:
+    """Standardised features X (N, D) that memory holds, in blocks."""
+
+    def __init__(self, blocks: Iterable[torch.Tensor]) -> None:
+        self._blocks = list(blocks)
+
+    def every(self, step: int) -> torch.Tensor:
+        """Return about every step-th row."""
+        return torch.cat([x[::step] for x in self._blocks])
+
+    def energies(self, axes: torch.Tensor) -> torch.Tensor:
+        """Return the sum of squares along each axis: (A, D) -> (A,)."""
+        return torch.stack([(x @ axes.T).square().sum(dim=0) for x in self._blocks]).sum(dim=0)
+
+    def scores(self, rows: torch.Tensor) -> torch.Tensor:
+        """Return rows X^T: (A, D) -> (A, N)."""
+        return torch.cat([rows @ x.T for x in self._blocks], dim=1)
+
+    def sums(self, rows: torch.Tensor) -> torch.Tensor:
+        """Return rows X: (A, N) -> (A, D)."""
+        total, sizes = rows.new_zeros(len(rows), self._blocks[0].shape[1]), [len(x) for x in self._blocks]
+        for some, x in zip(torch.split(rows, sizes, dim=1), self._blocks, strict=True):
+            total.addmm_(some, x)
+        return total
+
+
+class _Streamed:
+    """As `_Kept`, for more features than memory should hold in float32.
+
+    It multiplies with the stored numbers, and applies the lengths of the images, the centre and the scale to the small
+    side of each product. Applying them to the features would take three times as long as the product itself.
+    """
+
+    def __init__(self, parts: Sequence[Rows], centre: torch.Tensor, scale: torch.Tensor) -> None:
+        self._parts, self._centre, self._scale = parts, centre, scale
+        self._factors = [_unit_factors(part) for part in parts]
+
+    def every(self, step: int) -> torch.Tensor:
+        """See `_Kept`."""
+        x = functional.normalize(torch.cat([part[::step] for part in self._parts]), dim=1)
+        return x.sub_(self._centre).mul_(self._scale)
+
+    def energies(self, axes: torch.Tensor) -> torch.Tensor:
+        """See `_Kept`."""
+        return self.scores(axes).square_().sum(dim=1)
+
+    def scores(self, rows: torch.Tensor) -> torch.Tensor:
+        """See `_Kept`."""
+        rows = rows * self._scale
+        total = (rows @ -self._centre)[:, None].repeat(1, sum(map(len, self._parts)))
+        for images, columns, x, factors in self._blocks():
+            total[:, images].addcmul_(rows[:, columns] @ x.T, factors)
+        return total
+
+    def sums(self, rows: torch.Tensor) -> torch.Tensor:
+        """See `_Kept`."""
+        total = rows.new_zeros(len(rows), len(self._scale))
+        for images, columns, x, factors in self._blocks():
+            total[:, columns].addmm_(rows[:, images] * factors, x)
+        return (total - rows.sum(dim=1, keepdim=True) * self._centre) * self._scale
+
+    def _blocks(self) -> Iterator[tuple[slice, slice, torch.Tensor, torch.Tensor]]:
+        """Yield the place of each block, its stored numbers, and the factors that make unit features of its rows."""
+        first = 0
+        for part, factors in zip(self._parts, self._factors, strict=True):
+            left = 0
+            for stored, own in zip(stored_parts(part) or [part], factors, strict=True):
+                columns, size = slice(left, left + stored.shape[1]), _block_size(stored)
+                for start, x in zip(range(0, len(part), size), in_chunks(stored, size), strict=True):
+                    yield slice(first + start, first + start + len(x)), columns, x, own[start : start + size]
+                left = columns.stop
+            first += len(part)
+
+
+def _unit_factors(x: Rows) -> torch.Tensor:
+    """Return the factor (P, N) for each stored part of each image, after which the image has length 1."""
+    parts = stored_parts(x) or [x]
+    lengths = torch.empty(len(parts), len(x))
+    for part, own in zip(parts, lengths, strict=True):
+        for block, some in zip(in_chunks(part, _block_size(part)), own.split(_block_size(part)), strict=True):
+            torch.linalg.vector_norm(block, dim=1, out=some)
+    factors = torch.where(lengths > 0, 1 / lengths, 0)
+    return factors / (lengths > 0).sum(dim=0).clamp(min=1).sqrt()
+
+
+def _block_size(x: Rows) -> int:
+    return max(1, BLOCK_BYTES // (4 * x.shape[1]))
+
+
+class Standardised:
+    """The unit features of many images, minus `centre` and times `scale`. Memory need not hold them all.
+
+    parts: their features, one after the other. dim: of the embedding.
+    """
+
+    def __init__(self, parts: Sequence[Rows], dim: int) -> None:
+        parts, self._count = [part for part in parts if len(part)], sum(map(len, parts))
+        blocks = _unit_blocks(parts, _block_size(parts[0]))
+        sums = sum(torch.stack([x.sum(dim=0), x.square().sum(dim=0)]).double() for x in blocks)
+        mean, squares = torch.as_tensor(sums) / self._count
+        self.centre, self.scale = mean.float(), standardising((squares - mean.square()).clamp(min=0).float(), dim)
+        self._matrix: _Kept | _Streamed
+        if 4 * self._count * len(self.scale) <= MOST_KEPT:
+            self._matrix = _Kept(x.sub_(self.centre).mul_(self.scale) for x in _unit_blocks(parts, LARGE_BLOCK))
+        else:
+            self._matrix = _Streamed(parts, self.centre, self.scale)
+        self._axes = axes_of_few(self._matrix.every(math.ceil(self._count / AXES_FROM)))[-AXES:]
+        self._energies = self._matrix.energies(self._axes)
+        total = self._count * (self.scale.square() * (squares - mean.square())).sum()
+        self._other_energy = float((total - self._energies.sum()).clamp(min=0)) / len(self.scale)
+
+    def times(self, w: torch.Tensor) -> torch.Tensor:
+        """See Inputs."""
+        rows = _as_rows(w)
+        return _stacked(self._matrix.scores(rows[:, :-1]) + BIAS_INPUT * rows[:, -1:], len(w))
+
+    def transposed_times(self, errors: torch.Tensor) -> torch.Tensor:
+        """See Inputs."""
+        rows = _as_rows(errors)
+        total = self._matrix.sums(rows)
+        return _stacked(torch.cat([total, BIAS_INPUT * rows.sum(dim=1, keepdim=True)], dim=1), len(errors))
+
+    def preconditioned(self, gradient: torch.Tensor, curvature: float, penalty: torch.Tensor) -> torch.Tensor:
+        """See Inputs. Beside the principal axes, it takes all directions to vary equally."""
+        weights, bias = gradient[:, :-1], gradient[:, -1:] / (self._count * BIAS_INPUT**2 * curvature + penalty)
+        elsewhere = 1 / (self._other_energy * curvature + penalty)
+        along = _stacked(_as_rows(weights) @ self._axes.T, len(weights))
+        along *= 1 / (self._energies[:, None] * curvature + penalty) - elsewhere
+        return torch.cat([elsewhere * weights + _stacked(_as_rows(along) @ self._axes, len(along)), bias], dim=1)
+
+
+def _unit_blocks(parts: Sequence[Rows], size: int) -> Iterator[torch.Tensor]:
+    return (functional.normalize(x, dim=1) for x in chain(*(in_chunks(part, size) for part in parts)))
+
+
+def standardising(variances: torch.Tensor, dim: int) -> torch.Tensor:
+    """Return a factor for each number of a feature, after which their variances add up to about 1.
+
+    dim: of the embedding, which is scaled as a whole.
+    """
+    embedding, statistics = variances[:dim], variances[dim:]
+    variances = torch.cat([embedding.mean().expand(dim), statistics + VARIANCE_FLOOR * statistics.mean()])
+    return (len(variances) * variances).clamp(min=1e-4).rsqrt()
+
+
+def axes_of_few(x: torch.Tensor) -> torch.Tensor:
+    """Return the principal axes of fewer images than features: (N, D) -> at most N orthonormal rows, the main last."""
+    x = x.double()
+    values, vectors = torch.linalg.eigh(x @ x.T)
+    kept = values > 1e-8
+    axes: torch.Tensor = (vectors[:, kept] / values[kept].sqrt()).T @ x
+    return axes.float()
+
+
+def _as_rows(stack: torch.Tensor) -> torch.Tensor:
+    """(C, A, K) -> (C * K, A). One product with these is many times as fast as a narrow one for each candidate."""
+    return stack.mT.flatten(0, 1).contiguous()
+
+
+def _stacked(rows: torch.Tensor, candidates: int) -> torch.Tensor:
+    """The reverse of `_as_rows`."""
+    return rows.view(candidates, -1, rows.shape[1]).mT.contiguous()

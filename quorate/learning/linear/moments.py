@@ -1,0 +1,75 @@
+"""The sums that an owner of `logistic` sends only once: second moments, numbers of images, and sketches."""
+
+from collections.abc import Sequence
+
+import torch
+
+from quorate.compute.tensors import Tensors
+from quorate.data.encoding.lazy_images import select
+from quorate.learning.linear import admm, losses, sketch
+from quorate.learning.linear.folds import OUTSIDE_THE_OUTLINE
+from quorate.learning.linear.model_tensors import ModelTensors
+from quorate.learning.method import INNER, Examples
+from quorate.learning.methods._moments import symmetric
+
+GRAM, COUNTS, SKETCH = "gram", "counts", "sketch"
+"""The upper triangle of Z^T Z, the images per class, and with folds the sketch of the images that the outline may see.
+Those of the statistics have the prefix INNER, and are stacked. Several labels have no outline."""
+
+NAMES = (GRAM, COUNTS, INNER + GRAM, SKETCH, INNER + SKETCH)
+
+
+def of_images(examples: Examples, model: ModelTensors, folds: torch.Tensor | None) -> Tensors:
+    """Return the sums over an owner's training images."""
+    counts = losses.counts(examples.y, len(model.class_weights))
+    moments = _by_part(GRAM, admm.second_moments(examples, model.widths)) | {COUNTS: counts}
+    if folds is None or model.has_several_labels:
+        return moments
+    is_outlined = ~torch.isin(folds, folds.new_tensor(OUTSIDE_THE_OUTLINE))
+    outlined = Examples(select(examples.x, is_outlined.nonzero()[:, 0]), examples.y[is_outlined])
+    return moments | _by_part(SKETCH, sketch.sketches(outlined, model.widths))
+
+
+def shapes(model: ModelTensors) -> dict[str, tuple[int, ...]]:
+    """Return those of `of_images`."""
+    found = _shapes_by_part(GRAM, [((width + 1) * (width + 2) // 2,) for width in model.widths])
+    found[COUNTS] = tuple(model.class_weights.shape)
+    if model.has_folds and not model.has_several_labels:
+        found |= _shapes_by_part(SKETCH, [(width + 1, len(sketch.columns(width))) for width in model.widths])
+    return found
+
+
+def implausible(update: Tensors) -> str:
+    """Return why the sums cannot be true. None exceeds the number of images, which is the last element of Z^T Z."""
+    if GRAM not in update:
+        return ""
+    images, counts = float(update[GRAM][-1]), update[COUNTS].double()
+    largest = max(float(t.abs().max()) for name, t in update.items() if name.endswith((GRAM, SKETCH)))
+    if images < 1 or largest > 1.001 * images or counts.min() < 0 or counts.sum(dim=-1).max() > 1.001 * images:
+        return f"these moments are impossible for {images:g} images"
+    return ""
+
+
+def grams(sums: Tensors, widths: Sequence[int]) -> admm.Parts:
+    """Return Z^T Z of each part."""
+    triangles = (sums[GRAM], *sums.get(INNER + GRAM, ()))
+    return [symmetric(triangle, width + 1) for triangle, width in zip(triangles, widths, strict=True)]
+
+
+def outlined(whole: admm.Parts, sums: Tensors) -> admm.Parts:
+    """Return Z^T Z of the images that the outline may see. whole: that of all images."""
+    if SKETCH not in sums:
+        return whole
+    return [sketch.estimated_gram(part) for part in (sums[SKETCH], *sums.get(INNER + SKETCH, ()))]
+
+
+def _by_part(name: str, parts: admm.Parts) -> Tensors:
+    """The tensor of the embedding, and those of the statistics as one."""
+    first, *others = parts
+    return {name: first, INNER + name: torch.stack(others)} if others else {name: first}
+
+
+def _shapes_by_part(name: str, parts: Sequence[tuple[int, ...]]) -> dict[str, tuple[int, ...]]:
+    """The shapes of `_by_part`. To stack meta tensors, torch would spend seconds on importing its compiler."""
+    first, *others = parts
+    return {name: first, INNER + name: (len(others), *others[0])} if others else {name: first}

@@ -1,0 +1,278 @@
+"""The model that an owner can have without a federation: logistic regression on its own frozen features.
+
+Everything here is on the CPU and needs no random numbers. Scores are logits, or with several labels log-odds.
+"""
+
+import math
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from itertools import product
+
+import torch
+from torch.nn import functional
+
+from quorate.compute.lasting_threads import stop_if_abandoned
+from quorate.data._near_copies import evenly
+from quorate.data.encoding.half_features import dense, embedding, in_chunks
+from quorate.data.encoding.lazy_images import select
+from quorate.infra import activity
+from quorate.learning.linear.inputs import BIAS_INPUT, Inputs, Orthogonal, Standardised, axes_of_few, standardising
+from quorate.learning.method import Examples
+from quorate.learning.rare_classes import balanced_weights
+from quorate.schemas.objective import PRESENT, UNKNOWN
+
+PENALTIES = (0.03, 0.003, 0.0003, 0.3, 3.0)
+CANDIDATES = (*product(PENALTIES, (1.0, 0.0)), (100.0, 1.0))
+"""The L2 penalty, relative to the variance of the features, and the weight of the zero-shot head that it pulls to.
+An owner without validation images takes the first. The last is next to zero-shot itself."""
+
+_INNER_CANDIDATES = tuple(product((0.003, 0.0003, 0.03, 0.3), (1.0, 0.0)))
+"""More candidates for features with statistics of inner blocks. The others then take only the embedding."""
+
+_FEW = 1024
+"""Up to so many images, features with statistics are solved along their own principal axes, which is faster."""
+
+_FINALISTS = 2
+"""Of each kind, so many candidates go on from the sample to all images."""
+
+NEGLIGIBLE = 0.02
+"""A candidate with a smaller share is not fitted again."""
+
+STEPS, TOLERANCE = 40, 1e-3
+"""The solver stops after so many steps, or when a step lowers the loss by less than this share of the penalty."""
+
+LONGEST_STEP = 4.0
+"""The most that a score may change in one step. Where the loss is flat, Newton's step is far too long."""
+
+Solve = Callable[..., torch.Tensor]
+"""`_solve` with the labels and the weights of some images."""
+
+
+class OutOfTime(Exception):
+    """The model could not be fitted before the task is due."""
+
+
+@dataclass(frozen=True)
+class Head:
+    """A linear head on unit features, or a stack of them. weight: float32 (..., K, D). bias: (..., K)."""
+
+    weight: torch.Tensor
+    bias: torch.Tensor
+
+    def __call__(self, x: torch.Tensor) -> torch.Tensor:
+        """Raw features (N, D) -> scores (..., N, K)."""
+        if not torch.is_tensor(x):  # HalfFeatures
+            return torch.cat(list(map(self, in_chunks(x))), dim=-2)  # a loop would hold two chunks
+        if self.weight.dim() == 2:
+            return functional.normalize(x, dim=1) @ self.weight.mT + self.bias.unsqueeze(-2)
+        scores = Head(self.weight.flatten(0, 1), self.bias.flatten())(x)  # one product is much faster
+        return scores.view(len(x), *self.bias.shape).transpose(0, 1)
+
+
+@dataclass(frozen=True)
+class OwnModel:
+    """head: fitted on training and validation images. validation: scores (N, K) of a fit that has not seen these."""
+
+    head: Head
+    validation: torch.Tensor
+
+
+def fit_alone(
+    train: Examples, val: Examples, zero_shot: torch.Tensor, *, balanced: bool = False, until: float = math.inf,
+    sample: int | None = None,
+) -> OwnModel:  # fmt: skip
+    """Weigh the candidates on the validation images, fit them again with these images, and average them.
+
+    zero_shot: the weight (K, D) of the zero-shot head. balanced: all classes count the same.
+    sample: with more than twice so many training images, only the best candidates on so many are weighed.
+    Features that are longer than D have statistics of inner blocks, as methods with that trait get them.
+    Raises OutOfTime when `time.monotonic` passes `until`.
+    """
+    fit = partial(_fit_both_kinds, zero_shot=zero_shot, balanced=balanced, until=until)
+    candidates = _candidates(has_statistics=train.x.shape[1] > zero_shot.shape[1])
+    if not len(val):
+        heads = fit([train], candidates[:1])
+        return OwnModel(Head(heads.weight[0], heads.bias[0]), torch.zeros(0, len(zero_shot)))
+    if sample and len(train) > 2 * sample:
+        few = _sample(val, 4 * sample)
+        losses = brier(fit([_sample(train, sample)], candidates)(few.x), few.y, balanced)
+        candidates = candidates[_finalists(candidates, losses)]
+    first = fit([train], candidates)
+    scores = first(val.x)
+    shares = merit(brier(scores, val.y, balanced))
+    kept = (shares > NEGLIGIBLE).nonzero()[:, 0]
+    shares = shares[kept] / shares[kept].sum()
+    heads = fit([train, val], candidates[kept], start=Head(first.weight[kept], first.bias[kept]))
+    weight, bias, validation = (torch.tensordot(shares, t, dims=1) for t in (heads.weight, heads.bias, scores[kept]))
+    return OwnModel(Head(weight, bias), validation)
+
+
+def merit(losses: torch.Tensor) -> torch.Tensor:
+    """The share of each candidate in an average, from its summed Brier score.
+
+    With many validation images the best one gets nearly all. With few it is mostly the luckiest, and others count too.
+    """
+    return (-losses).softmax(dim=0)
+
+
+def brier(scores: torch.Tensor, y: torch.Tensor, balanced: bool) -> torch.Tensor:
+    """The squared error of the probabilities, summed over images and classes: scores (..., N, K) -> (...)."""
+    errors = (_probabilities(scores, y) - indicators(y, scores.shape[-1])) * known(y)
+    return errors.square().sum(dim=-1) @ image_weights(y, balanced)
+
+
+def indicators(y: torch.Tensor, classes: int) -> torch.Tensor:
+    """1 where an image has a class: float32 (N, K)."""
+    return (functional.one_hot(y, classes) if y.dim() == 1 else y == PRESENT).float()
+
+
+def known(y: torch.Tensor) -> torch.Tensor:
+    """Return 0 where one of several labels is unknown, and else 1: float32 (N, K), or (N, 1) for classes."""
+    return torch.ones(len(y), 1) if y.dim() == 1 else (y != UNKNOWN).float()
+
+
+def image_weights(y: torch.Tensor, balanced: bool) -> torch.Tensor:
+    """How much each image counts: float32 (N,), with mean 1."""
+    return len(y) * balanced_weights(y).float() if balanced else torch.ones(len(y))
+
+
+def _probabilities(scores: torch.Tensor, y: torch.Tensor) -> torch.Tensor:
+    return scores.softmax(dim=-1) if y.dim() == 1 else scores.sigmoid()
+
+
+def _candidates(*, has_statistics: bool) -> torch.Tensor:
+    """Rows of a penalty, a prior, and 1 if the candidate takes the statistics. These come first."""
+    inner = [(*candidate, 1.0) for candidate in _INNER_CANDIDATES if has_statistics]
+    return torch.tensor([*inner, *((*other, 0.0) for other in CANDIDATES)])
+
+
+def _sample(examples: Examples, most: int) -> Examples:
+    chosen = evenly(len(examples), most)
+    return Examples(select(examples.x, chosen), examples.y[chosen])
+
+
+def _finalists(candidates: torch.Tensor, losses: torch.Tensor) -> list[int]:
+    """The places of the best candidates of each kind, with different penalties. More images may favour another one."""
+    best = dict[tuple[float, float], int]()
+    for place in losses.argsort(stable=True).tolist():
+        penalty, _, kind = candidates[place].tolist()
+        if sum(other == kind for _, other in best) < _FINALISTS:
+            best.setdefault((penalty, kind), place)
+    return sorted(best.values())
+
+
+def _fit_both_kinds(
+    parts: list[Examples], candidates: torch.Tensor, *, zero_shot: torch.Tensor, balanced: bool, until: float,
+    start: Head | None = None,
+) -> Head:  # fmt: skip
+    """A head on the whole feature for each of `_candidates`. start: similar heads, which can save steps."""
+    dim, first = zero_shot.shape[1], parts[0].x[:1][0]
+
+    def widened(weight: torch.Tensor) -> torch.Tensor:  # all features have one length, and their embeddings length 1
+        return functional.pad(weight * first.norm(), (0, len(first) - dim)) if len(first) > dim else weight
+
+    y = torch.cat([part.y for part in parts])
+    solve = partial(_solve, y=y, weights=image_weights(y, balanced)[:, None], until=until)
+    inner, others, heads = candidates[candidates[:, 2] == 1, :2], candidates[candidates[:, 2] == 0, :2], []
+    if len(inner) and len(y) <= _FEW:
+        heads.append(_fit_few(torch.cat([dense(part.x) for part in parts]), widened(zero_shot), inner, solve, dim))
+    elif len(inner):
+        near = start and Head(start.weight[: len(inner)], start.bias[: len(inner)])
+        heads.append(_fit_many([part.x for part in parts], widened(zero_shot), inner, solve, dim=dim, start=near))
+    if len(others):
+        found = _fit_embedding(torch.cat([dense(embedding(part.x, dim)) for part in parts]), zero_shot, others, solve)
+        heads.append(Head(widened(found.weight), found.bias))
+    return Head(torch.cat([head.weight for head in heads]), torch.cat([head.bias for head in heads]))
+
+
+def _fit_embedding(x: torch.Tensor, zero_shot: torch.Tensor, candidates: torch.Tensor, solve: Solve) -> Head:
+    """A head for each candidate, solved along the principal axes of the images: few images have few of them."""
+    functional.normalize(x, dim=1, out=x)  # in place, so that memory holds at most two copies of it
+    centre, scores = x.mean(dim=0), x @ zero_shot.T
+    x -= centre
+    axes = _principal_axes(x) / (x.norm() / len(x) ** 0.5).clamp(min=0.01)
+    penalty, prior = candidates.T[:, :, None, None]
+    solved = solve(Orthogonal(x, axes), prior * scores, penalty)
+    return _head(prior * zero_shot, solved[:, :-1].mT @ axes, solved[:, -1], centre)
+
+
+def _fit_few(x: torch.Tensor, zero_shot: torch.Tensor, candidates: torch.Tensor, solve: Solve, dim: int) -> Head:
+    """As `_fit_embedding`, with the same variance for each statistic. dim: of the embedding."""
+    x = functional.normalize(x, dim=1)
+    centre, scores = x.mean(dim=0), x @ zero_shot.T
+    x -= centre
+    scale = standardising(x.square().mean(dim=0), dim)
+    x *= scale
+    axes, (penalty, prior) = axes_of_few(x), candidates.T[:, :, None, None]
+    solved = solve(Orthogonal(x, axes), prior * scores, penalty)
+    return _head(prior * zero_shot, scale * (solved[:, :-1].mT @ axes), solved[:, -1], centre)
+
+
+def _fit_many(
+    parts: list[torch.Tensor], zero_shot: torch.Tensor, candidates: torch.Tensor, solve: Solve,
+    *, dim: int, start: Head | None,
+) -> Head:  # fmt: skip
+    """The regression of `_fit_few`, for more images than it is worth finding the axes of."""
+    inputs, (penalty, prior) = Standardised(parts, dim), candidates.T[:, :, None, None]
+    scores = torch.cat([Head(zero_shot, torch.zeros(len(zero_shot)))(x) for x in parts])
+    first = None
+    if start:
+        learned = start.weight - prior * zero_shot
+        bias = (start.bias + learned @ inputs.centre) / BIAS_INPUT
+        first = torch.cat([(learned / inputs.scale).mT, bias[:, None]], dim=1)
+    solved = solve(inputs, prior * scores, penalty, start=first)
+    return _head(prior * zero_shot, inputs.scale * solved[:, :-1].mT, solved[:, -1], inputs.centre)
+
+
+def _head(prior: torch.Tensor, learned: torch.Tensor, bias: torch.Tensor, centre: torch.Tensor) -> Head:
+    """The head on unit features, from what was learned on centred ones."""
+    return Head(prior + learned, BIAS_INPUT * bias - learned @ centre)
+
+
+def _principal_axes(x: torch.Tensor) -> torch.Tensor:
+    """(N, D) -> orthonormal rows (min(N, D), D)."""
+    if len(x) > x.shape[1]:
+        axes: torch.Tensor = torch.linalg.eigh((x.T @ x).double()).eigenvectors
+    else:
+        axes = torch.linalg.svd(x.double().T, full_matrices=False).U
+    return axes.T.float()
+
+
+def _solve(
+    inputs: Inputs, scores: torch.Tensor, penalty: torch.Tensor,
+    *, y: torch.Tensor, weights: torch.Tensor, until: float, start: torch.Tensor | None = None,
+) -> torch.Tensor:  # fmt: skip
+    """The w (C, R, K) that minimises cross-entropy(scores + inputs @ w) + penalty |w|² / 2, for C candidates at once.
+
+    Preconditioned conjugate gradients (Polak-Ribière), with one Newton step along each direction.
+    scores: (C, N, K). penalty: (C, 1, 1). weights: (N, 1). start: the first w, by default zeros.
+    """
+    targets, weights = indicators(y, scores.shape[-1]), weights * known(y)
+    w = direction = previous = scores.new_zeros(len(scores), 1, 1)
+    if start is not None:
+        w, scores = start, scores + inputs.times(start)
+    norm = torch.ones_like(penalty)
+    for _ in activity.counting("fitting its own model", range(STEPS), STEPS):
+        stop_if_abandoned()
+        if time.monotonic() > until:
+            raise OutOfTime
+        p = _probabilities(scores, y)
+        gradient = inputs.transposed_times(weights * (p - targets)) + penalty * w
+        scaled = inputs.preconditioned(gradient, 0.1 / scores.shape[-1], penalty)
+        momentum = (_dot(scaled, gradient - previous) / norm).clamp(min=0)
+        direction, previous, norm = scaled + momentum * direction, gradient, _dot(scaled, gradient) + 1e-20
+        change, slope = inputs.times(direction), _dot(direction, gradient)
+        expected = (p * change).sum(dim=-1, keepdim=True) if y.dim() == 1 else p * change
+        curvature = _dot(weights * p * change, change - expected).clamp(min=0) + penalty * _dot(direction, direction)
+        longest = LONGEST_STEP / change.abs().amax(dim=(1, 2), keepdim=True)
+        step = (slope / (curvature + 1e-20)).clamp(-longest, longest)
+        w, scores = w - step * direction, scores - step * change
+        if (step * slope <= TOLERANCE * (penalty * _dot(w, w) + TOLERANCE)).all():
+            break
+    return w
+
+
+def _dot(a: torch.Tensor, b: torch.Tensor) -> torch.Tensor:
+    return (a * b).sum(dim=(1, 2), keepdim=True)

@@ -1,0 +1,54 @@
+"""FedProx: local training that stays near the incoming model."""
+
+import torch
+from pydantic import NonNegativeFloat
+from torch import nn
+
+from quorate.compute.tensors import Tensors
+from quorate.learning.local import Fit
+from quorate.learning.method import Traits
+from quorate.learning.methods._local import LocalTraining, Training
+from quorate.learning.setting import Setting
+from quorate.schemas.objective import OBJECTIVES
+
+
+class FedProx(LocalTraining):
+    """FedAvg with the term mu/2 ||w - w_t||^2 in each owner's loss, where w_t is the incoming model."""
+
+    when = (
+        "Owners' data differ so much that their models drift apart over several local epochs. Try `quorate run "
+        "experiments/demo.yaml --set 'method={name: fedprox, params: {epochs: 3}}'`."
+    )
+    costs = (
+        "Owners: hardly more than `fedavg`, for the distance to the incoming model in each step. If `mu` is too high, "
+        "all owners learn more slowly."
+    )
+    sends = "As many bytes as `fedavg`."
+    paper = "Li et al., Federated Optimization in Heterogeneous Networks, arXiv 1812.06127"
+    deviations = (
+        "owners train an adapter on a frozen CLIP instead of a whole network, unless the adapter is `tower`",
+        "adapters other than the linear head are trained with AdamW instead of SGD",
+        "every owner trains all epochs; the update of a slow owner counts later, instead of being trained for less",
+        "owners are drawn uniformly and weighted by images; the paper draws them by images and weights them equally",
+    )
+    traits = Traits(objectives=OBJECTIVES)
+
+    class Params(Training):
+        """The adapter, and how a client trains it. mu: 0 is FedAvg; the paper tunes it over 0.001, 0.01, 0.1 and 1."""
+
+        mu: NonNegativeFloat = 0.01
+
+    def __init__(self, params: Params) -> None:
+        super().__init__(params)
+        self.mu = params.mu
+
+    def local(self, setting: Setting, group: str, incoming: Tensors) -> Fit:
+        """Train the incoming adapter with the proximal term, which the metric `loss` includes."""
+        module = self.restore(setting, group, incoming)
+        start = [p.detach() for p in module.parameters()]
+
+        def proximal(trained: nn.Module) -> torch.Tensor:
+            moved = [(p - w).square().sum() for p, w in zip(trained.parameters(), start, strict=True)]
+            return self.mu / 2 * torch.stack(moved).sum()
+
+        return Fit(module, self.recipe_for(setting), proximal)

@@ -1,0 +1,48 @@
+"""Local training without federation."""
+
+from torch import nn
+
+from quorate.compute.tensors import Tensors, generator
+from quorate.learning.method import Client, State, Traits, Update
+from quorate.learning.methods._local import LocalTraining, Training
+from quorate.learning.setting import Setting
+from quorate.learning.training import local_update
+from quorate.schemas.messages import ALL
+from quorate.schemas.objective import OBJECTIVES
+
+
+class LocalOnly(LocalTraining):
+    """Each owner trains its own adapter, starting from version 0, and keeps it as private state. Nothing is shared.
+
+    Owners are evaluated with their own models; those without one, such as held-out owners, with version 0. No tensors
+    are sent in either direction, and the global model stays at version 0.
+    """
+
+    when = (
+        "To see whether federation helps at all. Try `quorate run experiments/demo.yaml --set 'method={name: "
+        "local_only}'`."
+    )
+    costs = "One local training per update; each owner keeps an adapter as private state."
+    sends = "Only messages, in both directions."
+    paper = "none: the baseline without federation"
+    deviations = ()
+    traits = Traits(objectives=OBJECTIVES)
+
+    class Params(Training):
+        """The adapter, and how a client trains it."""
+
+    def init(self, setting: Setting) -> State:
+        """No tensors, because every client builds the same initial adapter itself."""
+        return State(tensors={ALL: {}})
+
+    def train(self, client: Client) -> Update:
+        """Train the client's own adapter further, and keep it as private state. The update is empty."""
+        module = self.personal(client.setting, client.group, client.incoming, client.private)
+        update = local_update(client, module, self.cautious_recipe(client.setting))
+        own = {k: t + update.tensors[k] for k, t in module.state_dict().items()}
+        return Update(tensors={}, weight=update.weight, metrics=update.metrics, private=own)
+
+    def personal(self, setting: Setting, group: str, incoming: Tensors, private: Tensors) -> nn.Module:
+        """The client's own adapter, or version 0 if it has none."""
+        initial = private or self.build(setting, group, generator(setting.experiment.seed, "init")).state_dict()
+        return self.restore(setting, group, initial)

@@ -1,0 +1,101 @@
+"""PerAda: a personal adapter for each client beside the shared one, which a worker improves by distillation."""
+
+import math
+from dataclasses import replace
+from typing import Literal
+
+import torch
+from pydantic import NonNegativeFloat, NonNegativeInt
+from torch import nn
+
+from quorate.compute.tensors import Tensors
+from quorate.learning.method import Client, Merged, Traits, Update
+from quorate.learning.methods._distillation import Teaching, best_student
+from quorate.learning.methods._local import LocalTraining, Training
+from quorate.learning.setting import Setting
+from quorate.learning.training import fit, local_update
+
+
+class PerAda(LocalTraining):
+    """Each owner trains a personal adapter near the shared one; a worker distils the merged model.
+
+    The personal adapter v has pull * ||v - w||^2 added to its loss, for the incoming adapter w, and is never shared.
+    The owner sends the update of a second adapter, trained from w as in `fedavg`. In the first `distilled` versions a
+    worker then trains the merged model towards the mean logits of the owners' models on unlabelled public images
+    (`public`). It keeps the result only if that agrees better with those logits on public images that were held back.
+    """
+
+    when = (
+        "Each owner has many images per class and wants its own model. Distillation helps only a non-linear adapter; "
+        "without public images, set `distilled: 0`. Try `quorate run experiments/perada.yaml`."
+    )
+    costs = (
+        "Owners train twice, and each keeps an adapter as private state. In each of the first `distilled` versions a "
+        "worker reads all counted updates and takes `steps` steps of distillation, and the next version waits for it. "
+        "The public images are encoded once."
+    )
+    sends = (
+        "Up: as many bytes as `fedavg`. The personal adapter is never aggregated; in a simulation it is in the object "
+        "store, and at a site it stays there. Down: the shared adapter, and to the worker that distils the updates too."
+    )
+    paper = (
+        "Xie et al., PerAda: Parameter-Efficient Federated Learning Personalization with Generalization Guarantees, "
+        "arXiv 2302.06637"
+    )
+    deviations = (
+        "owners train an adapter on frozen CLIP features, without batch normalisation or dropout",
+        "adapters other than the linear head are trained with AdamW instead of SGD",
+        "the distilled model is kept if it agrees better with the teachers on a fifth of the public images; the "
+        "released code uses a labelled validation set at the server",
+        "the pull has no factor 1/2, like the released code",
+        "late updates count at a discount, but all teachers have equal weight, whichever version they started from",
+    )
+    traits = Traits(needs_public=True, sees_each=True)
+
+    class Params(Training, Teaching):
+        """The adapter, how a client trains it, and how a worker distils.
+
+        pull: how strongly the personal adapter is pulled towards the shared one. distilled: how many versions are
+        distilled, from the first on.
+        """
+
+        pull: NonNegativeFloat = 0.1
+        distilled: NonNegativeInt = 30
+        weight: Literal["images", "uniform"] = "uniform"
+
+    def __init__(self, params: Params) -> None:
+        super().__init__(params)
+        self.params: PerAda.Params = params
+        if not params.distilled:
+            self.traits = replace(self.traits, needs_public=False)
+
+    def train(self, client: Client) -> Update:
+        """Train the client's personal adapter, and then the incoming one, whose update is sent."""
+        own = self.personal(client.setting, client.group, client.incoming, client.private)
+        incoming = [client.incoming[name] for name, _ in own.named_parameters()]
+
+        def pull(trained: nn.Module) -> torch.Tensor:
+            distances = [(v - w).square().sum() for v, w in zip(trained.parameters(), incoming, strict=True)]
+            return self.params.pull * torch.stack(distances).sum()
+
+        recipe = self.recipe_for(client.setting)
+        loss = fit(own, client.train, self.cautious_recipe(client.setting), client.generator("personal"), pull)
+        sent = local_update(client, self.restore(client.setting, client.group, client.incoming), recipe)
+        metrics = sent.metrics | ({"personal_loss": loss} if math.isfinite(loss) else {})
+        private = {name: t.detach().clone() for name, t in own.state_dict().items()}
+        return Update(tensors=sent.tensors, weight=sent.weight, metrics=metrics, private=private)
+
+    def personal(self, setting: Setting, group: str, incoming: Tensors, private: Tensors) -> nn.Module:
+        """The client's personal adapter; the shared one for clients without private state, such as held-out owners."""
+        return self.restore(setting, group, private or incoming)
+
+    def refines(self, version: int) -> bool:
+        """Only the first `distilled` versions."""
+        return version <= self.params.distilled
+
+    def refine(self, merged: Merged) -> Tensors:
+        """Distil the merged model, and return the best student; the merged model if none agrees better."""
+        student, *teachers = (
+            self.restore(merged.setting, merged.group, tensors) for tensors in (merged.model, *merged.members)
+        )
+        return best_student(merged, student, teachers, self.params)

@@ -1,0 +1,190 @@
+"""User-centric aggregation: every client gets its own mean of all clients' models, by how much their data resemble."""
+
+import math
+from collections.abc import Mapping
+from dataclasses import replace
+from statistics import fmean
+from typing import Literal
+
+import structlog
+import torch
+from pydantic import Field, PositiveInt
+
+from quorate.compute.tensors import Tensors, below, flatten, norm, unflatten
+from quorate.learning.method import Client, Collector, State, Traits, Update
+from quorate.learning.methods._clustering import by_silhouette
+from quorate.learning.methods._local import LocalTraining, Training
+from quorate.learning.orchestrator_plugins import Aggregator, Fold
+from quorate.learning.training import BatchLoss, batches, make_update, one_thread
+from quorate.schemas.messages import ALL, VISITORS
+
+log = structlog.get_logger()
+
+STREAM, NOISE = "stream-{}", "noise"
+"""The name of a group, and the tensor of an update that holds sigma."""
+PROBED, TRAINED, MIXING = "probed/", "trained/", "mixing"
+"""Server tensors. `probed/<client>`: its gradient, sigma and number of images. `trained/<client>`: its last model, and
+the discount of that. `mixing`: W, with a row and a column for each probed client, sorted by name."""
+
+
+class UserCentric(LocalTraining):
+    """Each owner gets a weighted mean of all owners' models, with more weight on those with similar data.
+
+    In its first task an owner only computes the gradient g_i of the first model on all its images, and its noise
+    sigma_i over random parts of them. Owner j then counts n_j exp(-|g_i - g_j|^2 / (2 sigma_i sigma_j)) for owner i,
+    where n_j is its number of images. These weights stay. With `streams`, owners whose weights are similar share a
+    model (a stream), so that the server sends fewer different ones.
+    """
+
+    when = (
+        "Owners' images or labels contradict each other, and you do not know whose are alike. Unlike in `licfl`, an "
+        "owner also learns from those that resemble it only in part. Try `quorate run experiments/user_centric.yaml`."
+    )
+    costs = (
+        "Owners: two passes over their images, and then no more than `fedavg`. Each version updates one stream, so a "
+        "round of all owners takes as many versions as there are streams. The orchestrator keeps a gradient and a "
+        "model for each owner, and stores them with every version."
+    )
+    sends = "Up: as many bytes as `fedavg`. Down: only the model of the owner's stream."
+    paper = (
+        "Mestoukirdi et al., User-Centric Federated Learning: Trading off Wireless Resources for Personalization, "
+        "arXiv 2304.12930"
+    )
+    deviations = (
+        "owners train an adapter on a frozen CLIP instead of a whole network, unless the adapter is `tower`",
+        "adapters other than the linear head are trained with AdamW instead of SGD",
+        "each stream has its own rounds, so its model may mix models of other streams that are one round older",
+        "a late model counts at the discount of `rounds.staleness` until its owner sends another one",
+        "an owner that joins later gets the stream whose weights are most similar to its own",
+        "owners do not share streams by default; at most 20 are tried, and owners with equal weights share one",
+    )
+    traits = Traits(aggregates=False, sees_each=True, groups=True, means=("",))
+
+    class Params(Training):
+        """The adapter, how an owner trains it, and how the server mixes.
+
+        divisor: sigma is measured on parts with 1 / divisor of an owner's images; near 1 owners listen to themselves,
+        at 10 to everybody. streams: how many different models there are; `each` gives every owner its own, and `auto`
+        chooses by the silhouette, which may put owners together that contradict each other.
+        """
+
+        divisor: float = Field(default=2.5, gt=1)
+        streams: PositiveInt | Literal["auto", "each"] = "each"
+
+    params: Params
+
+    def form(self, model: Tensors) -> Tensors:
+        """The model's tensors and sigma, which is 0 in all updates but the first."""
+        return model | {NOISE: torch.empty((), device="meta")}
+
+    # --- the client
+
+    def train(self, client: Client) -> Update:
+        """In the group `all` the gradient and its noise; in a stream, local training."""
+        update = self._probe(client) if client.group == ALL else super().train(client)
+        return replace(update, tensors={NOISE: torch.zeros((), device=client.train.x.device), **update.tensors})
+
+    def _probe(self, client: Client) -> Update:
+        """g and sigma, both times the learning rate: as large as an update, so that every codec suits them."""
+        recipe, count = self.recipe_for(client.setting), len(client.train)
+        incoming = client.incoming
+        batch_loss = BatchLoss(self.restore(client.setting, client.group, incoming), recipe, None)
+
+        def gradient(chosen: torch.Tensor) -> Tensors:
+            batch_loss.zero_grad()
+            batch_loss.backward(client.train.x[chosen], client.train.y[chosen])
+            grads = {k: p.grad for k, p in batch_loss.module.named_parameters()}
+            return {k: torch.zeros_like(t) if (g := grads[k]) is None else recipe.lr * g for k, t in incoming.items()}
+
+        part = recipe.model_copy(update={"batch": max(1, int(count / self.params.divisor)), "smallest": 1})
+        with one_thread():
+            whole = gradient(torch.arange(count))
+            parts = [gradient(b) for b in batches(count, part, client.generator("parts")) if len(b) == part.batch]
+        away = [norm({k: own[k] - g for k, g in whole.items()}) for own in parts]
+        sigma = math.sqrt(fmean(a * a for a in away)) if count > 1 else norm(whole)
+        sent = make_update(client, recipe, whole, loss=math.nan, validation=math.nan)
+        return replace(sent, tensors=sent.tensors | {NOISE: torch.tensor(sigma, device=client.train.x.device)})
+
+    # --- the server
+
+    def fold(self, aggregator: Aggregator, state: State, group: str) -> Fold:
+        """Keep each update by itself."""
+        return Separate()
+
+    def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
+        """Weigh and place the clients that were probed; mix the models anew for each stream that has trained."""
+        state = State(dict(state.tensors), dict(state.server), dict(state.assignment))
+        if ALL in folded:
+            state = self._placed(state, folded[ALL])
+        for stream in sorted(folded.keys() - {ALL}):
+            model = flatten(state.tensors[stream])
+            for client, sent in folded[stream].items():
+                state.server[TRAINED + client] = torch.cat([model + sent[:-3], sent[-1:]]).float()
+            row = stream_weights(state)[stream]
+            state.tensors[stream] = mixed(state, row)
+        images = {client: float(state.server[PROBED + client][-1]) for client in sorted(below(PROBED, state.server))}
+        state.tensors[VISITORS] = mixed(state, images)
+        return state
+
+    def _placed(self, state: State, probes: Tensors) -> State:
+        """Compute the weights with these clients, and give each a stream."""
+        server = {PROBED + client: sent[:-1].float() for client, sent in probes.items()} | state.server
+        clients = sorted(below(PROBED, server))
+        weights = mixing(torch.stack([server[PROBED + client] for client in clients]))
+        known, tensors = dict(state.assignment), dict(state.tensors)
+        if not known:
+            asked = len(clients) if self.params.streams == "each" else self.params.streams
+            labels = by_silhouette(weights, None if asked == "auto" else asked)
+            known = {client: STREAM.format(n) for client, n in zip(clients, labels, strict=True)}
+            tensors |= {stream: tensors[ALL] for stream in known.values()}
+            log.info("streams found", clients=len(clients), streams=len(set(known.values())))
+        else:
+            rows = dict(zip(clients, weights, strict=True))
+            means = {s: torch.stack([rows[c] for c in known if known[c] == s]).mean(0) for s in set(known.values())}
+            for client in sorted(rows.keys() - known.keys()):
+                known[client] = min(sorted(means), key=lambda s: float((means[s] - rows[client]).norm()))
+        return State(tensors, server | {MIXING: weights.float()}, known)
+
+
+class Separate(Collector):
+    """Keeps updates apart: for each client one vector with its numbers, sigma, weight and discount."""
+
+    def add(self, client: str, update: Tensors, weight: float, discount: float) -> None:
+        """Keep an update; of two by one client the later one."""
+        own = {k: t for k, t in update.items() if k != NOISE}
+        self.found[client] = torch.cat([flatten(own), torch.tensor([float(update[NOISE]), weight, discount])])
+
+
+def mixing(probes: torch.Tensor) -> torch.Tensor:
+    """W: for each client (row) the weight of every client, float64 (K, K); rows sum to 1.
+
+    probes: a row for each client with its gradient g, sigma and number of images n. w_ij is proportional to n_j
+    exp(-|g_i - g_j|^2 / (2 sigma_i sigma_j)).
+    """
+    gradients, sigma, images = probes[:, :-2].double(), probes[:, -2].double().abs(), probes[:, -1].double()
+    square = torch.cdist(gradients, gradients, compute_mode="donot_use_mm_for_euclid_dist").square()
+    scale = (2 * torch.outer(sigma, sigma)).clamp(min=torch.finfo(torch.float64).tiny)
+    return torch.softmax(images.log() - square / scale, dim=1)
+
+
+def stream_weights(state: State) -> dict[str, dict[str, float]]:
+    """For each stream the weight of every client: the mean of its members' rows of W."""
+    clients, weights = sorted(below(PROBED, state.server)), state.server[MIXING].double()
+    members: dict[str, list[int]] = {}
+    for n, client in enumerate(clients):
+        members.setdefault(state.assignment[client], []).append(n)
+    return {s: dict(zip(clients, weights[own].mean(0).tolist(), strict=True)) for s, own in members.items()}
+
+
+def mixed(state: State, weights: Mapping[str, float]) -> Tensors:
+    """The weighted mean of the clients' last models, of those that have sent one; the first model if nobody has."""
+    start = state.tensors[ALL]
+    rows = {client: t for client in weights if (t := state.server.get(TRAINED + client)) is not None}
+    if not rows:
+        return start
+    models = torch.stack([t.double() for t in rows.values()])
+    own = torch.tensor([weights[client] for client in rows], dtype=torch.float64) * models[:, -1]
+    if not own.sum() > 0:
+        own = models[:, -1]  # every client that this one listens to is still training
+    flat = (own / own.sum()) @ models[:, :-1]
+    return unflatten(flat.float(), start)

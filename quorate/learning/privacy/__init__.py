@@ -1,0 +1,1 @@
+"""The arithmetic of clipping, noise and masks, which owners and the orchestrator share."""

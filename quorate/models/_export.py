@@ -1,0 +1,97 @@
+"""A backbone for people who have open_clip and not Quorate: a published tag, or a folder in open_clip's own layout."""
+
+import json
+import shutil
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import torch
+
+from quorate.compute.tensors import pack
+from quorate.infra.disk.file_status import exists
+from quorate.models import _block_statistics
+from quorate.models._build import Checkpoint, build, library
+from quorate.models._clip import Clip
+from quorate.models._folder import CONFIG, WEIGHTS
+from quorate.models._text_config import text_config
+from quorate.models._towers import TEXT_CONFIG, siglip_sizes
+from quorate.models._transformers import TOKENIZER
+from quorate.schemas.base import Choice
+from quorate.schemas.errors import ConfigError
+
+
+class ImageEncoder(torch.nn.Module):
+    """A copy of a CLIP in float32 on the CPU: preprocessed images (B, 3, H, W) -> raw features (B, D).
+
+    blocks: the inner blocks whose statistics follow the embedding.
+    """
+
+    def __init__(self, backbone: Any, blocks: Sequence[int] = ()) -> None:
+        super().__init__()
+        self.blocks = blocks
+        self.clip: Any = build(replace(backbone.checkpoint, precision="fp32"), torch.device("cpu"))
+
+    def forward(self, images: torch.Tensor) -> torch.Tensor:
+        """As the backbone's `encode_images`."""
+        return _block_statistics.encode(self.clip, images, self.blocks)
+
+
+def preprocessing(backbone: Any) -> dict[str, Any]:
+    """How a CLIP resizes and normalises images, as arguments of open_clip's PreprocessCfg."""
+    return dict(backbone.checkpoint.preprocess)
+
+
+def needs_tanh(backbone: Any) -> bool:
+    """Whether a program must correct the activation of the image tower that open_clip builds."""
+    return bool(backbone.checkpoint.needs_tanh)
+
+
+def needs_transformers(backbone: Any) -> bool:
+    """Whether open_clip builds the text tower with the library transformers."""
+    return bool(backbone.checkpoint.architecture["text_cfg"].get("hf_model_name"))
+
+
+def needs_towers(backbone: Any) -> bool:
+    """Whether a program needs a copy of `_towers` to load the folder that `write` makes."""
+    return needs_transformers(backbone) or bool(siglip_sizes(backbone.checkpoint.architecture["vision_cfg"]))
+
+
+def tag(backbone: Choice) -> tuple[str, str] | None:
+    """Model and tag under which open_clip itself downloads this backbone, or None if it is only in files."""
+    model, published = backbone.params.get("model"), backbone.params.get("pretrained")
+    elsewhere = backbone.name != "open_clip" or bool(backbone.params.get("weights"))
+    return None if elsewhere or not model or not published else (str(model), str(published))
+
+
+def write(backbone: Any, folder: Path) -> None:
+    """Write a folder with the weights, in float32 and without pickled code, the config and the tokenizer.
+
+    Raises ConfigError for a backbone that is not open_clip's; OSError.
+    """
+    if not isinstance(backbone, Clip):
+        raise ConfigError(f"{type(backbone).__name__} is not a CLIP of open_clip, which therefore cannot load it")
+    found = backbone.checkpoint
+    config = {
+        "model_cfg": found.model_config,
+        "preprocess_cfg": {k: v for k, v in found.preprocess.items() if k != "size"},  # set by the architecture
+    }
+    model = build(found, torch.device("cpu")).float()
+    folder.mkdir()
+    (folder / CONFIG).write_text(json.dumps(config, indent=2) + "\n", encoding="utf-8")
+    (folder / WEIGHTS).write_bytes(pack({name: t.clone() for name, t in model.state_dict().items()}))
+    if found.architecture["text_cfg"].get("hf_tokenizer_name"):
+        _write_tokenizer(found, folder)
+    if file := text_config(found.architecture, found.weights.parent):
+        (folder / TEXT_CONFIG).parent.mkdir()
+        shutil.copyfile(file, folder / TEXT_CONFIG)
+
+
+def _write_tokenizer(checkpoint: Checkpoint, folder: Path) -> None:
+    """open_clip reads a tokenizer of transformers only from the model's own folder."""
+    if not checkpoint.of_transformers:
+        library().get_tokenizer(checkpoint.name).save_pretrained(folder)
+        return
+    for file in filter(exists, map(checkpoint.weights.with_name, TOKENIZER)):
+        shutil.copyfile(file, folder / file.name)

@@ -1,0 +1,121 @@
+"""Which inner blocks of an image tower give statistics (`model.inner_blocks`), and a backbone that encodes them."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+import torch
+from PIL import Image
+
+from quorate.models._base import Backbone
+from quorate.models._clip import Clip
+from quorate.models._tower_shape import NOT_INSPECTED, depth_and_width, needs_inspection
+from quorate.models._tower_shape import TIMM_TOWERS as TIMM_TOWERS  # noqa: PLC0414
+from quorate.pixels.image_transform import ImageTransform
+from quorate.schemas.base import canonical, digest
+
+
+@dataclass(frozen=True)
+class InnerBlocks:
+    """numbers: of the blocks, from 1; none if the tower has no such blocks. width: the length of a token."""
+
+    numbers: tuple[int, ...] = ()
+    width: int = 0
+
+    @property
+    def statistics(self) -> tuple[int, ...]:
+        """The length of each vector that follows the embedding: a mean and a deviation for each block."""
+        return (self.width, self.width) * len(self.numbers)
+
+
+def inner_blocks(backbone: Backbone) -> InnerBlocks:
+    """The blocks after a quarter, half and three quarters of a vision transformer. Builds no model."""
+    if not isinstance(backbone, Clip) or type(backbone).encode_images is not Clip.encode_images:
+        return InnerBlocks()
+    if "multimodal_cfg" in backbone.checkpoint.architecture:  # CoCa's embedding is not the output of its tower
+        return InnerBlocks()
+    shape = depth_and_width(backbone.checkpoint.architecture["vision_cfg"], inspect=backbone.checkpoint.inspects_tower)
+    if shape is None:
+        return InnerBlocks()
+    depth, width = shape
+    return InnerBlocks(tuple(sorted({max(1, depth * quarters // 4) for quarters in (1, 2, 3)})), width)
+
+
+def why_no_blocks(backbone: Backbone, name: str) -> str:
+    """Why `inner_blocks` has found none. name: what the user calls the backbone."""
+    found = backbone.checkpoint if isinstance(backbone, Clip) else None
+    if found and not found.inspects_tower and needs_inspection(found.architecture["vision_cfg"]):
+        return NOT_INSPECTED
+    return f"{name} is not a vision transformer with known blocks"
+
+
+class WithStatistics(Backbone):
+    """A CLIP whose image features are its embedding and the statistics of its inner blocks, in their own cache."""
+
+    def __init__(self, clip: Clip) -> None:
+        self._clip, self._blocks = clip, inner_blocks(clip)
+
+    @cached_property
+    def fingerprint(self) -> str:
+        """Hex sha256 over the CLIP's fingerprint and the blocks."""
+        return digest(canonical([self._clip.fingerprint, "inner blocks", self._blocks.numbers]))
+
+    @property
+    def dim(self) -> int:
+        """The length of the embedding and all statistics."""
+        return self._clip.dim + sum(self._blocks.statistics)
+
+    def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
+        """float32 (B, 3, H, W) -> float32 (B, dim), on the CPU."""
+        return self._clip._encode_images(batch, self._blocks.numbers, self.dim)
+
+    def encode_texts(self, texts: Sequence[str]) -> torch.Tensor:
+        """The embeddings of the texts, with zeros in place of statistics."""
+        return torch.nn.functional.pad(self._clip.encode_texts(texts), (0, self.dim - self._clip.dim))
+
+    @property
+    def scale(self) -> float:
+        """That of the CLIP."""
+        return self._clip.scale
+
+    def preprocess(self, image: Image.Image) -> torch.Tensor:
+        """As the CLIP does."""
+        return self._clip.preprocess(image)
+
+    @property
+    def transform(self) -> ImageTransform | None:
+        """That of the CLIP."""
+        return self._clip.transform
+
+    @property
+    def image_variant(self) -> str:
+        """That of the CLIP."""
+        return self._clip.image_variant
+
+    @property
+    def device(self) -> torch.device:
+        """That of the CLIP."""
+        return self._clip.device
+
+    @property
+    def is_slow(self) -> bool:
+        """As the CLIP is."""
+        return self._clip.is_slow
+
+    @property
+    def image_batch(self) -> int:
+        """That of the CLIP."""
+        return self._clip.image_batch
+
+    def use_cache(self, folder: Path) -> None:
+        """Let the CLIP remember the hash of its weights in this folder."""
+        self._clip.use_cache(folder)
+
+    def check_weights(self) -> None:
+        """Check those of the CLIP. Raises ConfigError."""
+        self._clip.check_weights()
+
+    def load_for_encoding(self) -> None:
+        """Build the CLIP. Raises ConfigError."""
+        self._clip.load_for_encoding()

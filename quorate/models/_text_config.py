@@ -1,0 +1,56 @@
+"""Finds the config of a text tower of transformers, which an architecture of open_clip only names."""
+
+import os
+from contextlib import suppress
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+from quorate.models._model_files import CONFIG
+from quorate.models._towers import TEXT_CONFIG
+from quorate.models._unavailable import WeightsUnavailable
+
+BERT_BASE = Path(__file__).with_name("weights") / "bert-base.json"
+BUNDLED = {
+    "microsoft/BiomedNLP-BiomedBERT-base-uncased-abstract": BERT_BASE,
+    "microsoft/BiomedNLP-PubMedBERT-base-uncased-abstract": BERT_BASE,
+}
+"""BiomedCLIP's text tower, under its present and its former name."""
+
+
+def text_config(architecture: dict[str, Any], folder: Path) -> Path | None:
+    """The file, downloaded only if this machine lacks it. None for open_clip's own towers. Raises ConfigError.
+
+    folder: that of the weights.
+    """
+    if not (name := str(architecture["text_cfg"].get("hf_model_name") or "")):
+        return None
+    if find_spec("transformers") is None:
+        cause = "the backbone's text tower needs the library transformers"
+        hint = "run `make setup` in the checkout, or `pip install transformers`"
+        raise WeightsUnavailable(cause, hint=hint, public=f"{cause} ({hint})")
+    own = folder / TEXT_CONFIG
+    local = next((file for file in (own, Path(name, CONFIG), Path(name)) if os.path.isfile(file)), None)
+    return local or _cached(name) or BUNDLED.get(name) or _download(name, own)
+
+
+def _cached(name: str) -> Path | None:
+    from huggingface_hub import try_to_load_from_cache  # noqa: PLC0415
+
+    with suppress(ValueError):  # no model of the hub can have this name
+        if isinstance(found := try_to_load_from_cache(name, CONFIG), str):
+            return Path(found)
+    return None
+
+
+def _download(name: str, own: Path) -> Path:
+    from huggingface_hub import hf_hub_download  # noqa: PLC0415
+
+    try:
+        return Path(hf_hub_download(name, CONFIG))
+    except Exception as e:  # the hub, sockets and proxies raise all kinds of errors
+        raise WeightsUnavailable(
+            f"the text tower needs the {CONFIG} of {name}, which is not on this machine and cannot be downloaded",
+            hint=f"get that file on another machine, and save it here as {own}",
+            public=f"it cannot download the config of the text tower (save it beside the weights as {TEXT_CONFIG})",
+        ) from e

@@ -1,0 +1,352 @@
+"""Any CLIP of the open_clip library, from a published tag, a local file or a local folder.
+
+This module finds the weights and checks their activation; `_clip` uses them.
+"""
+
+import logging
+import operator
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from difflib import get_close_matches
+from importlib.util import find_spec
+from pathlib import Path
+from textwrap import shorten
+from typing import Any, Literal, Self, cast
+
+import structlog
+from pydantic import Field, model_validator
+
+from quorate.infra import settings
+from quorate.infra.disk.file_status import exists, is_dir
+from quorate.models import _folder, _local_copies, _transformers
+from quorate.models._build import Checkpoint, Precision, library
+from quorate.models._bundled import MEAN, STD
+from quorate.models._clip import Clip
+from quorate.models._fit import FitParameter, with_fit
+from quorate.models._siglip import CPU_BATCH
+from quorate.models._tower_shape import needs_inspection
+from quorate.models._unavailable import WeightsUnavailable
+from quorate.models._weights import HINT, one_line
+from quorate.schemas.base import Frozen
+from quorate.schemas.errors import ConfigError
+
+LOCAL = "local-dir:"
+
+DOWNLOAD_HINT = (
+    "check the connection, bring a copy that `quorate weights` has made, or use a local file or folder: "
+    "model.backbone.params.weights"
+)
+GATED_HINT = "accept the model's terms on its page of the hub, and sign in with `hf auth login`"
+
+PREPROCESS = {
+    "mode": "RGB", "mean": MEAN, "std": STD, "interpolation": "bicubic", "resize_mode": "shortest", "fill_color": 0,
+}  # fmt: skip
+"""The defaults of open_clip's PreprocessCfg. A run on cached features need not import open_clip for them."""
+
+FULL_SIZE = 224
+"""Pixels a side from which a model counts as large. Smaller ones are faster in large batches."""
+
+BY_MACHINE = ("auto", "int8")
+"""The precisions with weights in fp32, with which each machine chooses how it encodes images."""
+
+log = structlog.get_logger()
+
+
+class OpenClip(Clip):
+    """A CLIP by its open_clip name and tag (downloaded once), or from a file or folder of your own."""
+
+    class Params(Frozen):
+        """model: open_clip's name, e.g. ViT-B-32. pretrained: one of its tags, e.g. laion2b_s34b_b79k.
+
+        weights: a local file, safetensors or a state dict without pickled code, or a folder with open_clip_config.json
+        (`local-dir:`), which needs no other parameter; without it the tag's file is downloaded. For a local file,
+        images are preprocessed as for its tag, or as for OpenAI's models. quick_gelu: whether a file without a tag was
+        trained with QuickGELU (OpenAI's, MetaCLIP's and some DFN's were). precision: of the computation in the towers.
+        `auto` encodes images in bf16 where the processor or card has fast instructions for it, and is fp32 otherwise.
+        `int8` is like `auto`, but a processor without bf16 encodes images in int8, which is faster than fp32.
+        repo: a CLIP or SigLIP of transformers on the Hugging Face hub, e.g. google/siglip-base-patch16-224, or
+        NAME@REVISION. A folder that transformers has saved goes into `weights`. fit: `model.fit` sets it.
+        reduced_decoding: decode a large JPEG at a half, a quarter or an eighth of its size, which is several times as
+        fast and changes its feature slightly. `quorate init` sets it.
+        inspect_tower: try out whether an image tower of timm, such as BiomedCLIP's, allows inner blocks and int8. A new
+        simulation sets it where it matters. With `sites`, set it yourself once all have release 0.17 or newer.
+        """
+
+        model: str | None = None
+        pretrained: str | None = None
+        weights: Path | None = None
+        quick_gelu: bool | None = None
+        precision: Literal[Precision, "auto", "int8"] = "fp32"
+        repo: str | None = None
+        fit: FitParameter = None
+        reduced_decoding: bool = Field(default=False, exclude_if=operator.not_)
+        inspect_tower: bool | None = Field(default=None, exclude_if=lambda inspect: inspect is None)
+
+        @model_validator(mode="after")
+        def _some_source(self) -> Self:
+            if self.repo:
+                if self.model or self.pretrained:
+                    raise ValueError("`repo` describes its own model: leave out `model` and `pretrained`")
+                return self
+            if (self.model or "").startswith("hf-hub:") and self.weights is None:
+                raise ValueError("instead of `hf-hub:`, run `hf download NAME --local-dir DIR` and set `weights: DIR`")
+            local = (self.model or "").startswith(LOCAL)
+            if not local and self.pretrained is None and self.weights is None:
+                raise ValueError("give either `pretrained` (a tag) or `weights` (a local file or folder)")
+            if self.model is None and self.weights is None:
+                raise ValueError("give the `model` that the tag `pretrained` belongs to")
+            if local and (self.weights is not None or not Path(str(self.model).removeprefix(LOCAL)).is_absolute()):
+                raise ValueError("`local-dir:` needs an absolute path and no `weights`; or set `weights: FOLDER`")
+            return self
+
+    def __init__(self, params: Params) -> None:
+        self.params = params
+
+    @property
+    def is_slow(self) -> bool:
+        """A CPU encodes only a few images per second with a published model."""
+        return True
+
+    @property
+    def _reduced_decoding(self) -> bool:
+        return self.params.reduced_decoding
+
+    @property
+    def untrained(self) -> str:
+        """A reason unless the weights are in fp32, the only precision for training."""
+        precision, hint = self._precision, "set model.backbone.params.precision: fp32"
+        return "" if precision == "fp32" else f"is in {precision} and can only be trained in fp32; {hint}"
+
+    @property
+    def _precision(self) -> Precision:
+        """That of the weights."""
+        return "fp32" if self.params.precision in BY_MACHINE else cast(Precision, self.params.precision)
+
+    def find(self) -> Checkpoint:
+        """The architecture and its weights, downloaded if necessary. Raises ConfigError."""
+        found = self._locate()
+        if self._precision != "fp32" and "multimodal_cfg" in found.architecture:
+            raise ConfigError("open_clip computes CoCa only in fp32", hint="leave out model.backbone.params.precision")
+        size = found.architecture["vision_cfg"].get("image_size", 224)
+        preprocess = with_fit({"size": size} | PREPROCESS | found.preprocess, self.params.fit)
+        batch = CPU_BATCH if isinstance(size, int) and size >= FULL_SIZE else found.cpu_batch
+        found = replace(found, preprocess=preprocess, precision=self._precision, cpu_batch=batch)
+        asked, inspects = self.params.precision, bool(self.params.inspect_tower)
+        return replace(found, prefers_bf16=asked in BY_MACHINE, prefers_int8=asked == "int8", inspects_tower=inspects)
+
+    def needs_inspection(self) -> bool:
+        """Whether `inspect_tower` matters, as far as this machine's files tell. Downloads nothing."""
+        model = self.params.model or ""
+        try:
+            if model and not model.startswith(LOCAL):
+                return needs_inspection(_architecture(model)["vision_cfg"])
+            is_local = bool(self.params.weights or model)
+            return is_local and needs_inspection(self._locate().architecture["vision_cfg"])
+        except (ConfigError, OSError):  # the first use of the weights reports it
+            return False
+
+    def _locate(self) -> Checkpoint:
+        model, where = self.params.model or "", self.params.weights
+        if self.params.repo and where is None:  # other programs may have put open_clip's files into the same folder
+            copy = _local_copies.find(settings.read().weights, self.params.repo)
+            return self._in(copy.folder if copy else _download_repo(self.params.repo), of_transformers=True)
+        folder = Path(model.removeprefix(LOCAL)) if model.startswith(LOCAL) else where
+        if folder is None or (where is not None and not is_dir(folder)):
+            return self._named(where)
+        of_transformers = exists(folder / _transformers.CONFIG) and not exists(folder / _folder.CONFIG)
+        return self._in(folder, of_transformers=of_transformers)
+
+    def _in(self, folder: Path, *, of_transformers: bool) -> Checkpoint:
+        found, params = _transformers.find(folder) if of_transformers else _folder.find(folder), self.params
+        tag = params.pretrained if params.model and not params.model.startswith(LOCAL) else None
+        published = _published(library(), str(params.model), tag) if tag else {}
+        for source, quick in self._quick_gelu(published, "the folder").items():
+            _refuse_other_activation(str(folder), found.architecture, quick, source)
+        if params.model and not params.model.startswith(LOCAL):
+            _refuse_other_sizes(folder, found.architecture, params.model)
+        return found
+
+    def _named(self, where: Path | None) -> Checkpoint:
+        """A named architecture with the weights of a tag or a file, and the preprocessing of the tag."""
+        if self.params.model is None:
+            missing = "" if where and exists(where) else "it does not exist; "
+            raise ConfigError(f"weights {where}: {missing}a file also needs `model`, its open_clip name", hint=HINT)
+        open_clip, name = library(), self.params.model
+        architecture = _architecture(name)
+        published = _published(open_clip, name, self.params.pretrained) if self.params.pretrained else {}
+        for source, quick in self._known_quick_gelu(published, where).items():
+            _refuse_other_activation(name, architecture, quick, source)
+        preprocess = {k: v for k, v in published.items() if k in ("mean", "std", "interpolation", "resize_mode")}
+        if where is None:
+            _refuse_without_transformers(name, architecture)
+        found = where or _copy_of_tag(f"{name}:{self.params.pretrained}")
+        found = found or _download(name, str(self.params.pretrained), published)
+        return Checkpoint(name, found, architecture, preprocess, published=where is None)
+
+    def _known_quick_gelu(self, published: dict[str, Any], where: Path | None) -> dict[str, bool]:
+        """`_quick_gelu` for a file. Raises ConfigError if neither the tag nor the user says it."""
+        found = self._quick_gelu(published, str(where or "named"))
+        if not found:
+            raise ConfigError(
+                f"weights {where}: the file does not say which activation it was trained with",
+                hint="add its tag (pretrained: ...), or quick_gelu: true (OpenAI's, MetaCLIP's) or false (most others)",
+            )
+        return found
+
+    def _quick_gelu(self, published: dict[str, Any], weights: str) -> dict[str, bool]:
+        """Whether the weights were trained with QuickGELU, according to their tag and to the user."""
+        found = {str(self.params.pretrained): bool(published.get("quick_gelu"))} if published else {}
+        return found if self.params.quick_gelu is None else {**found, weights: self.params.quick_gelu}
+
+
+def _architecture(name: str) -> dict[str, Any]:
+    _refuse_unknown("model", name, library().list_models())
+    found: dict[str, Any] = library().get_model_config(name)
+    return found
+
+
+def _published(open_clip: Any, name: str, tag: str) -> dict[str, Any]:
+    _refuse_unknown(f"tag of {name}", tag, open_clip.list_pretrained_tags_by_model(name))
+    published = dict(open_clip.get_pretrained_cfg(name, tag))
+    if not _twin(name):  # some tags do not say it; then the architecture, which exists only for them, does
+        published["quick_gelu"] = bool(_architecture(name).get("quick_gelu"))
+    return published
+
+
+def _refuse_other_activation(name: str, architecture: dict[str, Any], quick: bool, weights: str) -> None:
+    """Refuse weights with another activation, which would give wrong features and no error. Raises ConfigError."""
+    if quick != bool(architecture.get("quick_gelu")):
+        other = _twin(name)
+        hint = f"use model: {other}" if other else "set quick_gelu in an open_clip_config.json beside the weights"
+        raise ConfigError(f"the weights {weights} were trained with another activation than {name}", hint=hint)
+
+
+def _twin(name: str) -> str:
+    """The same architecture with the other activation, if open_clip has it."""
+    other = name.removesuffix("-quickgelu") if name.endswith("-quickgelu") else f"{name}-quickgelu"
+    return other if other in library().list_models() else ""
+
+
+def _refuse_without_transformers(name: str, architecture: dict[str, Any]) -> None:
+    """Refuse a model whose tokenizer needs the missing library transformers: a third of them. Raises ConfigError."""
+    text = architecture["text_cfg"]
+    needed = text.get("hf_tokenizer_name") or text.get("hf_model_name") or "siglip" in name.lower()
+    if needed and find_spec("transformers") is None:
+        hint = "pip install transformers sentencepiece"
+        raise ConfigError(f"{name} needs the library transformers for its texts", hint=hint)
+
+
+def _refuse_other_sizes(folder: Path, architecture: dict[str, Any], name: str) -> None:
+    """Refuse a `model` beside a folder of another architecture. Raises ConfigError."""
+    here, named = _sizes(architecture), _sizes(_architecture(name))
+    for size in sorted(here.keys() & named.keys()):
+        if here[size] != named[size]:
+            raise ConfigError(
+                f"weights {folder}: {size} is {here[size]}, but {named[size]} in {name}",
+                hint="leave out `model`, because the folder describes its own",
+            )
+
+
+def _sizes(architecture: dict[str, Any]) -> dict[str, Any]:
+    """The values that two configs of the same architecture share, as far as they have them."""
+    found = {"embed_dim": architecture.get("embed_dim"), "quick_gelu": bool(architecture.get("quick_gelu"))}
+    for part in ("vision_cfg", "text_cfg"):
+        values = {f"{part}.{key}": value for key, value in architecture.get(part, {}).items()}
+        found |= {k: v for k, v in values.items() if type(v) in (int, float, list) or k.endswith("_model_name")}
+    return found
+
+
+def _published_files(name: str) -> tuple[list[str], list[Path]]:
+    """The names of a model's revision, and its files, downloaded if necessary. Raises ConfigError.
+
+    name: `OWNER/NAME`, `OWNER/NAME@REVISION` or `MODEL:TAG`.
+    """
+    if "/" in name:
+        folder = _download_repo(name)
+        _transformers.find(folder)  # a model that Quorate cannot load is not worth carrying
+        revisions = dict.fromkeys([folder.name, name.partition("@")[2] or "main"])
+        return list(revisions), _transformers.files_in(folder)
+    model, _, tag = name.partition(":")
+    _architecture(model)
+    return [], [_download(model, tag, _published(library(), model, tag))]
+
+
+def _copy_of_tag(name: str) -> Path | None:
+    copy = _local_copies.find(settings.read().weights, name)
+    return copy.folder / next(iter(copy.record.files)) if copy else None
+
+
+def _cached_tag(published: dict[str, Any]) -> Path | None:
+    """The file that open_clip prefers, if the hub's cache has it. open_clip would ask the hub first."""
+    from huggingface_hub import try_to_load_from_cache  # noqa: PLC0415
+
+    repo, _, file = str(published.get("hf_hub") or "").rpartition("/")
+    preferred = str(Path(file).with_suffix(".safetensors")) if file else _folder.WEIGHTS
+    found = try_to_load_from_cache(repo, preferred) if repo else None
+    return Path(found) if isinstance(found, str) else None
+
+
+def _download(name: str, tag: str, published: dict[str, Any]) -> Path:
+    where = str(published.get("hf_hub") or published.get("url"))
+    try:
+        with _one_line_about_retries(name, where):
+            return _cached_tag(published) or Path(library().download_pretrained(published))
+    except Exception as e:  # the hub, sockets and proxies raise all kinds of errors
+        message = f"cannot download the weights of {name} ({where}): {shorten(one_line(_first_cause(e)), 240)}"
+        raise WeightsUnavailable.of_download(f"{name}:{tag}", message, DOWNLOAD_HINT) from e
+
+
+def _download_repo(repo: str) -> Path:
+    from huggingface_hub.errors import GatedRepoError  # noqa: PLC0415
+
+    try:
+        with _one_line_about_retries(repo, "the Hugging Face hub"):
+            return _transformers.download(repo)
+    except ConfigError:
+        raise
+    except Exception as e:  # as in `_download`
+        message = f"cannot download {repo} from the Hugging Face hub: {shorten(one_line(_first_cause(e)), 240)}"
+        if isinstance(e, GatedRepoError):
+            public = f"it has no access to {repo} (its owner must {GATED_HINT})"
+            raise WeightsUnavailable(message, hint=GATED_HINT, public=public) from e
+        raise WeightsUnavailable.of_download(repo, message, DOWNLOAD_HINT) from e
+
+
+def _first_cause(error: BaseException) -> BaseException:
+    """The first error of a chain. The later ones only say that there is no file."""
+    while before := error.__cause__ or error.__context__:
+        error = before
+    return error
+
+
+@contextmanager
+def _one_line_about_retries(name: str, where: str) -> Iterator[None]:
+    """Replace the hub library's message about each of a dozen attempts with one that says it keeps trying."""
+    hub, handler = logging.getLogger("huggingface_hub"), _RetryMessage(name, where)
+    before = hub.handlers, hub.propagate
+    hub.handlers, hub.propagate = [handler], False
+    try:
+        yield
+    finally:
+        hub.handlers, hub.propagate = before
+
+
+class _RetryMessage(logging.Handler):
+    """Logs once that a download is tried again, as an error, because nothing else is shown for a minute."""
+
+    def __init__(self, model: str, where: str) -> None:
+        super().__init__()
+        self.facts: dict[str, str] | None = {"model": model, "where": where}
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if self.facts is not None and "Retry" in record.getMessage():
+            log.error("cannot download the weights yet, trying again for about a minute", **self.facts)
+            self.facts = None
+
+
+def _refuse_unknown(kind: str, name: str, known: list[str]) -> None:
+    if name not in known:
+        near = get_close_matches(name, known, n=1)
+        hint = f"did you mean {near[0]!r}?" if near else f"known are: {', '.join(known[:20]) or 'none'}"
+        raise ConfigError(f"open_clip has no {kind} {name!r}", hint=hint)

@@ -1,0 +1,144 @@
+"""What a report says about the model, section by section.
+
+The terminal, the page, notebooks and the model card all show these sections. To add a sentence or a table to all of
+them, write a function that returns a `Section`, and name it in `sections`.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+
+from quorate.infra.terminal.formatting import listed
+from quorate.orchestrator.outcome import _sentences, _trust, absences, reviews, untested
+from quorate.reports import _doubt, _labels, _tables
+from quorate.reports._tables import Rows
+from quorate.schemas.from_events.measure import measure_of
+from quorate.schemas.report import Report
+from quorate.schemas.scores._trust import Trust
+from quorate.schemas.scores.ranking import Ranking
+
+
+@dataclass(frozen=True)
+class Section:
+    """One subject of a report. Its text is not escaped, and a section without sentences and tables is left out.
+
+    key: its anchor in the page. sentences: in lower case and without a full stop. The short report has them as
+    worries, unless they are an `Answer` or a `Detail`. table: a short one, which all full reports and notebooks show.
+    details: longer ones, for `--verbose`, the page and the card.
+    note: whole sentences that explain the figures, for the page and the card.
+    """
+
+    key: str
+    title: str
+    sentences: Sequence[str] = ()
+    table: Rows | None = None
+    details: Sequence[Rows] = ()
+    note: str = ""
+
+
+@dataclass(frozen=True)
+class Room:
+    """How much fits. rows: the most owners or classes in a table. is_wide: whether there is room beyond 80 columns."""
+
+    rows: int = 20
+    is_wide: bool = False
+
+
+TERMINAL = Room()
+
+CROSS_VALIDATION = (
+    "The images are divided into five folds. Each fold is tested with a joint, an own and a personal model that have "
+    "learned from the other four, and whose settings were chosen without it. The delivered model has learned from all "
+    "five, so it tends to be a little more accurate than these figures. Held-out owners test the delivered model."
+)
+
+
+def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
+    """The sections that have something to say, in the order in which they are shown."""
+    makers = (_review, _missing, _untested, _folds, _distrust, _failures, _each_label, _joining, _earlier, _reliability)
+    made = (make(report, room) for make in makers)
+    return [section for section in made if section.sentences or section.table or section.details]
+
+
+def labels(ranking: Ranking | None, room: Room, unlearned: Collection[str] = ()) -> Section:
+    """The section on each of several labels. It needs no report, so the page of an unfinished run has it too.
+
+    unlearned: labels whose scores say nothing about the model, and that no sentence names as its weakest.
+    """
+    key, title = "labels", "Labels"
+    if not (found := ranking.labels if ranking else ()):
+        return Section(key, title)
+    sentences = list(_labels.summary(found, unlearned))
+    return Section(key, title, sentences, _labels.table(found, room.rows, unlearned), note=_labels.note(found))
+
+
+def warnings(report: Report, most: int) -> Iterator[str]:
+    """What the run has warned of while it ran. These may name local files, so the model card leaves them out."""
+    yield from (f"warning: {warning}" for warning in report.warnings[:most])
+    if len(report.warnings) > most:
+        yield f"report.json has all {len(report.warnings)} warnings"
+
+
+def _review(report: Report, room: Room) -> Section:
+    sentences = list(reviews.sentences(report.review, measure_of(report)))
+    if reviews.warning(report.review):
+        return Section("review", "A review has shaped the test", sentences, note=reviews.MEANING)
+    return Section("review-unknown", "Has a review shaped the test?", sentences)
+
+
+def _untested(report: Report, room: Room) -> Section:
+    return Section("untested", "What cannot be tested", list(untested.sentences(report)))
+
+
+def _missing(report: Report, room: Room) -> Section:
+    return Section("missing", "Who was missing", list(absences.sentences(report.missing, report.warnings)))
+
+
+def _folds(report: Report, room: Room) -> Section:
+    key, title = "folds", "Which model do the scores describe?"
+    if not (report.cross_validated and report.version):
+        return Section(key, title)
+    sentences = ["the scores are cross-validated: the delivered model has also learned from the tested images"]
+    scored = (name for name, accuracy in report.accuracy.final.items() if accuracy is not None)
+    if others := [name for name in scored if name not in report.cross_validated]:
+        sentences.append(f"the delivered model itself was tested at {listed(others, _sentences.MOST_NAMED)}")
+    return Section(key, title, [*map(_sentences.Detail, sentences)], note=CROSS_VALIDATION)
+
+
+def _distrust(report: Report, room: Room) -> Section:
+    trust = report.trust or Trust()
+    note = _trust.NEAR_COPIES if trust.near_copies and trust.near_copies.is_inflated else ""
+    return Section(
+        "trust", "Reasons to distrust the scores", list(_trust.sentences(trust, measure_of(report))), note=note
+    )
+
+
+def _failures(report: Report, room: Room) -> Section:
+    return Section("failures", "Where the model fails", [*_sentences.failures(report), *_labels.failures(report)])
+
+
+def _each_label(report: Report, room: Room) -> Section:
+    return labels(report.ranking, room, report.unlearned)
+
+
+def _reliability(report: Report, room: Room) -> Section:
+    key, title = "reliability", "How sure is the model?"
+    if (found := report.reliability) is None:
+        return Section(key, title)
+    details = list(_doubt.details(found, room.rows))
+    return Section(key, title, list(_doubt.sentences(found)), details=details, note=_doubt.MEANING)
+
+
+def _joining(report: Report, room: Room) -> Section:
+    key, title, sentences = "joining", "Did joining help?", list(_sentences.joining(report))
+    if report.benefit is None:
+        return Section(key, title, sentences)
+    owners = list(_tables.details(report, room.rows, with_commonest=room.is_wide))
+    return Section(key, title, sentences, _tables.questions(report), owners, _tables.meaning(report))
+
+
+def _earlier(report: Report, room: Room) -> Section:
+    sentences, details = list(_sentences.against_earlier(report)), list(_tables.change(report, room.rows))
+    note = "Version 0 is the model that this run started from. Both were scored on the same test images."
+    if report.change and report.change.added:
+        note += " The rows of owners leave out the new classes, which the earlier model never names."
+    return Section("earlier", "The earlier model", sentences, details=details, note=note if details else "")

@@ -1,0 +1,146 @@
+"""The tables of the verdict as rows of text. The terminal, the page, the model card and notebooks all show these."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Self
+
+from quorate.infra.terminal.formatting import percent
+from quorate.orchestrator.outcome._sentences import points
+from quorate.orchestrator.outcome._topics import earlier, first_key, topics
+from quorate.orchestrator.outcome.untested import legend, marked
+from quorate.schemas.from_events.measure import measure_of
+from quorate.schemas.report import Report
+from quorate.schemas.scores._paired import Difference
+from quorate.schemas.scores.benefit import Gain, Question
+
+Row = tuple[str, ...]
+
+WITHIN_OWNERS = "These AUCs compare images within each owner, so they differ from the result."
+_FIGURES = {
+    "accuracy": "For the second question, alone is fitted with each class counting the same. For the third, validation "
+    "images choose the better of these two fits. Accuracies are in % and gains in points.",
+    "AUC": f"The figures are mean AUCs in %, and gains in points. {WITHIN_OWNERS}",
+}
+
+
+@dataclass(frozen=True)
+class Rows:
+    """A table whose first column has names and whose others have numbers. Its text is not escaped.
+
+    total: a last row that sums the others up, if there is one. by: what a row stands for.
+    """
+
+    title: str
+    head: Row
+    rows: Sequence[Row]
+    total: Row = ()
+    by: str = "owner"
+
+    @property
+    def all(self) -> list[Row]:
+        """The rows with the total."""
+        return [*self.rows, *filter(None, [self.total])]
+
+
+class GainCell(str):
+    """The text of a gain. sign: as that of its `Difference`."""
+
+    sign: int
+
+    def __new__(cls, difference: Difference) -> Self:
+        cell = super().__new__(cls, points(difference))
+        cell.sign = difference.sign
+        return cell
+
+
+def meaning(report: Report) -> str:
+    """How to read the tables of the questions."""
+    has_personal = report.benefit and report.benefit.mean.personal is not None
+    return (
+        "Alone is a tuned logistic regression on one owner's images, and joint is the model of the run. "
+        f"{_FIGURES[measure_of(report)]} The intervals count patients or other groups, and all of them together have "
+        "95 % confidence. A gain is unclear if its interval is too wide to say anything."
+        + (" Personal is the joint model, adapted by the owner." if has_personal else "")
+    )
+
+
+def questions(report: Report) -> Rows | None:
+    """The means over the owners for the three questions, and for the personal models."""
+    rows: list[Row] = []
+    for number, topic in enumerate(topics(report), start=1):
+        rows.append((f"{number}. {topic.words}", *_cells(topic.joint.mean)))
+        if topic.personal:
+            rows.append(("   the same with personal models", *_cells(topic.personal.mean)))
+    title = "mean AUC in % within each owner" if report.ranking else ""
+    return Rows(title, ("did joining help?", "alone", "joint", "gain"), rows) if rows else None
+
+
+def owners(report: Report, most: int, *, with_commonest: bool = False) -> Rows | None:
+    """All models of the owners that gain least from the joint model, for the question that the run has optimised."""
+    benefit = report.benefit
+    if benefit is None:
+        return None
+    topic = next(topic for topic in topics(report) if topic.key == first_key(benefit))
+
+    def row(name: str, gain: Gain, owner: str | None) -> Row:
+        cells = [name, *_percents(*([gain.commonest] if with_commonest else []), gain.zero_shot, gain.alone)]
+        for accuracy, question in ((gain.joint, topic.joint), (gain.personal, topic.personal)):
+            if question:
+                cells += [*_percents(accuracy), _cells(question.owners.get(owner) if owner else question.mean)[-1]]
+        return tuple(cells)
+
+    least_first = sorted(benefit.clients.items(), key=lambda item: item[1].joint - item[1].alone)
+    head = ["owner", *(["commonest class"] if with_commonest else []), "zero-shot", "alone", "joint"]
+    head += ["gain", "personal", "gain"] if topic.personal else ["gain over alone"]
+    rows = first_rows([row(name, gain, name) for name, gain in least_first], most)
+    return Rows(f"accuracy in % {topic.words}", tuple(head), rows, row("all", benefit.mean, None))
+
+
+def details(report: Report, most: int, *, with_commonest: bool = False) -> Iterator[Rows]:
+    """The owners for each of the three questions that was asked."""
+    for topic in topics(report):
+        if report.benefit and not report.ranking and topic.key == first_key(report.benefit):
+            yield from filter(None, [owners(report, most, with_commonest=with_commonest)])
+            continue
+        title = f"{measure_of(report)} in % {topic.words}"
+        names = ("images of", "the others, alone") if topic.key == "other_owners" else ("owner", "alone")
+        yield from _of_question(topic.joint, title, (*names, "joint"), most)
+        yield from _of_question(topic.personal, f"{title}, with personal models", (*names, "personal"), most)
+
+
+def change(report: Report, most: int) -> Iterator[Rows]:
+    """With `start_from`: version 0 and the result, for the owners and for the classes."""
+    found, versions = earlier(report), ("version 0", f"version {report.version}")
+    yield from _of_question(found, f"{measure_of(report)} in %", ("owner", *versions), most)
+    if found and found.classes:
+        untested = [(name, *_cells(None)) for name in found.untested[:most]]
+        unlearned = report.unlearned
+        rows = _rows({marked(name, unlearned): gain for name, gain in found.classes.items()}, most)
+        title = "recall in %" + legend(found.classes, unlearned)
+        yield Rows(title, ("class", *versions, "gain"), [*rows, *untested], by="class")
+
+
+def first_rows(rows: Sequence[Row], most: int) -> list[Row]:
+    """The first rows in the order of their names, and how many more there are."""
+    more = [(f"{len(rows) - most:,} more", *[""] * (len(rows[0]) - 1))] if len(rows) > most else []
+    return [*sorted(rows[:most]), *more]
+
+
+def _of_question(question: Question | None, title: str, head: Row, most: int) -> Iterator[Rows]:
+    if question and question.mean:
+        yield Rows(title, (*head, "gain"), _rows(question.owners, most), ("all", *_cells(question.mean)))
+
+
+def _rows(differences: Mapping[str, Difference], most: int) -> list[Row]:
+    least_first = sorted(differences.items(), key=lambda item: item[1].gain)
+    return first_rows([(name, *_cells(difference)) for name, difference in least_first], most)
+
+
+def _cells(difference: Difference | None) -> Row:
+    if difference is None:
+        return "–", "–", "–"
+    return *_percents(difference.before, difference.after), GainCell(difference)
+
+
+def _percents(*values: float | None) -> Iterator[str]:
+    return (percent(value, unit="") for value in values)

@@ -1,0 +1,51 @@
+"""Loads the templates of this folder, without the libraries for plots."""
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+
+from jinja2 import Environment, PackageLoader, StrictUndefined, Template
+
+from quorate.infra.terminal import formatting
+
+_FORMATS = ("counted", "percent", "plain", "share", "size")
+
+
+def template(name: str, **filters: Callable[..., str]) -> Template:
+    """A template that escapes all text. filters: those that it needs beside the usual ones."""
+    environment = Environment(
+        loader=PackageLoader("quorate.reports.html", "."), autoescape=True, undefined=StrictUndefined,
+        trim_blocks=True, lstrip_blocks=True,
+    )  # fmt: skip
+    environment.filters |= {name: getattr(formatting, name) for name in _FORMATS}
+    environment.filters |= {"capital": _capital, "sentence": _sentence, "unbroken": _unbroken}
+    environment.filters |= {
+        "with_interval": _with_interval,
+        "columns_with_intervals": _columns_with_intervals,
+        **filters,
+    }
+    return environment.get_template(name)
+
+
+def _capital(text: str) -> str:
+    """The text with a capital first letter, unless it begins with a file name or a key."""
+    is_word = re.match(r"[a-z-]+[,:]?(\s|$)", text)
+    return formatting.plain(text[0].upper() + text[1:] if is_word else text)
+
+
+def _sentence(text: str) -> str:
+    return _unbroken(_capital(text).removesuffix(".") + ".")
+
+
+def _unbroken(text: str) -> str:
+    """The text with spaces that do not break before a percent sign and within an interval."""
+    return text.replace(" %", "\u00a0%").replace(" ± ", "\u00a0±\u00a0")
+
+
+def _with_interval(cell: str) -> tuple[str, str]:
+    """A cell such as `91.2 (88.0-93.6)`, `+2.1 ± 1.5` or `+2.1, unclear` as its value and the rest, if any."""
+    value, *interval = re.split(r" (?=[(±])|, (?=unclear$)", cell, maxsplit=1)
+    return value, "".join(interval)
+
+
+def _columns_with_intervals(rows: Iterable[Sequence[str]]) -> set[int]:
+    return {place for row in rows for place, cell in enumerate(row) if _with_interval(cell)[1]}

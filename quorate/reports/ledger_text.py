@@ -1,0 +1,135 @@
+"""A site's ledger for its owner: a summary of each run, and the lines of one run. Never loads torch."""
+
+import json
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any
+
+from rich.table import Table
+
+from quorate.infra.terminal.formatting import counted, one_line, percent, size, table
+from quorate.schemas.site_records import SentRecord
+
+ACCURACIES = {
+    "auc": "AUC", "zero_shot_auc": "zero-shot AUC",
+    "accuracy": "test", "validation": "validation", "zero_shot": "zero-shot", "tail": "rare classes",
+}  # fmt: skip
+PER_CLASS = ("predictions", "zero_shot_predictions", "personal_predictions", "validation_predictions")
+_COMPARED = {
+    "equal_classes": "balanced alone", "other_owners": "other owners' models", "earlier": "version 0",
+    "auc_own_images": "AUC alone", "auc_other_owners": "AUC of other owners' models", "auc_earlier": "AUC of version 0",
+}  # fmt: skip
+
+
+@dataclass
+class RunSummary:
+    """What has left for one run and experiment.
+
+    sent: the number of lines by what they were. images: sent to black boxes. refusal: the reason, if that came last.
+    """
+
+    run: str
+    experiment: str
+    first: datetime
+    last: datetime
+    method: str = ""
+    bytes: int = 0
+    sent: Counter[str] = field(default_factory=Counter)
+    masked: int = 0
+    images: int = 0
+    epsilon: float | None = None
+    refusal: str = ""
+
+    def add(self, record: SentRecord) -> None:
+        """Count one more line."""
+        self.last, self.method, self.epsilon = record.time, record.method or self.method, record.epsilon or self.epsilon
+        self.bytes += record.bytes
+        self.sent[record.what] += 1
+        self.masked += record.masked
+        self.images += record.content["images"] if record.what == "images" else 0
+        self.refusal = record.content["message"] if record.what == "refusal" else ""
+
+
+def summarise(records: Iterable[SentRecord]) -> list[RunSummary]:
+    """A summary of each run, oldest first. Another experiment under the same name is another run."""
+    summaries: dict[tuple[str, str], RunSummary] = {}
+    latest: dict[str, str] = {}
+    for record in records:
+        latest[record.run] = experiment = record.experiment or latest.get(record.run, "")  # a failure may not know it
+        new = RunSummary(record.run, experiment, record.time, record.time)
+        summaries.setdefault((record.run, experiment), new).add(record)
+    return list(summaries.values())
+
+
+def summary_table(summaries: Iterable[RunSummary]) -> Table:
+    """A row for each run."""
+    rows = [
+        (s.run, s.method, f"{s.last.astimezone():%Y-%m-%d %H:%M}", size(s.bytes), str(s.sent["update"]), str(s.masked),
+         f"{s.epsilon:g}" if s.epsilon else "–", str(s.sent["refusal"]))
+        for s in summaries
+    ]  # fmt: skip
+    return table(("run", "method", "last", "sent", "updates", "masked", "epsilon", "refused"), rows, left=3)
+
+
+def remarks(summary: RunSummary) -> Iterator[str]:
+    """What the table has no room for."""
+    if summary.images:
+        yield f"{summary.run}: {counted(summary.images, 'image')} went to a black box"
+    if models := summary.sent["own_model"]:
+        yield f"{summary.run}: {counted(models, 'own model')} left for other sites to score"
+    if summary.refusal:
+        yield f"{summary.run}: refused: {one_line(summary.refusal)}"
+
+
+def heading(record: SentRecord) -> str:
+    """When something left, what it was, and its size and hash."""
+    what = {True: "masked update", False: "unmasked update"}[record.masked] if record.what == "update" else record.what
+    task = "" if record.version is None else f"v{record.version} {record.kind}"
+    sent = f"{what.replace('_', ' '):<15} {size(record.bytes):>8}  {record.sha256[:12]}"
+    return f"{record.time.astimezone():%Y-%m-%d %H:%M:%S}  {task:<14} {sent}"
+
+
+def details(record: SentRecord) -> Iterator[str]:
+    """The names, counts and scores in a line, or its message."""
+    content = record.content
+    if record.what == "description":
+        for owner, parts in (content.get("clients", {}) | content.get("held_out", {})).items():
+            yield f"{owner}: {parts['train']} training, {parts['val']} validation and {parts['test']} test images"
+            if in_folds := parts.get("cross_validated"):
+                yield f"{owner}: {in_folds} of the training images are in folds"
+        yield f"classes: {', '.join(content['classes']) or 'none'}"
+        if domains := sorted({name for names in content.get("domains", {}).values() for name in names}):
+            yield f"domains: {', '.join(domains)}"
+    elif record.what == "update":
+        figures = {"weight": float(content["weight"]), **json.loads(content["metrics"]), "epsilon": record.epsilon}
+        named = (f"{name} {value:g}" for name, value in figures.items() if value is not None)
+        yield f"{content['client']}: {', '.join(named)}"
+    elif record.what == "images":
+        yield f"{counted(content['images'], 'image')} to {record.to}"
+    elif "message" in content:
+        yield content["message"]
+    for result in content.get("results", ()):
+        if scores := ", ".join(_scores(result)):
+            yield f"{result['client']}: {scores}"
+
+
+def _scores(result: dict[str, Any]) -> Iterator[str]:
+    metrics = result.get("metrics", {})
+    if "examples" in metrics:
+        yield counted(int(metrics["examples"]), "test image")
+    yield from (f"{shown} {percent(metrics[name])}" for name, shown in ACCURACIES.items() if name in metrics)
+    baselines = result.get("baselines", {})
+    yield from (f"{name} {percent(baselines[name])}" for name in ("alone", "personal") if name in baselines)
+    for asked, pair in result.get("comparisons", {}).items():
+        if asked in _COMPARED:
+            yield f"{_COMPARED[asked]} {percent(pair['before'])}"
+    if metrics.get("near_copies"):
+        yield f"{metrics['near_copies']:g} with a near copy"
+    if any(name in result for name in PER_CLASS):
+        yield "counts and scores per class"
+    if result.get("thresholds"):
+        yield "histograms for the thresholds"
+    if result.get("failed"):
+        yield f"failed: {result['failed']}"

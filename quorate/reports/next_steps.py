@@ -1,0 +1,123 @@
+"""The commands that fit a run, with its real names. The most useful one comes first."""
+
+import shlex
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+from quorate.infra.disk.file_status import exists, is_dir, is_file
+from quorate.infra.formats.safetensors_header import read_metadata
+from quorate.infra.formats.yaml_files import read_mapping
+from quorate.infra.terminal.formatting import listed
+from quorate.orchestrator.storage.more_versions import is_resumable
+from quorate.orchestrator.storage.run_folder import ADAPTER
+from quorate.reports.screen import Step
+from quorate.schemas.errors import CodecError, ConfigError
+from quorate.schemas.from_events.timeline import RunTimeline
+from quorate.schemas.report import Report
+from quorate.schemas.scores.benefit import PERSONAL_METHODS
+
+_SUBMITTED = Path(".quorate/service/runs")
+"""The service has a folder here for each submitted run."""
+
+
+def after_run(report: Report, folder: Path, experiment: Mapping[str, Any], file: Path | None = None) -> Iterator[Step]:
+    """What to do with a run that has ended. experiment: as the run has stored it. file: that it was read from."""
+    run = report.run
+    if report.status != "finished":
+        yield Step("see what happened", f"quorate report {run} --verbose")
+        if experiment.get("sites") and is_resumable(report.status, report.reason, report.code):
+            yield Step("try again", f"quorate run --resume {run}")
+        return
+    yield from _with_missing_sites(report, folder / "experiment.yaml")
+    yield Step("plots (or --verbose)", f"quorate report {run} --html")
+    is_sample, has_classes = data_name(experiment) in ("icons", "shapes"), report.objective != "captions"
+    if is_sample:
+        yield Step("use your own images", "quorate init YOUR_FOLDER")
+    elif has_classes and experiment.get("data") and (file := file or _file_of(experiment)):
+        yield Step("find wrong labels", shlex.join(["quorate", "review", str(file)]))
+    yield from _uses(report, folder, experiment, is_sample=is_sample)
+
+
+def while_running(run: RunTimeline, *, is_submitted: bool) -> Iterator[Step]:
+    """What to do with a run that has no report."""
+    if is_submitted:
+        yield Step("follow it", f"quorate watch {run.run}")
+    elif run.status == "unfinished":
+        yield Step("continue it", f"quorate run --resume {run.run}")
+    yield Step("see each version", f"quorate report {run.run} --verbose")
+
+
+def data_name(experiment: Mapping[str, Any]) -> str:
+    """The name of its data set; empty if the data are at sites."""
+    return _name(experiment.get("data"))
+
+
+def method_name(experiment: Mapping[str, Any]) -> str:
+    """The name of its method; empty if the experiment is unknown."""
+    return _name(experiment.get("method"))
+
+
+def _with_missing_sites(report: Report, stored: Path) -> Iterator[Step]:
+    """A new run, which takes a free name. The old one could take no new class, and with masks perhaps no new site."""
+    sites = sorted({a.site for a in report.missing if a.site and a.never_counted and not a.refused})
+    if sites and is_file(stored):
+        purpose = f"when {listed(sites, 1)} {'are' if sites[1:] else 'is'} back"
+        cost = " (spends the privacy budget again)" if report.privacy else ""
+        start = "submit" if is_dir(_SUBMITTED / report.run) else "run"
+        yield Step(purpose + cost, shlex.join(["quorate", start, str(stored)]))
+
+
+def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sample: bool) -> Iterator[Step]:
+    run, owner = report.run, next(iter(report.accuracy.final), "")
+    backbone = _name(experiment.get("model", {}).get("backbone"))
+    plugins = "".join(f" --plugin {name}" for name in (method_name(experiment), backbone) if ":" in name)
+    facts = _adapter_facts(folder)
+    options = plugins + (f" --owner {owner}" if owner and facts.get("groups", "{}") != "{}" else "")
+    # A site's personal model never leaves it. An export has those of all owners, and a new owner has none.
+    is_personal = owner and method_name(experiment) in PERSONAL_METHODS and not experiment.get("sites")
+    scored = f"{plugins} --owner {owner}" if is_personal else options
+    if report.objective == "captions":
+        yield Step("choose among texts", f"quorate predict {run} NEW_IMAGES --text 'a cat' --text 'a dog'{scored}")
+    elif not is_sample:
+        yield Step("score new images", f"quorate evaluate {run} NEW_IMAGES{scored}")
+    yield Step("try it in a browser", f"quorate serve {run}{scored}")
+    if ":" not in backbone:  # only open_clip's models can be exported
+        yield Step("export the model", f"quorate export {run} --to {_free(f'{run}-model')}{options}")
+        if report.objective == "single_label" and not is_sample:
+            yield Step("adapt to a new owner", f"quorate adapt {run} NEW_IMAGES --to {_free('adapted')}{options}")
+    if report.objective != "captions":
+        yield Step("classify images", f"quorate predict {run} NEW_IMAGES{scored}")
+        promises = report.reliability and report.reliability.error_rate  # only the joint model keeps that rate
+        if is_dir(folder / "personal") and owner and not (promises or is_personal):
+            yield Step("use a personal model", f"quorate predict {run} NEW_IMAGES --owner {owner}{plugins}")
+        if "inner_blocks" in facts:
+            yield Step("for a new owner", f"quorate predict {run} NEW_IMAGES --variant visitors{plugins}")
+
+
+def _name(choice: object) -> str:
+    return str(choice.get("name", "")) if isinstance(choice, Mapping) else ""
+
+
+def _file_of(experiment: Mapping[str, Any]) -> Path | None:
+    """The experiment's file, if it is where `quorate init` writes it."""
+    file = Path(f"{experiment.get('name')}.yaml")
+    with suppress(ConfigError):
+        if is_file(file) and read_mapping(file).get("name") == experiment.get("name"):
+            return file
+    return None
+
+
+def _adapter_facts(folder: Path) -> Mapping[str, str]:
+    try:
+        return read_metadata(folder / ADAPTER)
+    except (OSError, CodecError):  # the folder of a run that ended elsewhere may not be here
+        return {}
+
+
+def _free(name: str) -> str:
+    """The name, with a number if a file has it already."""
+    names = (name if number == 1 else f"{name}-{number}" for number in count(1))
+    return next(name for name in names if not exists(Path(name)))

@@ -1,0 +1,21 @@
+"""The 95 % interval of one owner's score, which counts a patient or another group once."""
+
+from quorate.orchestrator.outcome.confidence_intervals import _grouped_wilson, auc_interval
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.measure import Measure
+from quorate.schemas.scores.class_scores import _units
+from quorate.schemas.scores.ranking import AUC, AUC_VARIANCE
+
+
+def owner_interval(evaluations: Evaluations, version: int, owner: str, measure: Measure) -> tuple[float, float] | None:
+    """Return its bounds, or None without a score. That of an AUC is at least as wide as for one common label."""
+    images, pairs = evaluations.examples.get(owner), evaluations.grouped_pairs(version, owner)
+    facts = evaluations.facts.get(version, {}).get(owner, {})
+    score = facts.get(AUC if measure == "AUC" else "accuracy")
+    if score is None or not images:
+        return None
+    if measure == "accuracy":
+        return _grouped_wilson(score, images, pairs)
+    half = max(1.0, _units(images, pairs) / 2)
+    found = auc_interval(score, half, half, facts.get(AUC_VARIANCE, 0.0))
+    return found.low, found.high

@@ -1,0 +1,214 @@
+"""A run on one screen: the result, what to worry about, and the next steps. `plain_text` has the full report."""
+
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from quorate.infra.terminal.formatting import ago, counted, duration, listed, percent, plain, wrapped
+from quorate.orchestrator.outcome import reviews, untested
+from quorate.orchestrator.outcome._sentences import (
+    MOST_NAMED,
+    TOO_FEW,
+    Answer,
+    Detail,
+    has_interval,
+    headline,
+    is_level,
+    points,
+)
+from quorate.orchestrator.outcome._topics import topics
+from quorate.orchestrator.outcome.absences import not_counting
+from quorate.reports import _sections
+from quorate.reports._tables import WITHIN_OWNERS
+from quorate.reports.screen import Step, screen
+from quorate.schemas.events import WaitingEvent
+from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
+from quorate.schemas.from_events.timeline import RunTimeline
+from quorate.schemas.objective import ACCURACY
+from quorate.schemas.report import Accuracies, Report
+from quorate.schemas.scores.benefit import PERSONAL_METHODS, Question
+from quorate.schemas.scores.class_scores import ranking_scores
+
+_UNCLEAR = "unclear"
+_LONGEST_LIST = 80
+"""Characters of a list of owners with their accuracies. Of a longer one, only the lowest and the highest are named."""
+_NO_AUC = "The AUC needs scores per class, which evaluate.per_class or the sites' policies withhold."
+
+
+def lines(report: Report, steps: Sequence[Step], width: int, facts: Sequence[str] = (), method: str = "") -> list[str]:
+    """The whole short report. facts: more lines on the result. method: the name of the run's."""
+    head = [line for text in (*result(report, method), *facts) for line in wrapped(plain(text), width, "  ")]
+    joining = [*_questions(report, method), *(line for text in _legend(report) for line in wrapped(text, width, "  "))]
+    return screen([head, joining], worries(report), steps, width, f"quorate report {report.run} --verbose")
+
+
+def result(report: Report, method: str = "") -> Iterator[str]:
+    """How good the model is, or why there is none. The first sentence is the answer."""
+    accuracy, benefit, after = owner_scores(report), report.benefit, headline(report)[1]
+    if report.status != "finished":
+        how = "has failed" if report.status == "failed" else f"is {report.status}"
+        yield f"Result: run {report.run} {how} after {counted(report.version, 'version')}."
+        yield from [f"reason: {report.reason}"] if report.reason else []
+    elif after is None:
+        yield f"Result: the model is trained, but {_why_no_score(report)}."
+    if after is not None:
+        model = "joint model" if len(accuracy.final) > 1 and not (benefit and benefit.baseline) else "model"
+        start = f"Result: the {model} has" if report.status == "finished" else "Its last model has"
+        if method in PERSONAL_METHODS and len(accuracy.final) > 1:
+            start = f"{'Result: the' if report.status == 'finished' else 'Its last'} personal models have"
+        yield f"{start} {_score(report)}{reviews.after_review(report.review)}."
+        yield from _owners(accuracy, "AUC at" if report.ranking else "Mean of")
+    yield from _held_out(accuracy)
+    if after is not None and (said := " ".join(meaning(report))):
+        yield said
+    answers = (s for section in _sections.sections(report) for s in section.sentences if isinstance(s, Answer))
+    yield from (f"{answer[0].upper()}{answer[1:]}." for answer in answers)
+
+
+def opening(report: Report, method: str = "") -> list[str]:
+    """What a full report begins with: the answer, and the counts of a review that has shaped it."""
+    warned = reviews.warning(report.review, measure_of(report))
+    return [next(result(report, method)), *(f"{text[0].upper()}{text[1:]}." for text in warned)]
+
+
+def _why_no_score(report: Report) -> str:
+    if untested.has_no_test(report):
+        return "its owners have no test images"
+    if report.privacy and report.privacy.unit != "client" and not report.left_out:
+        return "privacy keeps its scores at the sites"
+    return "no owner has reported its accuracy"
+
+
+def meaning(report: Report) -> Iterator[str]:
+    """What the accuracy of several labels or captions means, and their other scores; nothing beside an AUC."""
+    if report.ranking or report.objective not in ACCURACY:
+        return
+    yield ACCURACY[report.objective]
+    if others := ranking_scores(report.scores):
+        yield ", ".join(f"{name} {percent(value)}" for name, value in others.items())
+    elif report.objective == "multi_label" and report.accuracy.mean is not None and not report.classes:
+        yield _NO_AUC
+
+
+def so_far(run: RunTimeline, mean: float | None, worst: float | None, measure: Measure = "accuracy") -> list[str]:
+    """How far a run without a report is. mean, worst: the scores of its owners at the latest evaluation."""
+    state = {"unfinished": "was interrupted", "failed": "has failed"}.get(run.status, f"is {run.status}")
+    said = [f"Result: none yet. Run {run.run} {state} at version {run.version} of {run.versions}."]
+    said += [f"reason: {run.reason}"] if run.reason else []
+    if mean is not None:
+        said.append(f"The latest {measure} is {percent(mean)}, and {percent(worst)} at the weakest owner.")
+    if run.waiting and run.waiting.who:
+        said.append(f"It is {waiting_for(run.waiting)}.")
+    return said + ([f"Its last event was {ago(run.last)}."] if run.last else [])
+
+
+def waiting_for(waiting: WaitingEvent) -> str:
+    """For whom a run waits, e.g. `paused: waiting for north (no answer)`."""
+    who = ", ".join(waiting.who) + (f" and {waiting.more} more" if waiting.more else "")
+    return f"{'paused: ' if waiting.paused else ''}waiting for {who}"
+
+
+def worries(report: Report) -> list[str]:
+    """What may be wrong: first with the scores, then with the run, which often explains the faults of the model."""
+    said = {
+        section.key: [s for s in section.sentences if not isinstance(s, Answer | Detail)]
+        for section in _sections.sections(report)
+    }
+    keys = ("review", "missing", "trust", "untested")
+    first = [*(sentence for key in keys for sentence in said.pop(key, [])), *report.warnings]
+    if skipped := sum(report.skipped.values()):
+        first.append(f"left out {counted(skipped, 'file')} that cannot be read as images")
+    return [*first, *(sentence for sentences in said.values() for sentence in sentences)]
+
+
+def protection(report: Report, promised: str) -> list[str]:
+    """A line on masks and on the spent privacy budget, if there are any. promised: what the run said at its start."""
+    if report.privacy is None:
+        return [f"Protection: {promised}."] if promised else []
+    promised = re.sub(r" \(epsilon [^)]*\)", "", promised)
+    return ["; ".join(filter(None, (f"Privacy: {report.privacy}", promised))) + "."]
+
+
+def ending(report: Report, folder: Path | None) -> str:
+    """How long the run took, how it was tested, and where its result is if it is on this machine."""
+    tested = ", cross-validated" if report.cross_validated and report.version else ""
+    took = "Trained in" if report.status == "finished" else "It ran for"
+    return f"{took} {duration(report.seconds)}{tested}{f'; {folder}/ holds the result' if folder else ''}."
+
+
+def _score(report: Report) -> str:
+    before, after = headline(report)
+    if report.ranking is None:
+        lacking = not_counting([*report.left_out, *report.accuracy.only_final()])
+        return f"an accuracy of {percent(after)}{_zero_shot(before)}{lacking}"
+    auc, precision = report.ranking.auc, report.scores.average_precision
+    said = f"a mean AUC of {percent(after)} ({percent(auc.low, '')}-{percent(auc.high, '')}"
+    said += ")" if before is None else f"; {percent(before)} without training)"
+    return said + ("" if precision is None else f" and an mAP of {percent(precision)}") + not_counting(report.left_out)
+
+
+def _zero_shot(accuracy: float | None) -> str:
+    return "" if accuracy is None else f" ({percent(accuracy)} without training)"
+
+
+def _owners(accuracy: Accuracies, start: str) -> Iterator[str]:
+    unpaired = set(accuracy.only_final())
+    known = {name: value for name, value in accuracy.final.items() if value is not None and name not in unpaired}
+    each = ", ".join(f"{name} {percent(value)}" for name, value in known.items())
+    if len(known) > 1 and len(each) <= _LONGEST_LIST:
+        yield f"{start} {len(known)} owners: {each}."
+    elif len(known) > 1:
+        lowest = min(known, key=known.__getitem__)
+        span = f"from {percent(known[lowest])} ({lowest}) to {percent(max(known.values()))}"
+        yield f"{start} {len(known):,} owners, {span}."
+
+
+def _held_out(accuracy: Accuracies) -> Iterator[str]:
+    known = sorted((held.final, name) for name, held in accuracy.held_out.items() if held.final is not None)
+    each = [f"{name} {percent(final)}{_zero_shot(accuracy.held_out[name].zero_shot)}" for final, name in known]
+    if each:
+        yield f"Held out of the training: {listed(each, MOST_NAMED // 2)}."
+
+
+def _asked(report: Report) -> Iterator[tuple[str, Question]]:
+    for topic in topics(report) if report.benefit else ():
+        yield topic.words, topic.joint
+        if topic.personal:
+            yield "  the same with personal models", topic.personal
+
+
+def _questions(report: Report, method: str) -> Iterator[str]:
+    """The questions as a table, with an answer in one word."""
+    if report.benefit is None:
+        return
+    subject = report.benefit.baseline or "joining"
+    model = "personal" if method in PERSONAL_METHODS else "  joint"
+    title = f"Did {subject} help?" + (" (mean AUC)" if report.ranking else "")
+    yield f"{title:<35} {'answer':<10} {'alone':>7} {model}  gain in points"
+    for words, question in _asked(report):
+        row = f"  {words:<33} {_answer(question):<10}"
+        if mean := question.mean:
+            gain = points(mean) if has_interval(mean) else f"{100 * mean.gain:+z.1f}"
+            row += f" {percent(mean.before):>7} {percent(mean.after):>{len(model)}}  {gain:>14}"
+        yield row.rstrip()
+
+
+def _answer(question: Question) -> str:
+    mean = question.mean
+    if mean is None:
+        return "not asked"
+    if mean.margin is None:
+        return "unknown"
+    return {1: "yes", -1: "it hurt", 0: "no" if is_level(mean) else _UNCLEAR}[mean.sign]
+
+
+def _legend(report: Report) -> Iterator[str]:
+    if report.benefit is None:
+        yield from [f"Whether joining helped is unknown: {report.not_compared}."] if report.not_compared else []
+        return
+    asked = [question for _, question in _asked(report)]
+    said = "Alone: an owner's own model."
+    said += f" Unclear: {TOO_FEW}." if _UNCLEAR in map(_answer, asked) else ""
+    fewest, owners = min((len(q.owners) for q in asked if q.mean), default=0), len(report.accuracy.final)
+    yield said + (f" Some rows cover only {fewest:,} of {owners:,} owners." if 0 < fewest < owners else "")
+    yield from [WITHIN_OWNERS] if report.ranking else []

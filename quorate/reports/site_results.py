@@ -1,0 +1,89 @@
+"""The results that a site has kept, as a table of its scores. Never loads torch."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from rich.console import Console
+
+from quorate.infra.terminal.formatting import ago, percent, print_lines, table
+from quorate.orchestrator.outcome import reviews
+from quorate.orchestrator.storage.kept_versions import (  # noqa: F401 - earlier releases had these names here
+    COUNTS,
+    evaluations_up_to,
+    journal,
+)
+from quorate.schemas.messages import ClientResult
+from quorate.schemas.scores.ranking import AUC, ZERO_SHOT_AUC
+from quorate.schemas.scores.review import Review, ReviewCounts
+from quorate.workers.governance.kept_results import KeptResults
+from quorate.workers.governance.site_file import site_here
+
+SCORES = ("zero_shot", "alone", "joint", "personal")
+
+
+def scores_here() -> list[dict[str, Any]]:
+    """`own_scores` of the site in the current folder; none if there is no site. Raises ConfigError."""
+    site = site_here()
+    return list(own_scores(KeptResults(site.private))) if site else []
+
+
+def own_scores(results: KeptResults) -> Iterator[dict[str, Any]]:
+    """A row for each run and owner of the site, at the newest version. Raises ConfigError."""
+    for run in results.runs():
+        evaluations = evaluations_up_to(results, run, results.versions(run)[-1])
+        last = evaluations[-1]
+        before = {r.client: r.metrics for e in evaluations for r in e.results if "zero_shot" in r.metrics}
+        now = {r.client: r for e in evaluations if e.version == last.version for r in e.results}
+        experiment = last.setting.experiment
+        facts = {"run": run, "version": last.version, "versions": experiment.rounds.versions, "last": last.time}
+        facts |= _review(last.test.review if last.test else None)
+        for owner in (*last.clients, *last.held_out):
+            result = now.get(owner, ClientResult(client=owner))
+            untrained = before.get(owner, {})
+            scores = dict.fromkeys(SCORES)
+            scores |= {"zero_shot": untrained.get("zero_shot"), "joint": result.metrics.get("accuracy")}
+            if result.baselines:  # all four are then measured in the same way
+                scores = result.baselines.model_dump(include=set(SCORES))
+            balanced = bool(result.baselines) and experiment.evaluate.score != "accuracy"
+            split = last.clients.get(owner)
+            in_folds = {"cross_validated": True} if split and split.cross_validated and not split.test else {}
+            yield facts | {"owner": owner, "balanced": balanced} | scores | in_folds | _aucs(result, untrained)
+
+
+def _review(counts: ReviewCounts | None) -> dict[str, Any]:
+    """The counts of the whole site, if a review has shaped its test."""
+    return {"review": counts.model_dump()} if counts and Review(**dict(counts)).has_shaped_the_test else {}
+
+
+def _aucs(result: ClientResult, untrained: Mapping[str, float]) -> dict[str, Any]:
+    """The same scores as mean AUCs, if the owner has one."""
+    if AUC not in result.metrics:
+        return {}
+    own, personal = result.comparisons.get("auc_own_images"), result.comparisons.get("auc_personal")
+    aucs = (untrained.get(ZERO_SHOT_AUC), own and own.before, result.metrics[AUC], personal and personal.after)
+    return {"auc": dict(zip(SCORES, aucs, strict=True))}
+
+
+def print_scores(rows: Sequence[dict[str, Any]], console: Console) -> None:
+    """Print the rows of `own_scores`: a table of those with an AUC, and one of the others."""
+    if with_auc := [row | row["auc"] | {"balanced": False} for row in rows if "auc" in row]:
+        _print_table(with_auc, "mean AUC", console)
+    if others := [row for row in rows if "auc" not in row]:
+        _print_table(others, "accuracy", console)
+
+
+def _print_table(rows: Sequence[dict[str, Any]], measure: str, console: Console) -> None:
+    cells = [
+        (r["run"], r["owner"], f"{r['version']}/{r['versions']}", ago(r["last"]), *(percent(r[s], "") for s in SCORES))
+        for r in rows
+    ]
+    head = ("run", "owner", "version", "last", "zero-shot", "alone", "joint", "personal")
+    title = f"Results at this site: {measure} in % on its own test images"
+    if folded := dict.fromkeys(row["run"] for row in rows if row.get("cross_validated")):
+        title += f" (cross-validated for {', '.join(folded)})"
+    if any(row["balanced"] for row in rows):
+        title += f" (balanced for {', '.join(dict.fromkeys(row['run'] for row in rows if row['balanced']))})"
+    print_lines(console, title, wrap=True)
+    console.print(table(head, cells, left=2))
+    for run, review in {row["run"]: Review(**row["review"]) for row in rows if "review" in row}.items():
+        print_lines(console, f"{run}: {reviews.warning(review, measure)[0]}", wrap=True)

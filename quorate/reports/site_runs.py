@@ -1,0 +1,63 @@
+"""The runs that a site works for, or that wait for its owner, as its ledger shows them. Never imports torch."""
+
+import time
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from rich.console import Console
+
+from quorate.infra.disk.file_status import exists
+from quorate.infra.terminal.formatting import ago, table
+from quorate.schemas.experiment import WEEK_S
+from quorate.schemas.site_records import SentRecord
+from quorate.workers.governance._run_files import QUIET_S, has_reached_end, split_record
+from quorate.workers.governance.approvals import Approvals
+from quorate.workers.governance.ledger import Ledger
+
+WAITS, QUIET = "waits for approval", "paused or stopped"
+
+
+@dataclass(frozen=True)
+class OpenRun:
+    """A run whose end the site has not seen. version, last: of its latest task; the time is in Unix seconds."""
+
+    name: str
+    state: str
+    version: int
+    last: float
+
+
+def open_runs(private: Path) -> Iterator[OpenRun]:
+    """Those that have sent a task within the last week, which is how long a run may pause. Raises LedgerError."""
+    sent, since = defaultdict[str, list[SentRecord]](list), time.time() - WEEK_S
+    for record in Ledger(private).records(lambda _: None):
+        if record.kind and record.time.timestamp() > since:
+            sent[record.run].append(record)
+    for run, records in sorted(sent.items()):
+        if state := _state(private, run, records):
+            yield OpenRun(run, state, records[-1].version or 0, records[-1].time.timestamp())
+
+
+def print_open_runs(runs: Sequence[OpenRun], console: Console) -> None:
+    """Print them as a table."""
+    rows = [(run.name, run.state, str(run.version), ago(run.last)) for run in runs]
+    console.print(table(("run", "state", "version", "last task"), rows, left=2))
+
+
+def _state(private: Path, run: str, records: Sequence[SentRecord]) -> str:
+    """Empty if the run has ended here, or was deleted."""
+    last, approvals = records[-1], Approvals(private)
+    if last.what == "refusal" and (approvals.is_refused(last.experiment) or not last.content.get("pending")):
+        return "refused"
+    is_recent, split = time.time() - last.time.timestamp() < QUIET_S, split_record(private, run)
+    if last.what == "refusal" and not is_recent:  # a run that waits asks every 30 s
+        return QUIET
+    if last.what == "refusal":
+        return "approved" if approvals.is_covered(last.experiment) else WAITS
+    if last.what == "failure" and is_recent:
+        return "last task failed"
+    if not (exists(split) or exists(split.with_suffix(".draft"))) or has_reached_end(private, run, records):
+        return ""
+    return "under way" if is_recent else QUIET

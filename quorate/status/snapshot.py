@@ -1,0 +1,183 @@
+"""Reads the state of a federation again and again, in the background, so that a dead store holds up no request."""
+
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from math import isclose
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.settings import Settings
+from quorate.infra.sites._expiry import expiry_warning
+from quorate.infra.sites._moves import move_warning
+from quorate.infra.sites.status import SiteStatus, site_statuses
+from quorate.orchestrator.monitoring.actions import Action
+from quorate.orchestrator.service.overview import actions_here
+from quorate.orchestrator.service.spool import Spool
+from quorate.orchestrator.storage.outages import TRANSIENT
+from quorate.reports.run_catalog import RunCatalog
+from quorate.schemas.errors import QuorateError
+from quorate.schemas.from_events.short_names import shortened
+from quorate.schemas.from_events.timeline import RunTimeline
+from quorate.status import run_rows
+from quorate.status.grid import Grid, grid_of
+from quorate.status.run_rows import Row
+
+WAIT_S = 2.0
+"""How long a request waits for new data before it takes the last ones."""
+REST = 4
+"""The pause after a reading is this multiple of its CPU time, so that watching takes at most a fifth of a core."""
+ENDED_S = 30.0
+"""What is known of a run that has ended this long ago is kept for as long."""
+GRIDS = 8
+"""The most running runs that get a grid."""
+CURES = {"offline": "start the site", "invited": "join with the invitation"}
+"""By the state of a site, what its owner has to do before it can work."""
+
+
+@dataclass(frozen=True)
+class Detail:
+    """A run with its grid. Owners have their short names."""
+
+    row: Row
+    run: RunTimeline
+    grid: Grid
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """What was read. at: when the runs were, in Unix seconds; None before that has worked.
+
+    stored: the runs that have a report or a journal. problems: what could not be read.
+    """
+
+    at: float | None = None
+    to_do: list[str] = field(default_factory=list)
+    sites: list[SiteStatus] = field(default_factory=list)
+    rows: list[Row] = field(default_factory=list)
+    details: list[Detail] = field(default_factory=list)
+    stored: frozenset[str] = frozenset()
+    problems: list[str] = field(default_factory=list)
+
+
+class Snapshots:
+    """The snapshots of the coordinator in this folder. Nothing is read while nobody asks."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings, self._spool, self._catalog = settings, Spool(), RunCatalog(settings)
+        self._latest, self._next_at = Snapshot(), 0.0
+        self._lock, self._reader = threading.Lock(), threading.Thread()
+        self._ended: dict[str, tuple[float, Row]] = {}
+        self._catalogs: dict[str, RunCatalog] = {}  # each keeps the journal of one run
+
+    def latest(self) -> Snapshot:
+        """A new snapshot, or the last one if reading takes too long."""
+        with self._lock:
+            if not self._reader.is_alive() and time.monotonic() >= self._next_at:
+                self._reader = threading.Thread(target=self._read, name="snapshot", daemon=True)
+                self._reader.start()
+        if self._reader.is_alive():
+            self._reader.join(WAIT_S)
+        return self._latest
+
+    def _read(self) -> None:
+        """If a store fails, the runs stay as they were. Who has to act is still read: the disk may be full."""
+        to_do, problems, warnings = actions_here(self._spool, self._settings), list[str](), list[str]()
+        found = self._latest
+        try:
+            if self._settings.keys:
+                keys = Path(self._settings.keys)
+                found = replace(found, sites=site_statuses(self._settings, KeyFolder(keys).sites()))
+                warnings += filter(None, (expiry_warning(keys), move_warning(keys)))
+            if any(site.state == "unknown" for site in found.sites):
+                problems.append("Redis does not answer or cannot write, so the state of the sites is unknown")
+            found = self._with_runs(found, to_do, problems)
+        except (QuorateError, OSError) as e:
+            problems.append(str(e))
+        to_do += run_rows.actions_of(found.rows)
+        found = replace(found, problems=problems)
+        self._latest = replace(found, to_do=[*map(str, to_do), *self._holdups(found, to_do), *warnings])
+        self._next_at = time.monotonic() + REST * time.thread_time()
+
+    def _holdups(self, found: Snapshot, known: list[Action]) -> Iterator[str]:
+        """What keeps runs from going on, although no loop says so: it does not know yet, or there is none."""
+        absent = {site.name: CURES[site.state] for site in found.sites if site.state in CURES}
+        for run in (detail.run for detail in found.details if detail.row.run.status == "running"):
+            named = {action.who for action in known if action.run == run.run}
+            for site in sorted((absent.keys() - named).intersection(run.waiting.sites if run.waiting else ())):
+                yield f"to do at {site}: {absent[site]}, because run {run.run} waits for it"
+            if run.status == "unfinished" and not found.problems:
+                yield f"run {run.run} has no loop that answers: it is starting, or it hangs"
+        for row in found.rows if not found.problems else ():
+            if row.run.status == "unfinished" and (line := self._why_unfinished(row)):
+                yield line
+
+    def _why_unfinished(self, row: Row) -> str:
+        """Empty for a submitted run that only waits for its turn."""
+        name, job = row.run.run, self._spool.job(row.run.run)
+        with suppress(QuorateError, OSError):  # it may have been deleted since its row was read
+            if not job.is_open():
+                return f"run {name} was interrupted: `quorate run --resume {name}` or `quorate cancel {name}`"
+            if self._spool.service() is None or job.problem():
+                return f"run {name} {row.remark}"
+        return ""
+
+    def _with_runs(self, found: Snapshot, to_do: list[Action], problems: list[str]) -> Snapshot:
+        self._catalog.problem, rows, details = "", [], []
+        stored = frozenset(self._catalog.names())
+        for name in sorted(stored | {job.name for job in self._spool.jobs()}):
+            with _noting(name, problems):
+                rows.append(self._row(name, to_do, is_stored=name in stored))
+        rows.sort(key=lambda row: (row.run.status != "running", -(row.run.began or time.time())))
+        for row in _with_grids([row for row in rows if row.run.run in stored]):
+            with _noting(row.run.run, problems):
+                details.append(self._detail(row))
+        self._catalogs = {detail.run.run: self._catalogs[detail.run.run] for detail in details}
+        rows = [next((detail.row for detail in details if detail.run.run == row.run.run), row) for row in rows]
+        problems += sorted({catalog.problem for catalog in (self._catalog, *self._catalogs.values())} - {""})
+        return replace(found, at=time.time(), rows=rows, details=details, stored=stored)
+
+    def _row(self, name: str, to_do: list[Action], *, is_stored: bool) -> Row:
+        now = time.time()
+        self._ended = {run: kept for run, kept in self._ended.items() if now < kept[0] + ENDED_S}
+        if name in self._ended and not self._spool.job(name).is_open():
+            return self._ended[name][1]
+        row = run_rows.row_of(self._catalog, self._spool, name, to_do, is_stored=is_stored)
+        if row.run.has_ended and (row.run.last or now) < now - ENDED_S:
+            self._ended[name] = now, row
+        return row
+
+    def _detail(self, row: Row) -> Detail:
+        if known := next((d for d in self._latest.details if d.row == row and d.run.has_ended), None):
+            return known
+        name = row.run.run
+        catalog = self._catalogs.setdefault(name, RunCatalog(self._settings))
+        catalog.problem = ""
+        run = shortened(catalog.timeline(name), catalog.short_names(name))
+        if row.run.report is None and (mean := row.scores[0]) is not None:
+            scored = (r for r in reversed(run.rounds) if isclose(mean, r.mean or 0) or isclose(mean, r.score or 0))
+            if round_ := next(scored, None):
+                row = replace(row, lacks_owners=bool(round_.left_out), scored_version=round_.version)
+        return Detail(row, run, grid_of(run))
+
+
+def _with_grids(rows: list[Row]) -> list[Row]:
+    """The running runs, and of the others the one with the latest event."""
+    running = [row for row in rows if row.run.status == "running"]
+    others = sorted((row for row in rows if row.run.status != "running"), key=lambda row: row.run.last or 0.0)
+    return running[:GRIDS] + others[-1:]
+
+
+@contextmanager
+def _noting(run: str, problems: list[str]) -> Iterator[None]:
+    """Note a run that cannot be read, which must not hide the others. An outage concerns all, and is raised."""
+    try:
+        yield
+    except TRANSIENT:
+        raise
+    except (QuorateError, ValidationError) as e:
+        problems.append(f"{run}: {e}")

@@ -1,0 +1,118 @@
+"""The section of a model card that says what has left the sites, and which guarantee the model has."""
+
+import re
+from collections.abc import Iterator, Sequence
+from math import sqrt
+
+from quorate.infra.plugins import plugin_class
+from quorate.orchestrator.privacy.budget import group_epsilon
+from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.disclosure import disclosures
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.events import StartedEvent
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.privacy import PrivacySpent
+from quorate.schemas.report import Report
+from quorate.use.export._markdown import text
+
+MASKED = "The updates were masked: the orchestrator saw only sums of {floor} or more (secure aggregation)."
+
+PER_UNIT = (
+    "The training has differential privacy for each {unit}: {spent}. That compares the run with one in which the "
+    "{unit} is blank: it is counted, but contributes zeros. Compared with one in which another {unit} takes its "
+    "place, {replaced}. The numbers of images, their owners and the names of the classes count as public. {several} "
+    "The owners clipped each {unit}'s share and added the noise, with the multiplier {spent.noise_multiplier:.3g}, in "
+    "at most {spent.participations} rounds. This covers the tensors. It covers nothing else in the list above, nor "
+    "personal models."
+)
+SEVERAL = {
+    "image": "A person with several images, or an image with copies, has less protection.",
+    "group": "A group, such as a patient, has less protection if several owners have images of it. The exact "
+    "numbers of images can show how many it has.",
+}
+SHARES = "That assumes that {} owners per sum keep their noise secret. Against one of them, which knows its own, {}."
+SCORES_KEPT = "The sites kept their scores, which would reveal something about their test images."
+SCORES_EXACT = "The simulation reported exact scores, which sites would keep to themselves. They are not covered."
+EXACT_AT_SITE = (
+    "The run's privacy budget does not cover this export's figures. The card's counts and scores are exact, and so are "
+    "the model's temperature and thresholds, if it has any. They come from this site's images, without noise."
+)
+
+BEFORE_0_4 = (
+    "The run began before Quorate 0.4. Sites then also sent their host names, the names of all domains, and plain "
+    "hashes of files and of private state, which can confirm a guess."
+)
+
+
+def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluations: Evaluations) -> Iterator[str]:
+    """The paragraphs."""
+    experiment = started.experiment
+    transforms = ", ".join(t["name"] for t in experiment.get("transforms", ())) or "none"
+    sites, sends = experiment.get("sites") or (), plugin_class("quorate.learning.methods", facts.method.name).sends
+    yield "## Privacy"
+    if not sites:
+        yield "This was a simulation: one pool of workers held all images. A real site could have sent:"
+    elif "://" in str(facts.method.params):
+        yield "The sites sent their images to the black boxes that the method names. The run could get from a site:"
+    else:
+        yield "Image files and their names never left the sites. The run could get from a site:"
+    yield "\n".join(f"- {item}" for item in disclosures(experiment))
+    yield f"The updates are those of the method (transforms applied to them: {text(transforms)}). {sends}".strip()
+    if sites and re.match(r"0\.[0-3]\.", report.code_version):
+        yield BEFORE_0_4
+    if experiment.get("secure_aggregation"):
+        yield MASKED.format(**experiment["rounds"])
+    yield from exact_figures(started)
+    if started.site and experiment.get("privacy") and not facts.client:
+        privacy = {"unit": "owner"} | experiment["privacy"]  # a stored experiment leaves out `unit: client`
+        budget = "per {unit}: epsilon {epsilon:g} at delta {delta:g}".format(**privacy)
+        yield (
+            f"The run has a budget of differential privacy {budget}. This covers the tensors. The coordinator's "
+            "export has the details."
+        )
+        return
+    yield _guarantee(None if facts.client else report.privacy)
+    if (spent := report.privacy) and spent.unit != "client" and not facts.client:
+        if experiment.get("secure_aggregation"):
+            floor = experiment["rounds"]["floor"]
+            yield SHARES.format(floor, _epsilon(spent, sqrt(floor / (floor - 1))))
+        yield from () if sites else [SCORES_EXACT]
+    if report.privacy and not facts.client:
+        yield from _guarantees_of_sites(report.privacy, sites, evaluations)
+
+
+def exact_figures(started: StartedEvent) -> list[str]:
+    """The warning for a site's export of a private run, which has the figures that the site kept; else nothing."""
+    return [EXACT_AT_SITE] if started.site and started.experiment.get("privacy") else []
+
+
+def _guarantee(spent: PrivacySpent | None) -> str:
+    if spent is None:
+        return (
+            "An update can reveal something about the images it was trained on, and so can this adapter. It comes with "
+            "no guarantee such as differential privacy."
+        )
+    if spent.unit != "client":
+        return PER_UNIT.format(unit=spent.unit, spent=spent, replaced=_epsilon(spent, 2), several=SEVERAL[spent.unit])
+    return (
+        f"The training has differential privacy for all training images of each owner: {spent}. That compares the "
+        "run with one in which the owner contributes zeros. Compared with one in which it has other images, "
+        f"{_epsilon(spent, 2)}. No owner took part more than {spent.participations} times, with the noise multiplier "
+        f"{spent.noise_multiplier:.3g}. This covers the tensors. It covers nothing else in the list above, nor a model "
+        "that the run started from, nor personal models."
+    )
+
+
+def _guarantees_of_sites(spent: PrivacySpent, sites: Sequence[str], evaluations: Evaluations) -> Iterator[str]:
+    for site in sites:
+        clients = sum(name.startswith(f"{site}.") and name not in sites for name in evaluations.clients)
+        if clients > 1:
+            together = _epsilon(spent, clients)
+            yield f"The site `{site}` takes part as {clients} owners. For all its images together, {together}."
+
+
+def _epsilon(spent: PrivacySpent, norms: float) -> str:
+    try:
+        return f"epsilon is at most {group_epsilon(spent, norms):g}"
+    except ConfigError:  # the machine that exports may lack the extra `privacy`
+        return "epsilon is larger"

@@ -1,0 +1,104 @@
+"""Runs the load.py of an export on drawn pictures, and compares its answers with those of `quorate predict`."""
+
+import io
+import sys
+import warnings
+from collections.abc import Iterator
+from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from importlib.util import find_spec
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import torch
+from PIL import Image
+
+from quorate.compute.device import CPU
+from quorate.data.encoding.backbone_input import read_input
+from quorate.data.shapes import generator
+from quorate.data.shapes.styles import PAINTERS
+from quorate.data.shapes.things import THINGS
+from quorate.learning.inference.classifier import Classifier
+from quorate.learning.inference.onnx_model import TOLERANCE
+from quorate.models import _export
+from quorate.models._weights import one_line
+from quorate.schemas.errors import ConfigError
+
+PICTURES = 3
+TEXTS = ("a drawing", "a photograph")
+"""What a model that was trained on captions chooses from."""
+
+COPIED = ("decoding", "encoder", "towers")
+"""The modules that load.py imports from its folder."""
+
+
+def check(folder: Path, model: Classifier) -> None:
+    """Raises ConfigError if the program in this folder fails, or gives other probabilities than the model."""
+    texts = TEXTS if model.facts.objective == "captions" else ()
+    if texts and find_spec("transformers") is None:  # load.py may need it for its tokenizer, and says so
+        return
+    with TemporaryDirectory(prefix="quorate-") as temporary:
+        files = _draw(Path(temporary))
+        expected, found = _expected(model.among(texts), files), _answers(folder / "load.py", files, texts)
+    difference = float((found - expected).abs().max())
+    backbone: Any = model.features.backbone
+    if backbone.checkpoint.precision == "fp32" and not difference <= TOLERANCE:  # others compute in another precision
+        message = f"load.py differs from `quorate predict` by {difference:.2g} in a probability, so nothing is exported"
+        raise ConfigError(message, hint="an export needs a backbone that prepares and encodes images as open_clip does")
+
+
+@torch.no_grad()
+def _expected(model: Classifier, files: list[Path]) -> torch.Tensor:
+    """The probabilities of `predict`. If it uses a GPU, bf16 or int8, those that it gives on a CPU in float32."""
+    backbone = model.features.backbone
+    if backbone.device == CPU and not backbone.image_variant:
+        return torch.stack([row for row in model.classify(files) if isinstance(row, torch.Tensor)])
+    images = torch.stack([read_input(file, backbone)[1] for file in files])
+    x = _export.ImageEncoder(backbone, model._blocks)(images) if model.module.cached else images
+    probabilities: torch.Tensor = model.module.cpu()(x)
+    return probabilities
+
+
+def _draw(folder: Path) -> list[Path]:
+    files = [folder / f"{number}.png" for number in range(PICTURES)]
+    for file, style, thing in zip(files, PAINTERS, THINGS, strict=False):
+        Image.fromarray(generator.image(0, style, thing, 0)).save(file)
+    return files
+
+
+def _answers(program: Path, files: list[Path], texts: tuple[str, ...]) -> torch.Tensor:
+    """The program's probabilities for each file. It runs in this process, because a new one needs ten seconds."""
+    names: dict[str, Any] = {"__file__": str(program), "__name__": "load"}
+    options = [word for text in texts for word in ("--text", text)]
+    try:
+        with _as_a_program([str(program), str(files[0]), *options]):
+            exec(compile(program.read_text(encoding="utf-8"), program.name, "exec"), names)
+            return torch.tensor([names["classify"](file) for file in files])
+    except (Exception, SystemExit) as e:  # torch and open_clip raise dozens of kinds
+        hint = "try pip install --upgrade torch open_clip_torch"
+        raise ConfigError(f"load.py fails, so nothing is exported: {one_line(e)}", hint=hint) from e
+
+
+@contextmanager
+def _as_a_program(arguments: list[str]) -> Iterator[None]:
+    """Give a program its arguments and hide its output. Afterwards this process is as it was."""
+    before = sys.argv, sys.path[:], sys.dont_write_bytecode
+    hidden, output = _take_copied_modules(), io.TextIOWrapper(io.BytesIO(), encoding="utf-8")
+    sys.argv, sys.dont_write_bytecode = arguments, True
+    try:
+        with (
+            redirect_stdout(output),
+            redirect_stderr(output),
+            warnings.catch_warnings(action="ignore"),
+            torch.random.fork_rng(devices=[]),
+        ):
+            yield
+    finally:
+        sys.argv, sys.path[:], sys.dont_write_bytecode = before
+        _take_copied_modules()
+        sys.modules.update(hidden)
+
+
+def _take_copied_modules() -> dict[str, Any]:
+    """Remove the imported modules with the names of an export's, and return them."""
+    return {name: sys.modules.pop(name) for name in list(sys.modules) if name.partition(".")[0] in COPIED}

@@ -1,0 +1,293 @@
+"""Exports the result of a run as a folder that needs torch and open_clip, but not Quorate."""
+
+import contextlib
+import json
+import shutil
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from quorate.compute.standard_settings import standard_settings
+from quorate.compute.tensors import size
+from quorate.data.encoding.backbone_input import min_side
+from quorate.infra import settings
+from quorate.infra.disk.file_status import exists
+from quorate.infra.runtime import connect_blobs
+from quorate.learning.inference import adapter_file, onnx_model
+from quorate.learning.inference.adapter_file import Adapter
+from quorate.learning.inference.classifier import Classifier, attached
+from quorate.models import _block_statistics, _export, _towers
+from quorate.models._fit import RESIZE_MODES, fit_of
+from quorate.orchestrator.storage import _lineage, run_folder
+from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.orchestrator.storage.outages import warn_once
+from quorate.orchestrator.storage.run_folder import read_report
+from quorate.orchestrator.storage.snapshots import is_snapshot
+from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.base import Choice
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.events import StartedEvent, first
+from quorate.schemas.experiment import Fit
+from quorate.schemas.messages import VISITORS
+from quorate.use import backbone_copy
+from quorate.use.client_model import CLIENTS, has_personal_models, personal_adapters
+from quorate.use.export import _card_privacy, _self_check, decoding_copy, model_card
+from quorate.use.export.export_copy import copy_export
+from quorate.use.open_model import Opened, open_file, site_weights, threshold_notes
+from quorate.use.result_lookup import find_result
+
+LOAD = '''"""Classifies images with CLIP and this adapter: python load.py IMAGE_OR_FOLDER...{usage}"""
+import json, os, pathlib, sys
+
+if len(sys.argv) == 1:
+    sys.exit(__doc__)
+os.environ.setdefault("HF_HUB_DISABLE_TELEMETRY", "1")  # open_clip loads the hub's client
+import open_clip, torch
+
+here = pathlib.Path(__file__).resolve().parent
+sys.path.insert(0, str(here))
+from decoding import decode, find_images
+from encoder import encode
+
+config = json.loads((here / "config.json").read_text(encoding="utf-8"))
+classes, thresholds = config["classes"], config.get("thresholds")
+clip, preprocess = open_clip.create_model_from_pretrained({backbone}){activation}
+adapter = torch.export.load(here / "adapter.pt2").module()  # {input} -> {output}
+flags = torch.export.load(here / "flags.pt2").module() if config["flags"] else None
+{texts}
+def answer(path):
+    """The probabilities of the classes, and each flag of the model by name."""
+    image = preprocess(decode(path.read_bytes()))[None]
+    with torch.no_grad():
+        x = {argument}
+        probabilities = {result}
+        found = flags(x, probabilities) if config["flags"] else {{}}
+    return probabilities[0].tolist(), {{name: bool(flag) for name, flag in found.items()}}
+
+def classify(path):
+    return answer(path)[0]
+
+for stream in (sys.stdout, sys.stderr):
+    stream.reconfigure(errors="backslashreplace")  # for letters that the console cannot show
+images, others = find_images(sys.argv[1:])
+unreadable = 0
+for path in images:
+    try:
+        probabilities, flagged = answer(path)
+    except (OSError, ValueError) as error:
+        unreadable += 1
+        print(f"cannot read {{path}}: {{error}}", file=sys.stderr)
+        continue
+    count = max(3, sum(p > 0.5 for p in probabilities))  # an image may have several labels
+    most_likely = sorted(zip(probabilities, classes, strict=True), reverse=True)[:count]
+    cells = [f"{{label}} {{100 * p:.1f}} %" for p, label in most_likely]
+    if thresholds and config.get("objective") == "multi_label":
+        ranked = sorted(zip(probabilities, thresholds, classes), key=lambda own: -own[0])
+        above = [f"{{c}} {{100 * p:.1f}} % > {{100 * t:.1f}}" for p, t, c in ranked if p > t]
+        below = [f"{{c}} {{100 * p:.1f}} % < {{100 * t:.1f}}" for p, t, c in ranked[:3] if p <= t]
+        cells = [f"labels: {{', '.join(above) or 'none'}}"]
+        cells += [f"not: {{', '.join(below)}}"] if below else []
+    elif thresholds:
+        labels = [label for label, p, least in zip(classes, probabilities, thresholds) if p > least]
+        cells.append(f"labels: {{', '.join(labels) or 'none'}}")
+    print(path, *cells, *(name for name in flagged if flagged[name]), sep="  ")
+for path in others:
+    print(f"skipped, not an image: {{path}}", file=sys.stderr)
+if unreadable:
+    sys.exit(1)
+'''
+"""The program in an export. It needs open_clip and torch and works for any method. `decoding` is a copy of the modules
+that read images in training, and `encoder` of the one that encodes them."""
+
+TEXTS = """
+while "--text" in sys.argv[:-1]:
+    at = sys.argv.index("--text")
+    classes.append(sys.argv[at + 1])
+    del sys.argv[at : at + 2]
+if len(classes) < 2:
+    sys.exit(__doc__)
+try:
+    tokenizer = open_clip.get_tokenizer({name})
+except ImportError:
+    sys.exit("the tokenizer of this model needs: pip install 'transformers[sentencepiece]'")
+with torch.no_grad():
+    texts = clip.eval().encode_text(tokenizer(classes), normalize=True)
+"""
+"""The part of load.py that reads the texts to choose from, for a model that was trained on captions."""
+
+TANH = """
+for layer in clip.visual.modules():  # open_clip ignores the config's activation for this tower
+    if isinstance(layer, torch.nn.GELU):
+        layer.approximate = 'tanh'"""
+
+INPUT = {
+    True: ("raw features", "encode(clip.eval(), image, config['inner_block_numbers'])"),
+    False: ("images", "image"),
+}
+"""The input of `adapter.pt2` and how load.py makes it from an image, by whether the method learns from features."""
+
+
+def export(
+    run: str, to: Path, *, group: str | None = None, client: str | None = None, weights: Path | None = None,
+    plugins: Collection[str] | None = (), best: bool = False, onnx: bool = False, site: Path | None = None,
+    error_rate: float | None = None,
+) -> str:  # fmt: skip
+    """For programs of earlier releases: `export_file` with the name or the folder of a run."""
+    wanted = Wanted(str(run), None, best, client, site, error_rate, group, weights, plugins)
+    return export_file(find_result(wanted, needs_run=True).file, wanted, to, onnx=onnx)
+
+
+@standard_settings()
+def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, single_output: bool = False) -> str:
+    """Write the folder completely or not at all. Returns its notes on personal models and exact figures, a line each.
+
+    file: as `find_result` has found it. Without a client, the export has the shared model and all personal ones.
+    onnx: add model.onnx. single_output: leave the flags out of it. Raises ConfigError, OSError.
+    """
+    if single_output and not onnx:
+        raise ConfigError("only the ONNX model can have a single output", hint="add --onnx")
+    check_target(to)
+    if onnx:
+        onnx_model.require_libraries()
+    write = _export_opened if run_folder.is_of_run_folder(file) else copy_export
+    with site_weights(wanted):
+        opened = open_file(file, wanted)
+        notes = write(opened, to, onnx=onnx, single_output=single_output)
+    return "\n".join(filter(None, [notes, *threshold_notes(opened.adapter.facts, wanted)]))
+
+
+def check_target(to: Path) -> None:
+    """Raises ConfigError unless the folder of an export is new."""
+    if exists(to):
+        raise ConfigError(f"{to} exists already", hint="name a new folder")
+
+
+@contextmanager
+def new_export(opened: Opened, to: Path, lineage: object, clients: dict[str, Adapter] | None = None) -> Iterator[Path]:
+    """A temporary folder with all files of a model but its card. After the block, it is checked and moved to `to`."""
+    model, tag = opened.classifier, _export.tag(opened.adapter.facts.backbone)
+    with run_folder.atomic_folder(to) as part:
+        if tag is None:
+            _export.write(model.features.backbone, part / backbone_copy.FOLDER)
+            backbone_copy.record(opened.adapter.facts, part)
+        _write_all(part, opened, clients or {}, lineage)
+        yield part
+        if not (tag and opened.wanted.weights):  # load.py would download the tag, perhaps on a machine without internet
+            _self_check.check(part, model)
+
+
+def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool) -> str:
+    adapter, model, wanted = opened.adapter, opened.classifier, opened.wanted
+    report, events = read_report(opened.file.parent / run_folder.REPORT), read_journal(opened.file.parent)
+    environment, tag = settings.read(), _export.tag(adapter.facts.backbone)
+    is_personal = wanted.client is None and not report.privacy and has_personal_models(adapter.facts.method.name)
+    are_stored = is_personal and not is_snapshot(events)
+    clients = personal_adapters(adapter, events, connect_blobs(environment, warn_once)) if are_stored else {}
+    _refuse_other_backbones(adapter, clients)
+    lineage = [run.model_dump(mode="json") for run in _lineage.lineage(report.run, adapter.facts.version, events)]
+    with new_export(opened, to, lineage, clients) as part:
+        difference = onnx_model.write(model, part / "model.onnx", single_output=single_output) if onnx else None
+        card = model_card.CardData(
+            _shown(adapter.facts), report, tuple(events), tag, size(adapter.tensors), is_personal, tuple(clients),
+            model.module.cached, difference, fit_of(_export.preprocessing(model.features.backbone)),
+            is_for_visitors=wanted.group == VISITORS and not adapter.facts.group,
+            onnx_flags=() if single_output else model._flags.names,
+            needs_transformers=_export.needs_transformers(model.features.backbone),
+        )  # fmt: skip
+        (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
+    return "\n".join(filter(None, [card.personal_note, *_card_privacy.exact_figures(first(events, StartedEvent))]))
+
+
+def _write_all(folder: Path, opened: Opened, clients: dict[str, Adapter], lineage: object) -> None:
+    """Write the model, and the other ones below it."""
+    adapter, model = opened.adapter, opened.classifier
+    tag, fit = _export.tag(adapter.facts.backbone), adapter.facts.fit
+    _write(folder, adapter, model, load_arguments(tag, fit=fit), lineage)
+    for path, other in _other_models(adapter, clients).items():
+        arguments = load_arguments(tag, "../" * len(path.parts), fit)
+        _write(folder / path, other, attached(other, model.features, opened.wanted.plugins), arguments, lineage)
+
+
+def _other_models(adapter: Adapter, clients: dict[str, Adapter]) -> dict[Path, Adapter]:
+    """The personal models, and the one for visitors, by their folders in the export."""
+    models = {Path(CLIENTS, name): own for name, own in clients.items()}
+    if adapter.facts.inner_blocks and not adapter_file.is_own(adapter.facts):
+        models[Path(VISITORS)] = adapter_file.of_group(adapter, VISITORS)
+    return models
+
+
+def _refuse_other_backbones(adapter: Adapter, clients: dict[str, Adapter]) -> None:
+    """An export holds one backbone. Raises ConfigError."""
+    elsewhere = [name for name, own in clients.items() if own.facts.backbone != adapter.facts.backbone]
+    if elsewhere:
+        raise ConfigError(f"{elsewhere[0]} has its own backbone", hint="export one owner at a time, with --owner")
+
+
+def load_arguments(tag: tuple[str, str] | None, up: str = "", fit: Fit | None = None) -> str:
+    """The arguments with which load.py calls open_clip. up: the path from load.py to the folder with `backbone`.
+
+    fit: that of the run. Only a tag needs it, because the folder has it in its config.
+    """
+    mode = f", image_resize_mode={RESIZE_MODES[fit]!r}" if fit else ""
+    return f"{tag[0]!r}, pretrained={tag[1]!r}{mode}" if tag else f"""f"local-dir:{{here / '{up}backbone'}}\""""
+
+
+def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str, lineage: object) -> None:
+    """Write one model: as a program, as tensors, and with load.py."""
+    facts = _shown(adapter.facts)
+    config = facts.model_dump(mode="json")
+    config |= {"feature_size": model._image_features.backbone.dim, "logit_scale": model.features.scale()}
+    config |= {"inner_block_numbers": model._blocks, "flags": model._flags.names}
+    config["preprocess"] = _export.preprocessing(model.features.backbone)
+    config["lineage"] = lineage
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / "adapter.pt2").write_bytes(model.program())
+    if model._flags.names:
+        (folder / "flags.pt2").write_bytes(model._flags_program())
+    (folder / run_folder.ADAPTER).write_bytes(adapter_file.serialise(facts, adapter.tensors))
+    (folder / "config.json").write_text(json.dumps(config, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
+    program = _program(model, arguments)
+    if _export.needs_towers(model.features.backbone) and not _export.tag(adapter.facts.backbone):
+        shutil.copyfile(_towers.__file__, folder / "towers.py")
+        program = program.replace("from decoding", "import towers\nfrom decoding")
+        program = program.replace("open_clip.create_model", "towers.create_model")
+    (folder / "load.py").write_text(program, encoding="utf-8")
+    shutil.copyfile(_block_statistics.__file__, folder / "encoder.py")
+    decoding_copy.write(folder, min_side(model.features.backbone))
+
+
+def _program(model: Classifier, arguments: str) -> str:
+    """The text of load.py."""
+    content, argument = INPUT[model.module.cached]
+    parts = {"usage": "", "output": "probabilities", "texts": "", "result": "adapter(x)"}
+    if model.facts.objective == "captions":
+        parts = {
+            "usage": model_card.TEXTS_USAGE,
+            "output": "embeddings",
+            "texts": TEXTS.format(name=arguments.partition(", pretrained=")[0]),
+            "result": "(adapter(x) @ texts.T).softmax(dim=1)",
+        }
+    activation = TANH if _export.needs_tanh(model.features.backbone) else ""
+    return LOAD.format(backbone=arguments, activation=activation, input=content, argument=argument, **parts)
+
+
+def _shown(facts: AdapterFacts) -> AdapterFacts:
+    """The facts without the folders of the run's backbone and of the adapters' own ones."""
+    method = facts.method.model_copy(deep=True)
+    adapters = method.params.get("adapters")
+    for adapted in adapters.values() if isinstance(adapters, dict) else ():
+        with contextlib.suppress(KeyError, TypeError, ValidationError):  # it has no backbone with parameters
+            adapted["backbone"] = _without_folders(Choice.model_validate(adapted["backbone"])).model_dump()
+    return facts.model_copy(update={"backbone": _without_folders(facts.backbone), "method": method})
+
+
+def _without_folders(backbone: Choice) -> Choice:
+    """The choice with only the file name of each path, so that the export does not show where files lay."""
+    params = dict(backbone.params)
+    if str(params.get("model")).startswith("local-dir:"):  # which is valid only with an absolute path
+        params["weights"] = params.pop("model").removeprefix("local-dir:")
+    paths = {name: Path(v).name for name, v in params.items() if isinstance(v, str) and Path(v).is_absolute()}
+    return Choice(name=backbone.name, params=params | paths)

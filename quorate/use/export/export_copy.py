@@ -1,0 +1,51 @@
+"""Exports an export again, which adds an ONNX model where the run is not at hand."""
+
+import shutil
+from pathlib import Path
+
+from quorate.infra.disk.file_status import exists, is_dir, is_file, resolve
+from quorate.learning.inference import onnx_model
+from quorate.orchestrator.storage import run_folder
+from quorate.schemas.errors import ConfigError
+from quorate.use.export._card_privacy import EXACT_AT_SITE
+from quorate.use.export.model_card import onnx_content
+from quorate.use.open_model import Opened
+
+CARD, ONNX = "README.md", "model.onnx"
+PARTS = (
+    *(CARD, "load.py", "config.json", run_folder.ADAPTER, "adapter.pt2", "flags.pt2", "encoder.py"),
+    *("towers.py", "decoding", "backbone", "visitors", "clients"),
+)
+"""What an export may hold. Other files in its folder are the user's, and must not be passed on with it."""
+ONNX_PARTS = (ONNX, f"{ONNX}.data")
+ONNX_ROW = f"| `{ONNX}` |"
+
+
+def copy_export(opened: Opened, to: Path, *, onnx: bool, single_output: bool) -> str:
+    """Copy the files of the export. Returns its card's note on exact figures, if it has one.
+
+    Raises ConfigError if its card would not describe the copy.
+    """
+    source, facts = opened.file.parent, opened.adapter.facts
+    is_export = opened.file.name == run_folder.ADAPTER and all(is_file(source / name) for name in (CARD, "load.py"))
+    if not is_export or facts != run_folder.checked_adapter(opened.file).facts:
+        hint = f"export its run, {run_folder.FOLDER}/{facts.run}"
+        raise ConfigError(f"a new model card needs the report of the run, which is not beside {opened.file}", hint=hint)
+    if resolve(to).is_relative_to(resolve(source)):
+        raise ConfigError(f"{to} is inside the export", hint="name a folder beside it")
+    with run_folder.atomic_folder(to) as part:
+        for path in filter(exists, (source / name for name in (*PARTS, *(() if onnx else ONNX_PARTS)))):
+            copy = shutil.copytree if is_dir(path) else shutil.copyfile
+            copy(path, part / path.name)
+        if onnx:
+            difference = onnx_model.write(opened.classifier, part / ONNX, single_output=single_output)
+            flags = () if single_output else opened.classifier._flags.names
+            _add_row(part / CARD, f"{ONNX_ROW} {onnx_content(facts, flags, difference)} |")
+    return EXACT_AT_SITE if EXACT_AT_SITE.encode() in (to / CARD).read_bytes() else ""
+
+
+def _add_row(card: Path, row: str) -> None:
+    """Put the row into the card's table of files, in place of an earlier one."""
+    lines = [line for line in card.read_text(encoding="utf-8").splitlines() if not line.startswith(ONNX_ROW)]
+    place = next((i + 1 for i, line in enumerate(lines) if line.startswith("| `load.py` |")), len(lines))
+    card.write_text("\n".join([*lines[:place], row, *lines[place:], ""]), encoding="utf-8")

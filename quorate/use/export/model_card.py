@@ -1,0 +1,349 @@
+"""Writes the README.md of an export: a model card with what a user of the adapter needs to know.
+
+It is made from the report and the journal of the run, so it holds nothing that the clients did not report.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from importlib.metadata import version
+from typing import Any
+
+from quorate import __version__
+from quorate.infra.plugins import plugin_class
+from quorate.infra.terminal.formatting import percent, size
+from quorate.orchestrator.outcome import reviews, summary, untested
+from quorate.orchestrator.outcome.absences import not_counting
+from quorate.orchestrator.outcome.confidence_intervals import _grouped_wilson
+from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.events import StartedEvent, first
+from quorate.schemas.experiment import Fit
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.short_names import short_names_in, shortened
+from quorate.schemas.objective import ACCURACY
+from quorate.schemas.report import Report
+from quorate.schemas.run_records import Event
+from quorate.schemas.scores.class_scores import ranking_scores
+from quorate.use.export import _card_limits, _card_lineage, _card_privacy, _card_ranking, _card_sections
+from quorate.use.export._card_audience import for_whom
+from quorate.use.export._card_privacy import (  # noqa: F401 - earlier releases had these names here
+    BEFORE_0_4,
+    MASKED,
+    PER_UNIT,
+    SCORES_EXACT,
+    SCORES_KEPT,
+    SEVERAL,
+    SHARES,
+)
+from quorate.use.export._markdown import code, table, text
+
+PERSONAL_INCLUDED = (
+    "`clients/` holds the owners' personal models. The accuracies are theirs. Others use the shared model."
+)
+PERSONAL_MISSING = "The owners' personal models are not included: their private state is not in this store."
+PERSONAL_AT_SITE = "The personal models of this site are not included: `--owner` exports one."
+
+NO_TEST = "The owners have no test images."
+
+LIBRARIES = ("torch", "open_clip_torch")
+
+TEXTS_USAGE = " --text TEXT --text TEXT..."
+
+TRUST_THE_PROGRAM = "torch may unpickle parts of `adapter.pt2`, so load it only if you trust its source."
+
+PURPOSE = {
+    "single_label": "distinguishes {} classes",
+    "multi_label": "gives an image any of {} labels, each with a probability of its own",
+    "captions": "matches images with texts",
+}
+
+FITS = {
+    "crop": "The model sees only the middle square of an image (`resize_mode: shortest` in `config.json`).",
+    "pad": "The model sees the whole image, padded to a square with black (`resize_mode: longest` in `config.json`).",
+    "squash": "The model sees the whole image, squashed to a square (`resize_mode: squash` in `config.json`).",
+}
+
+REDUCED = (
+    "Large JPEG files were decoded at a reduced size in training, and `decoding/` does the same. Images that are "
+    "decoded in full get slightly different probabilities."
+)
+
+DECODING_NEEDS = "needs Pillow and numpy, for DICOM also pydicom and imagecodecs, and for HEIC pillow-heif"
+
+PROGRAM = {
+    True: "raw image features to {} as a `torch.export` program",
+    False: "preprocessed images to {} as a `torch.export` program, image tower included",
+}
+"""What `adapter.pt2` is, by whether the method learns from features."""
+OTHER_BACKBONES = {
+    True: "The adapter does not work with the features of any other backbone.",
+    False: "The adapter changes the image tower of this backbone and fits no other.",
+}
+
+
+@dataclass(frozen=True)
+class CardData:
+    """What a card is made from. tag: model and tag of a published backbone in open_clip. bytes: of the tensors.
+
+    is_personal: whether clients may have personal models. clients: those whose personal models are in the export.
+    is_cached: whether the method learns from features and does not change the image tower.
+    onnx_difference: between onnxruntime and torch, if the export has an ONNX model. fit: the one in force.
+    is_for_visitors: whether this is the head on the embedding of a run with inner blocks.
+    onnx_flags: the further outputs of the ONNX model. needs_transformers: for the text tower.
+    """
+
+    facts: AdapterFacts
+    report: Report
+    events: Sequence[Event]
+    tag: tuple[str, str] | None
+    bytes: int
+    is_personal: bool = False
+    clients: Sequence[str] = ()
+    is_cached: bool = True
+    onnx_difference: float | None = None
+    fit: Fit | None = None
+    is_for_visitors: bool = False
+    onnx_flags: Sequence[str] = ()
+    needs_transformers: bool = False
+
+    @property
+    def site(self) -> str:
+        """The site whose own copy of the result this is; empty for the coordinator's."""
+        return first(self.events, StartedEvent).site
+
+    @property
+    def personal_note(self) -> str:
+        """A sentence on personal models; empty if the method has none."""
+        if not self.is_personal:
+            return ""
+        return PERSONAL_INCLUDED if self.clients else PERSONAL_AT_SITE if self.site else PERSONAL_MISSING
+
+
+@dataclass(frozen=True)
+class Score:
+    """Numbers of test images of one owner: all, and those classified correctly. grouped_pairs: in one group."""
+
+    images: int
+    right: int
+    zero_shot: int | None
+    grouped_pairs: float = 0.0
+
+
+def write(card: CardData) -> str:
+    """The card as Markdown with the header of a model card."""
+    facts, report, events = shortened((card.facts, card.report, card.events), short_names_in(card.events))
+    card = replace(card, facts=facts, report=report, events=events)
+    evaluations = Evaluations(card.events)
+    scores = _scores(evaluations, card.facts.version)
+    report = summary.at_version(card.report, card.events, card.facts.version)
+    unheard = {absence.name for absence in report.missing if absence.never_counted}
+    paragraphs = [
+        *_head(card, len(evaluations.clients.keys() - unheard)),
+        *_use(card, has_held_out=bool(evaluations.held_out & scores.keys())),
+        *_data(card, evaluations, scores),
+        *_card_lineage.section(card.events),
+        *(_auc(card, evaluations, report) if report.ranking else _accuracy(card, evaluations, report, scores)),
+        *_card_sections.sections(report),
+        *_card_limits.section(card.facts, evaluations.spec.get("error_rate"), is_of_site=bool(card.site)),
+        *_method(card),
+        *_card_privacy.section(card.facts, card.report, first(card.events, StartedEvent), evaluations),
+    ]
+    return "\n\n".join(paragraphs) + "\n"
+
+
+def _head(card: CardData, clients: int) -> list[str]:
+    facts = card.facts
+    purpose = PURPOSE[facts.objective].format(len(facts.classes))
+    pipeline = "image-classification" if facts.classes else "zero-shot-image-classification"
+    owners = f"{len(first(card.events, StartedEvent).experiment['sites'])} sites" if card.site else f"{clients} owners"
+    return [
+        f"---\nlibrary_name: open_clip\npipeline_tag: {pipeline}\ntags: [clip, federated-learning]\n---",
+        f"# {facts.run}: {text(facts.method.name)} on {text(_backbone(card))}",
+        f"An adapter for a frozen CLIP that {purpose}. It has {size(card.bytes)} of "
+        f"tensors and was trained with Quorate on the images of {owners}, up to version {facts.version}."
+        + (f" It is the model of the owner `{facts.client}`." if facts.client else "")
+        + (f" It is the variant `{facts.group}`, one of several models." if facts.group else "")
+        + (f" All figures are those of the site `{card.site}`, which made this export." if card.site else ""),
+    ]
+
+
+def commands(usage: str = "", *, needs_transformers: bool = False) -> str:
+    """The block that installs the libraries and classifies images."""
+    libraries = (*LIBRARIES, "transformers") if needs_transformers else LIBRARIES
+    requirements = " ".join(f"{name}=={version(name).partition('+')[0]}" for name in libraries)  # without `+cpu`
+    return f"```sh\npip install {requirements}\npython load.py IMAGE_OR_FOLDER...{usage}\n```"
+
+
+def onnx_content(facts: AdapterFacts, flags: Sequence[str], difference: float) -> str:
+    """What the table of files says of model.onnx."""
+    outputs = ", ".join(f"`{name}`" for name in ("probabilities" if facts.classes else "embeddings", *flags))
+    checked = f"on drawn test pictures onnxruntime differs from torch by {difference:.1g} at most"
+    return f"preprocessed `images` to {outputs}, image tower included; {checked}"
+
+
+def _use(card: CardData, *, has_held_out: bool) -> list[str]:
+    output, usage = ("probabilities", "") if card.facts.classes else ("embeddings", TEXTS_USAGE)
+    rows = [
+        ("`load.py`", "loads CLIP, attaches the adapter, prints the most likely classes"),
+        ("`adapter.pt2`", PROGRAM[card.is_cached].format(output)),
+        ("`adapter.safetensors`", "the tensors and their metadata, for `quorate predict`"),
+        ("`config.json`", "classes in the order of the probabilities, prompts, method, backbone, preprocessing"),
+        ("`decoding/`", f"reads images exactly as in training; {DECODING_NEEDS}"),
+        ("`encoder.py`", "computes the features of an image exactly as in training"),
+    ]
+    if (doubt := card.facts.doubt) and (doubt.unfamiliar_from is not None or doubt.error_rate):
+        rows.append(("`flags.pt2`", "the input and the output of `adapter.pt2` to the model's flags, by name"))
+    if card.facts.inner_blocks and not card.facts.client:
+        rows.append(("`visitors/`", "the same files for the model for new owners without labels"))
+    if card.onnx_difference is not None:
+        rows.append(("`model.onnx`", onnx_content(card.facts, card.onnx_flags, card.onnx_difference)))
+    if card.tag is None:
+        rows.append(("`backbone/`", "the frozen CLIP, in open_clip's `local-dir:` layout"))
+    if card.clients:
+        rows.append(("`clients/OWNER/`", f"the same files for the personal models of {len(card.clients)} owners"))
+    return [
+        "## Use",
+        *for_whom(card.facts, is_for_visitors=card.is_for_visitors, has_held_out=has_held_out),
+        commands(usage, needs_transformers=card.needs_transformers),
+        table(("file", "content"), rows),
+        *([FITS[card.fit]] if card.fit else []),
+        *([REDUCED] if card.facts.backbone.params.get("reduced_decoding") else []),
+        "The export was made with these versions. Another version of torch may not load `adapter.pt2`.",
+        TRUST_THE_PROGRAM,
+        f"Backbone: {text(_backbone(card))}, fingerprint `{card.facts.backbone_fingerprint}`. "
+        f"{OTHER_BACKBONES[card.is_cached]}",
+    ]
+
+
+def _data(card: CardData, evaluations: Evaluations, scores: Mapping[str, Score]) -> list[str]:
+    splits: dict[str, Mapping[str, int]] = {name: {} for name in sorted(evaluations.held_out)}
+    splits |= {name: {"test": scores[name].images} for name in splits if name in scores}
+    rows = [
+        (name, text(_domain(evaluations, name)), *(split.get(part, "–") for part in ("train", "val", "test")))
+        for name, split in (evaluations.clients | splits).items()
+    ]
+    skipped, in_folds = sum(card.report.skipped.values()), evaluations.cross_validated
+    classes = [
+        f"Classes: {', '.join(map(text, card.facts.classes))}.",
+        f"Prompts: {', '.join(map(code, card.facts.prompts))}.",
+    ]
+    return [
+        "## Data",
+        *(classes if card.facts.classes else ["The images have captions. None is part of this export."]),
+        "The numbers of images are those that the owners reported. Nobody trains on held-out images.",
+        table(("owner", "domain", "train", "validation", "test"), rows),
+        *(["Where there are no test images, cross-validation has tested the training images."] if in_folds else []),
+        *([f"{skipped} unreadable files were skipped."] if skipped else []),
+    ]
+
+
+def _accuracy(card: CardData, evaluations: Evaluations, report: Report, scores: Mapping[str, Score]) -> list[str]:
+    if not scores:
+        why = NO_TEST if untested.has_no_test(report) else "The last version was not evaluated."
+        return ["## Accuracy", SCORES_KEPT if evaluations.keeps_scores else why]
+    domains: dict[str, list[Score]] = {}
+    for name, score in scores.items():
+        domains.setdefault(_domain(evaluations, name), []).append(score)
+    owners = {
+        f"{name} (held out)" if name in evaluations.held_out else name: score for name, score in sorted(scores.items())
+    }
+    ranking = ranking_scores(evaluations.scores(card.facts.version))
+    columns = ("test images", "zero-shot", "accuracy", "95 % interval")
+    return [
+        "## Accuracy",
+        *_personal_accuracy(card, evaluations),
+        _tested(card, evaluations, report),
+        *filter(None, [ACCURACY.get(card.facts.objective)]),
+        *(f"- {name}: {percent(value)}" for name, value in ranking.items()),
+        table(("domain", *columns), [(text(name), *_cells(of_domain)) for name, of_domain in sorted(domains.items())]),
+        table(("owner", *columns), [(name, *_cells([score])) for name, score in owners.items()]),
+        "Each interval is Wilson's, and counts a patient or another group once. It covers the random choice of the "
+        "test images, but not other owners, other kinds of images or other seeds of the training.",
+    ]
+
+
+def _auc(card: CardData, evaluations: Evaluations, report: Report) -> list[str]:
+    personal = _card_ranking.personal(report, card.facts.client) if evaluations.spec.get("personal") else ()
+    return ["## AUC", *personal, _tested(card, evaluations, report), *_card_ranking.scores(report, evaluations)]
+
+
+def _tested(card: CardData, evaluations: Evaluations, report: Report) -> str:
+    group = " Each owner used its own variant, which may be another one." if card.facts.group else ""
+    folds = " Models that leave out one fold stand in for it." if evaluations.cross_validated else ""
+    after = reviews.after_review(report.review)
+    lacking = text(not_counting(evaluations.unscored(card.facts.version)))
+    return f"Version {card.facts.version} on the owners' test images{lacking}{after}.{group}{folds}"
+
+
+def _personal_accuracy(card: CardData, evaluations: Evaluations) -> Iterator[str]:
+    """The score of the exported model, if it is one of `evaluate.personal`."""
+    if not (card.facts.client and evaluations.spec.get("personal")):
+        return
+    benefit = evaluations.benefit(card.facts.version)
+    if benefit and (own := benefit.clients.get(card.facts.client)):
+        yield (
+            f"This personal model has {'a balanced' if benefit.balanced else 'an'} accuracy of {percent(own.personal)} "
+            f"on its owner's test images. The joint model has {percent(own.joint)}, and a model of the owner's images "
+            f"alone {percent(own.alone)}."
+        )
+    yield "The figures below are those of the joint model, before the owner adapted it."
+
+
+def _method(card: CardData) -> list[str]:
+    method, report = card.facts.method, card.report
+    params = ", ".join(f"{k}={v}" for k, v in method.params.items()) or "default"
+    paragraphs = ["## Method", f"`{method.name}`, parameters: {text(params)}."]
+    paragraphs += _source(plugin_class("quorate.learning.methods", method.name))
+    if "adapter" in method.params:
+        chosen = method.params["adapter"]
+        name = chosen if isinstance(chosen, str) else chosen["name"]
+        paragraphs += [f"Its adapter is `{name}`.", *_source(plugin_class("quorate.learning.adapters", name))]
+    if card.is_personal:
+        paragraphs.append(card.personal_note)
+    return [
+        *paragraphs,
+        f"Run {report.run}: {report.status}, version {card.facts.version}, seed {report.seed}. "
+        f"SHA-256 of the tensors: `{card.facts.sha256}`.",
+        f"Trained with quorate {report.code_version}, exported with "
+        f"quorate {__version__}, {', '.join(f'{name} {version(name)}' for name in LIBRARIES)}.",
+    ]
+
+
+def _source(plugin: type[Any]) -> Iterator[str]:
+    """Only methods must name a paper and their deviations; an adapter may lack either."""
+    if paper := getattr(plugin, "paper", ""):
+        yield f"Source: {paper}."  # Markdown already
+    if deviations := getattr(plugin, "deviations", ()):
+        yield "Differences from the source:"
+        yield "\n".join(f"- {d}" for d in deviations)
+
+
+def _backbone(card: CardData) -> str:
+    backbone = card.facts.backbone
+    return " / ".join(card.tag) if card.tag else str(backbone.params.get("repo") or backbone.name)
+
+
+def _domain(evaluations: Evaluations, owner: str) -> str:
+    domains = ", ".join(evaluations.domains.get(owner, ())) or "unknown"
+    return f"{domains} (held out)" if owner in evaluations.held_out else domains
+
+
+def _scores(evaluations: Evaluations, last: int) -> dict[str, Score]:
+    """The result of each owner at the last version."""
+    scores: dict[str, Score] = {}
+    for owner, accuracy in evaluations.known_at(last).items():
+        images = int(evaluations.examples.get(owner, 0))
+        if 1 <= images <= 2**53:  # a site can report any number
+            before = evaluations.zero_shot.get(owner)
+            zero_shot = None if before is None else round(before * images)
+            scores[owner] = Score(images, round(accuracy * images), zero_shot, evaluations.grouped_pairs(last, owner))
+    return scores
+
+
+def _cells(scores: Sequence[Score]) -> Iterator[str]:
+    images, right = sum(s.images for s in scores), sum(s.right for s in scores)
+    zero_shot = [s.zero_shot for s in scores if s.zero_shot is not None]
+    low, high = _grouped_wilson(right / images, images, sum(s.grouped_pairs for s in scores))
+    yield str(images)
+    yield percent(sum(zero_shot) / images if len(zero_shot) == len(scores) else None)
+    yield percent(right / images)
+    yield f"{100 * low:.1f} to {percent(high)}"

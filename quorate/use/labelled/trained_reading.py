@@ -1,0 +1,230 @@
+"""Reads new images as those of a model's run were read, as far as names say that the same is meant.
+
+A column with the same name and a renamed class are taken over. A place in the paths, or a column of another table, may
+mean something else in new data, so it is only offered.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from quorate.data._opened_once import remembering_files
+from quorate.data.reading.fields import columns_in, parts_of_field
+from quorate.data.reading.path_patterns import placeholders_in
+from quorate.data.reading.recipe import Recipe
+from quorate.data.reading.tables import plain
+from quorate.discovery.options import Option
+from quorate.discovery.reading import COLUMN_OF, Choices
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.objective import Objective
+from quorate.use.labelled.run_choices import fields_of, has_groups, option_for
+from quorate.use.labelled.source import Labelled, model_names, possibly_missing, read_labelled
+from quorate.use.labelled.true_labels import has_answers, is_called_true, label_title
+
+CODE = re.compile(r"-?\d+(\.0)?")
+"""A number for a class. pandas writes `1.0` if a column has empty cells."""
+
+
+@dataclass(frozen=True)
+class Trained:
+    """How a model's run has read its images. is_known: False if its column of labels is not on record.
+
+    is_final: False if the model was adapted since, maybe with other choices. file: the site's, if it has the recipe.
+    """
+
+    recipe: Recipe
+    is_known: bool = True
+    is_final: bool = True
+    file: str = ""
+
+    def had(self, what: Option | str) -> str:
+        """The beginning of a sentence on a choice. A site's file may have changed since the run."""
+        return f"{self.file} has {what}" if self.file else f"the run had {what}"
+
+
+class TrainedReading:
+    """Reads a source for a model. trained: what its run has chosen. known, objective: as in `read_labelled`.
+
+    added: the options that were taken over from the run.
+    """
+
+    def __init__(
+        self,
+        source: Path,
+        choices: Choices,
+        cache: Path,
+        *,
+        trained: Trained,
+        known: Sequence[str],
+        objective: Objective,
+    ) -> None:
+        self._source, self._choices, self._cache, self._objective = source, choices, cache, objective
+        roles = (role for role in ("class", "owner", "group") if not _is_named(role, choices))
+        self._options = {role: option for role in roles if (option := option_for(trained.recipe, role))}
+        self._renames = {old: new for old, new in trained.recipe.classes.items() if new in known}
+        self._trained, self._known, self._old_and_new = trained, known, (*known, *self._renames)
+        self._offers: dict[str, str] = {}
+        self.added = Option()
+
+    @remembering_files()
+    def read(self) -> Labelled:
+        """The images, with notes on what was taken over and what was not. Raises ConfigError, DataError."""
+        try:
+            found = self._with(Option())
+        except DataError as e:
+            if option := self._options.get("class"):
+                e.hint = "; ".join(filter(None, [e.hint, self._trained.had(option)]))
+            raise
+        if found.experiment or found.site or found.data.name == "huggingface":
+            return found
+        for role, option in self._options.items():
+            if option_for(found.recipe, role) != option:
+                found = self._with_role(found, role, option)
+        found = self._renamed(self._with_meanings(found))
+        how = f"in {self._trained.file}" if self._trained.file else "for training"
+        added = [f"read as {how}, with {self.added}"] if str(self.added) else []
+        warnings = [f"warning: {offer}; {advice}" for offer, advice in self._offers.items()]
+        notes = (*added, *found.notes, *warnings, *self._not_on_record(found))
+        return replace(found, notes=notes, offers=tuple(self._offers))
+
+    def _not_on_record(self, found: Labelled) -> Iterator[str]:
+        """Lines on choices of the run that cannot be named."""
+        recipe = self._trained.recipe
+        is_open = not (any(found.images.groups) or "group" in self._options or _is_named("group", self._choices))
+        if has_groups(recipe) and is_open:
+            yield f"warning: {self._trained.had('groups')}; if these images have some too, add --role group=FIELD"
+        is_numbered = recipe.main_column(recipe.target).isdecimal() and "class" not in self._options
+        is_known = self._choices.names_classes or (self._trained.is_known and not is_numbered)
+        if not is_known and found.unused_columns and not _is_reviewed(found):
+            yield "the run's column of labels is not on record here; if it was another one, add --role class=NAME"
+
+    def _with(self, option: Option) -> Labelled:
+        """The model's own names come first, because `cat/1/` is a patient even if the run had a class `1`."""
+        choices = self.added.then(option).added_to(self._choices)
+        if self._renames:
+            with suppress(DataError):
+                found = read_labelled(self._source, choices, self._cache, self._known, self._objective)
+                if model_names(found.images.classes, self._old_and_new):
+                    return found
+        return read_labelled(self._source, choices, self._cache, self._old_and_new, self._objective)
+
+    def _with_role(self, found: Labelled, role: str, option: Option) -> Labelled:
+        """The images with the run's field for a role, if their own table has it. Otherwise warns if it may matter."""
+        is_own = _has_columns(found, self._trained.recipe, role)
+        is_settled = {"class": _is_reviewed(found), "owner": True, "group": any(found.images.groups)}[role]
+        if is_settled and not is_own:
+            return found
+        try:
+            other = self._with(option)
+        except (ConfigError, DataError) as e:
+            if is_own or role == "group":
+                self._warn(option, f"that does not fit these images: {e.message}")
+            return found
+        if is_own and role == "class" and 2 * self._filled(other) < self._filled(found):
+            self._warn(option, "that column is not taken over, because most of its values are missing")
+            return found
+        if is_own and self._can_replace(found, other, role):
+            self.added = self.added.then(option)
+            return other
+        if role != "class" or self._contradicts(found, other, is_own=is_own):
+            self._warn(option, "if that field means the same here, add this option")
+        return found
+
+    def _with_meanings(self, found: Labelled) -> Labelled:
+        """The images with the run's meanings of unknown labels, for the kinds that the user has not named."""
+        of_run, named = self._trained.recipe.unknown_labels, self._choices.unknown_labels
+        option = Option(unknown_labels={kind: meaning for kind, meaning in of_run.items() if kind not in named})
+        if not (option.unknown_labels and found.recipe.label_columns):
+            return found
+        self.added = self.added.then(option)
+        return self._with(Option())
+
+    def _filled(self, found: Labelled) -> int:
+        """How many images have a label other than a word for a missing value."""
+        missing = possibly_missing(found.images, self._old_and_new)
+        return sum(not missing.issuperset(labels) for labels in found.labels)
+
+    def _can_replace(self, found: Labelled, other: Labelled, role: str) -> bool:
+        """Whether a reading with another column is safe to take. A further column of 0 and 1 may be a new class."""
+        if not self._trained.is_final or other.recipe.file != found.recipe.file:
+            return False
+        if role != "class":
+            return _labels(other) == _labels(found)
+        have_flags = found.recipe.flags and other.recipe.flags
+        fits = other.images.objective == self._objective and bool(model_names(other.images.classes, self._old_and_new))
+        return fits and not (have_flags and found.images.objective == self._objective)
+
+    def _contradicts(self, found: Labelled, other: Labelled, *, is_own: bool) -> bool:
+        """Whether the run's field gives some images other labels that the model could be scored on."""
+        if other.images.objective == "multi_label" != self._objective:
+            return False
+        labels = _labels(other)
+        differs = any(labels.get(path, own) != own for path, own in _labels(found).items())
+        return differs and (is_own or bool(model_names(other.images.classes, self._old_and_new)))
+
+    def _has_same_codes(self, found: Labelled) -> bool:
+        """Numbers only mean the same in the same field, and if the run has had all of them."""
+        is_same_field = _class_field(found.recipe) == _class_field(self._trained.recipe)
+        expected = {*self._known, *self._trained.recipe.classes, *self._choices.classes.values()}
+        codes = list(filter(CODE.fullmatch, found.images.classes))
+        return is_same_field and len(model_names(codes, list(expected))) == len(codes)
+
+    def _warn(self, option: Option, advice: str) -> None:
+        self._offers[self._trained.had(option)] = advice
+
+    def _renamed(self, found: Labelled) -> Labelled:
+        """The images with the run's names for classes, unless their present names may mean something else."""
+        classes = [name for name in found.images.classes if name not in self._choices.classes.values()]
+        names = {own: self._renames[old] for own, old in sorted(model_names(classes, list(self._renames)).items())}
+        known = model_names(names, self._known)
+        option = Option(classes={old: new for old, new in names.items() if known.get(old) != new})
+        if not option.classes:
+            return found
+        is_clear = not any(map(CODE.fullmatch, option.classes)) or self._has_same_codes(found)
+        if is_clear and self._trained.is_final and known.keys().isdisjoint(option.classes):
+            with suppress(DataError):
+                found = self._with(option)
+                self.added = self.added.then(option)
+                return found
+        self._warn(option, "if these images have the old names, add that too")
+        return found
+
+
+def _is_named(role: str, choices: Choices) -> bool:
+    """Whether the user has chosen this role."""
+    if role == "class":
+        return choices.names_classes
+    return role in {*placeholders_in(*choices.layout), *choices.roles} or COLUMN_OF[role] in choices.columns
+
+
+def _class_field(recipe: Recipe) -> tuple[bool, Option | None]:
+    """Whether a table lists the images, and the option for its classes. Older runs do not name the usual columns."""
+    is_usual = plain(recipe.main_column(recipe.target)) in ("label", "labels", "2", "column2")
+    return bool(recipe.file), None if is_usual else option_for(recipe, "class")
+
+
+def _has_columns(found: Labelled, trained: Recipe, role: str) -> bool:
+    """Whether all tables that were read have the run's columns for a role.
+
+    Labels that are called true give way to no other column, and no labels give way to the answers of a model.
+    """
+    parts = [part for own in fields_of(trained, role) if columns_in(own) for part in parts_of_field(own)]
+    titles = [plain(column.title) for column in columns_in(*parts) if column.title]
+    for table in found.tables:
+        if not (table.has_header and set(titles) <= set(map(plain, table.header))):
+            return False
+        are_answers = any(has_answers(table, title) for title in titles)
+        if role == "class" and (are_answers or is_called_true(label_title(table, found.recipe))):
+            return False
+    return bool(found.tables) and 0 < len(titles) == len(parts)
+
+
+def _is_reviewed(found: Labelled) -> bool:
+    """Whether the labels are those of a review's table."""
+    return "suspicion" in found.unused_columns
+
+
+def _labels(found: Labelled) -> dict[Path, set[str]]:
+    return dict(zip(found.images.paths, map(set, found.labels), strict=True))

@@ -1,0 +1,171 @@
+"""Opens a run, an export or an adapter file as a classifier. Every command and every function that uses one does so."""
+
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from quorate.infra import settings
+from quorate.infra.disk.file_status import is_dir, is_file
+from quorate.infra.plugins import load
+from quorate.learning.inference._familiar import FEWEST_IMAGES
+from quorate.learning.inference.adapter_file import Adapter, is_own, shared_part, with_weights
+from quorate.learning.inference.classifier import Classifier, attached, classifier
+from quorate.models._unavailable import WeightsUnavailable
+from quorate.orchestrator.storage import run_folder, snapshots
+from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.from_events._reliability import ReportedDoubt
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.messages import VISITORS
+from quorate.schemas.scores._doubt import FEWEST_DISTANCES
+from quorate.use import backbone_copy
+from quorate.use.client_model import adapter_for, has_personal_models
+from quorate.use.result_lookup import find_result
+
+Check = Callable[[AdapterFacts], None]
+"""Raises ConfigError for a model that a command does not take. It is called before the backbone is loaded."""
+
+
+@dataclass(frozen=True)
+class Opened:
+    """A model that is ready for use.
+
+    adapter: as it is stored. file: the one that was found; in a run's folder, the report, the journal and the split are
+    beside it. wanted: the options that it was opened with. notes_on_choice: which model this is, if that may
+    surprise. notes_on_use: what to know about its answers. Each note is a line.
+    """
+
+    classifier: Classifier
+    adapter: Adapter
+    file: Path
+    wanted: Wanted
+    notes_on_choice: tuple[str, ...]
+    notes_on_use: tuple[str, ...]
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """All that its user should know."""
+        return (*self.notes_on_choice, *self.notes_on_use)
+
+    @property
+    def name(self) -> str:
+        """Its run and version, and whose model it is."""
+        facts = self.adapter.facts
+        whose = "adapted" if facts.adaptations else facts.client or facts.group or self.wanted.group
+        return f"{facts.run}@{facts.version}" + (f" ({whose})" if whose else "")
+
+    def without(self, fold: int) -> Classifier:
+        """The model of its cross-validated run that has not learned from this fold."""
+        facts, plugins = self.classifier.facts, self.wanted.plugins
+        method = load("quorate.learning.methods", facts.method, allowed=plugins)
+        shared = Adapter(facts.model_copy(update={"client": None}), method.without(shared_part(self.adapter), [fold]))
+        return attached(shared, self.classifier.features, plugins)
+
+
+@contextmanager
+def open_model(wanted: Wanted, check: Check | None = None) -> Iterator[Opened]:
+    """The model, wherever it is: on this disk, among the results that this site has kept, or in the store.
+
+    The folder of the last two is deleted at the end of the block; the classifier stays usable. Raises ConfigError.
+    """
+    with TemporaryDirectory(prefix="quorate-") as parent:
+        found = find_result(wanted, Path(parent))
+        opened = open_file(found.file, wanted, check)
+        yield replace(opened, notes_on_choice=(found.note, *opened.notes_on_choice)) if found.note else opened
+
+
+def open_file(file: Path, wanted: Wanted, check: Check | None = None) -> Opened:
+    """The model in the adapter file that `find_result` has found. Raises ConfigError."""
+    adapter = _with_error_rate(adapter_for(file, wanted), wanted.error_rate, file.parent)
+    if check:
+        check(adapter.facts)
+    with site_weights(wanted):
+        model = _classifier(adapter, file.parent, wanted)
+    return Opened(model, adapter, file, wanted, tuple(_notes_on_choice(model, wanted)), tuple(_notes(model, wanted)))
+
+
+def site_weights(wanted: Wanted) -> AbstractContextManager[None]:
+    """In the block, the folder `weights` beside the wanted site.yaml is the default one, if it exists."""
+    has_weights = wanted.site and is_dir(wanted.site.parent / "weights")
+    return settings.weights_beside(wanted.site if has_weights else None)
+
+
+def _classifier(adapter: Adapter, folder: Path, wanted: Wanted) -> Classifier:
+    """With the weights of the run, or else with the copy in the export, or in one that has the name of the run."""
+    cache = settings.read().cache
+    try:
+        return classifier(with_weights(adapter, wanted.weights), cache, wanted.plugins)
+    except WeightsUnavailable:
+        namesake = Path(snapshots.split_version(folder.name)[0])
+        on_copy = backbone_copy.on_copy(adapter, folder) or backbone_copy.on_copy(adapter, namesake)
+        if wanted.weights or on_copy is None:
+            raise
+        return classifier(on_copy, cache, wanted.plugins)
+
+
+def _with_error_rate(adapter: Adapter, error_rate: float | None, folder: Path) -> Adapter:
+    """The adapter with another error rate, by the journal in its folder. None keeps its own. Raises ConfigError."""
+    facts = adapter.facts
+    if error_rate is None or (facts.doubt and facts.doubt.error_rate == error_rate):
+        return adapter
+    if not 0 < error_rate < 1:
+        raise ConfigError(f"the error rate {error_rate:g} is not between 0 and 1", hint="write 0.05 for 5 %")
+    if facts.objective == "multi_label":
+        hint = "leave it out; `quorate evaluate` shows the sensitivity and specificity of each label"
+        raise ConfigError("an error rate needs one class per image, and this model has several labels", hint=hint)
+    if facts.doubt is None or facts.doubt.error_rate is None:
+        hint = f"train with evaluate.error_rate: {error_rate:g}, and name neither an owner nor visitors"
+        raise ConfigError("no images were set aside to certify an error rate of this model", hint=hint)
+    if not (is_file(folder / run_folder.REPORT) and (events := read_journal(folder))):
+        hint = f"name the folder of run {facts.run}, or export it again with --error-rate"
+        raise ConfigError(f"this copy of the model has only the error rate {facts.doubt.error_rate:g}", hint=hint)
+    doubt = ReportedDoubt(Evaluations(events), facts.version).for_model(error_rate)
+    return Adapter(facts.model_copy(update={"doubt": doubt}), adapter.tensors)
+
+
+def _notes_on_choice(model: Classifier, wanted: Wanted) -> Iterator[str]:
+    facts = model.facts
+    if not is_own(facts) and has_personal_models(facts.method.name, wanted.plugins):
+        yield f"this is the shared model, but {facts.method.name} trains personal ones: --owner takes one"
+    yield from threshold_notes(facts, wanted)
+
+
+def threshold_notes(facts: AdapterFacts, wanted: Wanted) -> Iterator[str]:
+    """Say if a model with several labels has no thresholds, and how to get some."""
+    if facts.objective != "multi_label" or facts.thresholds:
+        return
+    cure = "a run with evaluate.thresholds: auto chooses them for its main model"
+    if wanted.group == VISITORS and not facts.group:
+        cure = "leave out --variant, or train with model.inner_blocks: false"
+    elif facts.client:
+        cure = "only a joint model has them, so leave out --owner"
+    yield f"this model has no thresholds, so a label needs over 50 %, which a rare one seldom reaches; {cure}"
+
+
+def _notes(model: Classifier, wanted: Wanted) -> Iterator[str]:
+    facts = model.facts
+    if facts.adaptations:
+        return
+    if facts.client is None and facts.inner_blocks:
+        cure = (
+            "train a run with start_from"
+            if facts.objective == "multi_label"
+            else "use quorate adapt or --variant visitors"
+        )
+        yield f"this model is for the owners that trained it; as a new owner, {cure}"
+    if "unfamiliar" not in model._flags.names:
+        needs = (
+            f"a new logistic run without privacy, on {FEWEST_IMAGES} training images and {FEWEST_DISTANCES} validation "
+            "images or patients, with all sites on 0.9 or later"
+        )
+        if facts.objective == "multi_label":
+            needs = "one class per image"
+        elif wanted.group == VISITORS and not facts.group:
+            needs = "the main model; the one for visitors never has it"
+        yield f"this model has no flag for unfamiliar images (that needs {needs})"
+    if facts.doubt and facts.doubt.why_no_promise:
+        yield f"this model is unsure of every image: {facts.doubt.why_no_promise}"

@@ -1,0 +1,117 @@
+"""Finds the patient or group of an image to classify in its path, by the same patterns as in training data."""
+
+import os
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
+from unicodedata import normalize
+
+from quorate.data.reading.group_rules import NamePattern
+from quorate.data.reading.path_patterns import PathPattern, has_fields
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.names import reading
+
+GroupOf = Callable[[Path], str]
+"""The name of an image's group; empty if it has none."""
+
+
+class Rule:
+    """A rule of `groups`, except that an image has no group unless the names without `{group}` match too."""
+
+    def __init__(self, text: str) -> None:
+        self._as_written, self._composed = NamePattern(text), NamePattern(normalize("NFC", text))
+        self._level = text.rpartition("{group")[2].count("/")
+        self._spellings = dict[str, str]()
+
+    def __call__(self, image: Path) -> str:
+        """The name of the image's group; empty if it has none."""
+        pattern, path = self._best_form(image)
+        key = pattern.key(path) if pattern.fits(path) else ""
+        return self._spellings.setdefault(key, pattern.spelling(path)) if key else ""
+
+    def matches(self, image: Path) -> bool:
+        """Whether all names match, so that none counts as a whole."""
+        pattern, path = self._best_form(image)
+        return pattern.fits(path) and pattern.matches(path)
+
+    def nested_folders(self, images: Iterable[Path]) -> tuple[Path, Path] | None:
+        """Two folders that name groups, of which the first lies in the second."""
+        if not self._level:
+            return None
+        folders = {_absolute(image).parents[self._level - 1] for image in images if self(image)}
+        return next(((inner, outer) for inner in sorted(folders) for outer in inner.parents if outer in folders), None)
+
+    def joined_folders(self, images: Iterable[Path]) -> tuple[Path, Path] | None:
+        """Two folders in different places that name the same group."""
+        first = dict[str, Path]()
+        for image in filter(self, images if self._level else ()):
+            name, folder = self(image), _absolute(image).parents[self._level - 1]
+            if first.setdefault(name, folder).parent != folder.parent:
+                return first[name], folder
+        return None
+
+    def unmatched_namesakes(self, images: Iterable[Path]) -> tuple[Path, Path] | None:
+        """Two images in different folders that are one group only because their names count as a whole."""
+        first = dict[str, Path]()
+        for image in images:
+            name = "" if self._level or self.matches(image) else self(image)
+            if name and first.setdefault(name, image).parent != image.parent:
+                return first[name], image
+        return None
+
+    def _best_form(self, image: Path) -> tuple[NamePattern, str]:
+        """The pattern and the path as training compares them, or with composed accents if they match better so."""
+        path = _absolute(image).as_posix()
+        if path.isascii():
+            return self._as_written, path
+        forms = (self._as_written, path), (self._composed, normalize("NFC", path))
+        return max(forms, key=lambda form: (form[0].fits(form[1]), form[0].matches(form[1])))
+
+
+def by_folder(image: Path) -> str:
+    """The folder that holds the image."""
+    return str(image.parent)
+
+
+def by_pattern(text: str, roots: Sequence[Path]) -> GroupOf:
+    """What the pattern gives in training: as a Rule, or else as a layout of the images below the roots.
+
+    Raises ConfigError for a text that is no pattern.
+    """
+    try:
+        return _by_layout(PathPattern(text), roots) if _is_layout(text) else Rule(text)
+    except ValueError as e:
+        raise ConfigError(str(e)) from None
+
+
+def _is_layout(text: str) -> bool:
+    """Whether a pattern has what only a layout has: `**`, a backslash, `./`, a folder at its end or another field."""
+    ends_with_folder = text.rpartition("/")[2] in ("", "{group}")
+    has_marks = "**" in text or "\\" in text or text.startswith("./")
+    return ends_with_folder or has_marks or has_fields(text.replace("{group", ""))
+
+
+def _by_layout(pattern: PathPattern, roots: Sequence[Path]) -> GroupOf:
+    """The field `{group}` in the path below one of the roots, or in the file's name."""
+    folders = [root for root in roots if os.path.isdir(root)]
+
+    def group_of(image: Path) -> str:
+        below = next((image.relative_to(root) for root in folders if image.is_relative_to(root)), image)
+        return (pattern.match(below.as_posix()) or pattern.match(image.name) or {}).get("group", "")
+
+    return _with_one_spelling(group_of)
+
+
+def _with_one_spelling(name_of: GroupOf) -> GroupOf:
+    """As in training, names that differ only in case, spaces or Unicode form are one group. The first one names it."""
+    spellings = dict[str, str]()
+
+    def group_of(image: Path) -> str:
+        name = name_of(image)
+        key = reading(name)
+        return spellings.setdefault(key, name) if key else ""
+
+    return group_of
+
+
+def _absolute(image: Path) -> Path:
+    return Path(os.path.abspath(image))

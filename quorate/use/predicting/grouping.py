@@ -1,0 +1,118 @@
+"""What the option `--per` of `quorate predict` means."""
+
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from quorate.data.reading.patients import PatientFinder
+from quorate.infra.terminal.formatting import counted, path_text, print_note
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.validation_errors import shorten
+from quorate.use.predicting.given_images import GivenImages
+from quorate.use.predicting.group_names import GroupOf, Rule, by_folder, by_pattern
+from quorate.use.predicting.table_groups import TableGroups
+
+_OTHER_SOURCES = "use --per folder, a pattern or --table"
+
+
+def grouping(files: GivenImages, per: str, table: Path | None, path_column: str, encoding: str | None) -> GroupOf:
+    """The group of each image. Warns if one may hold several patients. Raises ConfigError, and DataError."""
+    if table:
+        groups = TableGroups(table, per, path_column, files.walk(), encoding)
+        hint = f"no row of {table} names one of the images in its column {path_column!r}: see --path-column"
+        return _warned(_checked(groups.name, files, per, hint), _doubts_of_table(groups))
+    if "{group}" in per or "{group:" in per:
+        return _by_pattern(files, per)
+    if per == "patient":
+        patients, hint = PatientFinder(files.walk()), f"only DICOM files have a patient id or a study; {_OTHER_SOURCES}"
+        return _warned(_checked(patients.name, files, per, hint), _doubts_of_patients(patients, files))
+    if per == "folder":
+        return by_folder
+    raise ConfigError("--per takes patient, folder, a pattern with {group}, or a column of --table")
+
+
+def _by_pattern(files: GivenImages, pattern: str) -> GroupOf:
+    group_of = by_pattern(pattern, files.given)
+    if not isinstance(group_of, Rule):
+        hint = "the pattern must match the path below the given folder, or the name of the file"
+        return _warned(_checked(group_of, files, pattern, hint), _doubts_of_pattern(group_of, files))
+    if not any(map(group_of.matches, files.walk())):
+        raise _without_groups(pattern, hint="the pattern must match the end of a path, with the file's extension")
+    return _warned(group_of, [*_doubts_of_pattern(group_of, files), *_doubts_of_rule(group_of, files)])
+
+
+def _doubts_of_pattern(group_of: GroupOf, files: GivenImages) -> Iterator[str]:
+    if name := _only_group(files.walk(), group_of):
+        yield (
+            f"the pattern finds only the group {shorten(name)!r}: if these are several patients, write out what stands "
+            "before the id, as in 'patient_{group}_*', or use '{group}/**' for the folders in the given one"
+        )
+
+
+def _doubts_of_rule(rule: Rule, files: GivenImages) -> Iterator[str]:
+    if folders := rule.nested_folders(files.walk()):
+        inner, outer = map(path_text, folders)
+        yield (
+            f"{inner} lies in {outer}, and both name a group, so a group may hold several patients: "
+            "use '{group}/**' for the folders in the given one"
+        )
+    elif folders := rule.joined_folders(files.walk()):
+        one, other = map(path_text, folders)
+        yield (
+            f"{one} and {other} are one group by their names: if they are of different patients, "
+            "use '{group}/**' for the folders in the given one"
+        )
+    if images := rule.unmatched_namesakes(files.walk()):
+        one, other = map(path_text, images)
+        yield (
+            f"{one} and {other} do not match the pattern, and are one group by their names: "
+            "begin the pattern with '**/' to keep such images apart"
+        )
+
+
+def _doubts_of_patients(patients: PatientFinder, files: GivenImages) -> Iterator[str]:
+    cure, studies = f"if an anonymiser wrote it, {_OTHER_SOURCES}", patients.studies_of
+    busiest = max(studies, key=lambda patient: len(studies[patient]), default="")
+    if patients.lone_studies:
+        count = len(patients.lone_studies)
+        yield f"each DICOM study without a usable patient id is a group ({count:,}); to name patients, {_OTHER_SOURCES}"
+    if busiest and len(studies[busiest]) > 1:
+        yield f"the patient id {shorten(busiest)!r} joins {len(studies[busiest]):,} studies: {cure}"
+    elif name := _only_group(files.walk(), patients.name):
+        yield f"the DICOM files have only the id {shorten(name)!r}: {cure}"
+    if len(studies) > 1 and len(set[str]().union(*studies.values())) == 1:
+        yield f"one study has {len(studies):,} patient ids, and each is a group: if it is one patient, use --per folder"
+
+
+def _doubts_of_table(groups: TableGroups) -> Iterator[str]:
+    yield from map(str, groups.table.findings())
+    if groups.table.is_loose:
+        yield "no row names an image exactly, so separators, leading zeros and extensions are ignored in file names"
+    if pairs := groups.joined_ids():
+        one, other = map(shorten, pairs[0])
+        yield (
+            f"{one!r} and {other!r} are one group ({counted(len(pairs), 'such pair')}): "
+            "if they are two patients, give them ids that differ in more than separators and leading zeros"
+        )
+
+
+def _warned(group_of: GroupOf, doubts: Iterable[str]) -> GroupOf:
+    for doubt in doubts:
+        print_note(doubt)
+    return group_of
+
+
+def _checked(group_of: GroupOf, files: GivenImages, per: str, hint: str) -> GroupOf:
+    if not any(map(group_of, files.walk())):
+        raise _without_groups(per, hint)
+    return group_of
+
+
+def _without_groups(per: str, hint: str) -> DataError:
+    return DataError(f"--per {per} finds no group for any image", hint=hint)
+
+
+def _only_group(images: Iterable[Path], group_of: GroupOf) -> str:
+    """The group of several images if no image has another; else empty."""
+    names = filter(None, map(group_of, images))
+    first, second = next(names, ""), next(names, None)
+    return first if first == second and all(name == first for name in names) else ""

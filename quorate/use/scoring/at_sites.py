@@ -1,0 +1,78 @@
+"""An evaluation at sites is a run that starts from the model and has no rounds. So all rules of a site apply to it."""
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+from quorate.infra.formats.yaml_files import Document
+from quorate.orchestrator.experiment import loader, starting_model
+from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
+from quorate.orchestrator.outcome.confidence_intervals import share_interval
+from quorate.orchestrator.outcome.ranking import ClassIntervals
+from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.schemas.errors import PluginError
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.messages import VISITORS
+from quorate.schemas.names import assigned
+from quorate.schemas.report import Report
+from quorate.schemas.run_records import Event
+from quorate.schemas.scores._scored import Accuracy, EvaluationAtSites
+from quorate.schemas.validation_errors import shorten
+
+ROUNDS = {"versions": 0, "in_flight": MAX_IN_FLIGHT, "quorum": MAX_IN_FLIGHT, "floor": 1, "deadline_s": 3600}
+"""The deadline is that of the evaluation. A model that changes the image tower encodes all images within it."""
+
+
+def experiment_for(wanted: Wanted, sites: Sequence[str], overrides: Iterable[str] = ()) -> Experiment:
+    """The experiment that asks these sites to score a model. It waits for all, and ends with those that take part.
+
+    overrides: as for `--set`. Raises ConfigError, PluginError.
+    """
+    file = starting_model.lasting_file(wanted)
+    facts = starting_model.read(file).facts
+    for name in (facts.method.name, facts.backbone.name):  # a name in a file must not import code
+        if ":" in name and wanted.plugins is not None and name not in wanted.plugins:
+            message = f"the adapter needs {shorten(name)}, which is not part of Quorate"
+            raise PluginError(message, hint=f"if you trust it: --plugin {shorten(name)}")
+    values = facts.model_dump(mode="json", include={"method", "objective", "seed"}) | {
+        "name": f"{facts.run[:40]}-evaluation",
+        "sites": list(dict.fromkeys(sites)),
+        "start_from": str(file),
+        "model": {
+            "backbone": facts.backbone.model_dump(mode="json"),
+            "classes": list(facts.classes) or None,
+            "inner_blocks": facts.inner_blocks and wanted.group != VISITORS,
+        },
+        "rounds": dict(ROUNDS),
+        "evaluate": {"all_images": True, "alone": False},
+    }
+    document = Document(values, "the evaluation")
+    for override in overrides:
+        loader._override(document, override)
+    return loader.parse_experiment(document, Path.cwd())
+
+
+def scores_of(report: Report, events: Sequence[Event]) -> EvaluationAtSites:
+    """What the sites have reported in such a run."""
+    known = Evaluations(events)
+    counts = {
+        owner: (accuracy * known.examples[owner], known.examples[owner], known.grouped_pairs(0, owner))
+        for owner, accuracy in sorted(known.known_at(0).items())
+        if known.examples.get(owner, 0) >= 1
+    }
+    sites = {site: site for site in known.experiment.get("sites", ())}
+    return EvaluationAtSites(
+        run=report.run,
+        total=_accuracy(*map(sum, zip(*counts.values(), strict=True))) if counts else None,
+        owners={owner: _accuracy(*own) for owner, own in counts.items()},
+        classes=ClassIntervals(known, 0).of_classes(),
+        without_scores=tuple(sorted(sites.keys() - {assigned(sites, owner) for owner in counts})),
+        warnings=report.warnings,
+        review=report.review,
+    )
+
+
+def _accuracy(right: float, images: float, pairs: float) -> Accuracy:
+    accuracy = share_interval(right, images, pairs)
+    assert accuracy is not None, "each owner has images"
+    return Accuracy(images=round(images), accuracy=accuracy)

@@ -1,0 +1,28 @@
+"""Finds the record of a run's split, which knows by their contents the images that its model has learned from."""
+
+from pathlib import Path
+
+from quorate.data.splitting.run_split import SiteRecords
+from quorate.orchestrator.experiment.starting_model import split_of
+from quorate.schemas.splits import SplitRecord
+from quorate.use.labelled.source import Labelled
+from quorate.use.open_model import Opened
+from quorate.workers.governance.site_file import site_here
+
+
+def record_of(opened: Opened, labelled: Labelled, site_file: Path | None) -> SplitRecord | None:
+    """The record of the model's run, with the images that it was adapted to. Raises ConfigError."""
+    record = _of_run(opened, labelled, site_file)
+    further = [step.contents for step in opened.adapter.facts.adaptations]
+    if not further:
+        return record
+    record = record or SplitRecord(keys={}, is_complete=False)
+    return record.model_copy(update={"keys": record.keys | {"train": record.keys.get("train", "") + "".join(further)}})
+
+
+def _of_run(opened: Opened, labelled: Labelled, site_file: Path | None) -> SplitRecord | None:
+    """The record in the folder of the model's run, or else that of the site here."""
+    if record := split_of(opened.adapter, opened.file):
+        return record
+    site = labelled.site or site_here(site_file)
+    return SiteRecords(site.private).read(opened.adapter.facts.run) if site else None

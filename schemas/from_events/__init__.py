@@ -1,0 +1,1 @@
+"""What is computed from the events of a run."""

@@ -1,0 +1,217 @@
+"""Answers the questions of the verdict from what the owners have reported of one version."""
+
+from collections import defaultdict
+from collections.abc import Mapping
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from quorate.schemas.scores._paired import (
+    BY_AUC,
+    RISK_OF_DETAILS,
+    RISK_OF_MEANS,
+    Asked,
+    Paired,
+    difference,
+    quantile,
+    shared,
+)
+from quorate.schemas.scores.benefit import BASELINES, Baselines, Benefit, Change, Gain, Question, gains
+from quorate.schemas.scores.class_scores import Predictions, class_scores
+
+if TYPE_CHECKING:
+    from quorate.schemas.from_events.evaluations import Evaluations
+
+UNREPORTED = "no owner has reported it for this version"
+EARLIER_RELEASE = "the workers were of an earlier release"
+SCORES_KEPT = "with this privacy, the sites keep their scores"
+OTHER_CLASSES = (
+    "no owner has scored both models on a class that both know (that needs test images of such a class, and at a "
+    "site Quorate 0.21 and scores per class)"
+)
+NO_TEST = "the owners that train have no test images"
+NO_TIME = "the owners had no time for it; raise rounds.deadline_s"
+FEW_OWN_MODELS = "fewer than two owners have sent their own model in time (sites need share_own_model: true)"
+
+
+class Answers:
+    """All comparisons at a version. They share the risk of 5 %, so each interval depends on how many there are.
+
+    by_auc: those of several labels by their mean AUC, in place of those by accuracy.
+    """
+
+    def __init__(self, evaluations: "Evaluations", version: int, *, by_auc: bool = False) -> None:
+        self.evaluations, self.version, self.by_auc = evaluations, version, by_auc
+        self.experiment, self.spec = evaluations.experiment, evaluations.spec
+        self.is_balanced = evaluations.score != "accuracy"
+        self.baselines = {owner: Baselines.model_validate(b) for owner, b in self._reported("baselines").items()}
+
+    def benefit(self) -> Benefit | None:
+        """The federation against each owner alone; None if nobody has compared them."""
+        if not self.baselines:
+            return None
+        evaluations = self.evaluations
+        personal = self.question("personal") if "personal" in self._pairs else None
+        gained = personal or self.question(self._first)
+        overall, clients = gains(self.baselines, evaluations.examples)
+        predictions = [Predictions.model_validate(p) for p in self._reported("personal_predictions").values()]
+        return Benefit(
+            baseline=evaluations.method if evaluations.method in BASELINES else "",
+            balanced=self.is_balanced,
+            mean=_with_margin(overall, gained.mean.margin if gained.mean else None),
+            clients={
+                name: _with_margin(gain, gained.owners[name].margin if name in gained.owners else None)
+                for name, gain in clients.items()
+            },
+            never_found=tuple(
+                c.name for c in class_scores(evaluations.classes, predictions) if c.images and not c.recall
+            ),
+            own_images=self.question("own_images"),
+            equal_classes=self.question("equal_classes"),
+            other_owners=self.question("other_owners"),
+            personal=personal,
+            counting_images=tuple(sorted(self._of_earlier_releases)),
+        )
+
+    def earlier(self) -> Question | None:
+        """This version against version 0; None unless the run has started from another one."""
+        if not (self.experiment.get("start_from") and self.version):
+            return None
+        differs = self.evaluations.start_differs
+        return Question(not_asked=differs) if differs else self.question("earlier")
+
+    def change(self) -> Change | None:
+        """As `earlier`, with the classes."""
+        if (earlier := self.earlier()) is None:
+            return None
+        facts = dict(earlier) | dict(self.evaluations.class_changes)
+        if self.evaluations.start_differs:
+            return Change(**facts)
+        names, z = self.evaluations.classes, self._z_of_details
+        sharing = max(self._sharing.values(), default=1)
+        classes = {
+            names[c]: difference([shared(part, sharing) for part in parts], z, by_images=True)
+            for c, parts in sorted(self._classes.items())
+        }
+        untested = tuple(name for name in names if name not in classes) if classes else ()
+        return Change(**facts, classes=classes, untested=untested)
+
+    def why_not_compared(self) -> str:
+        """Why none of the three questions was asked; empty if one was, or if the experiment is unknown."""
+        if self.baselines or not self.experiment:
+            return ""
+        reasons = {
+            SCORES_KEPT: self.evaluations.keeps_scores,
+            "captions have no classes for a model alone": self.experiment.get("objective") == "captions",
+            "evaluate.alone is false": not (self.spec.get("alone", True) or self.spec.get("personal")),
+            "evaluate.final is false": not self.spec.get("final", True),
+            NO_TEST: self._has_no_test,
+            NO_TIME: self._reported("alone_overdue"),
+        }
+        return _first_true(reasons)
+
+    def question(self, asked: Asked) -> Question:
+        """The answer of all owners together, and of each."""
+        pairs = self._pairs.get(asked)
+        if not pairs:
+            return Question(not_asked=self._why_not(asked))
+        parts = [shared(pair, min(len(pairs), self._sharing.get(name, 1))) for name, pair in pairs.items()]
+        mean = difference(parts, quantile(RISK_OF_MEANS, len(self._pairs)))
+        owners = {name: difference([pair], self._z_of_details) for name, pair in pairs.items()}
+        models = max(pair.models for pair in pairs.values())
+        return Question(mean=mean, owners=owners if len(pairs) > 1 else dict.fromkeys(pairs, mean), models=models)
+
+    def _why_not(self, asked: Asked) -> str:
+        experiment, is_new = self.experiment, len(self._of_earlier_releases) < len(self.baselines)
+        reasons: dict[str, object] = {SCORES_KEPT: self.evaluations.keeps_scores}
+        reasons[EARLIER_RELEASE] = self.baselines and not is_new
+        if self.by_auc and asked != "earlier" and (reason := self.why_not_compared()):
+            return reason
+        if asked == "earlier":
+            reasons[NO_TEST] = self._has_no_test
+            reasons[OTHER_CLASSES] = self.evaluations.class_changes.has_other_classes and self._reported("accuracy")
+        if asked == "equal_classes":
+            reasons["evaluate.per_class is false"] = not self.spec.get("per_class", True)
+            reasons["the sites' policies withhold scores per class"] = self._reported("balanced_withheld")
+        if asked == "other_owners":
+            is_protected = experiment.get("privacy") or experiment.get("secure_aggregation")
+            reasons["there is only one owner"] = (
+                max(len(self.evaluations.clients), len(experiment.get("sites") or ())) < 2
+            )
+            reasons["this method gives each owner another model"] = self._reported("no_shared_model")
+            reasons["with masks or privacy, no site sends its own model"] = experiment.get("sites") and is_protected
+            reasons[FEW_OWN_MODELS] = experiment.get("sites")
+        reasons[NO_TIME] = self._reported("alone_overdue")
+        reasons["no two owners have the same joint model"] = asked == "other_owners"
+        return _first_true(reasons)
+
+    @property
+    def _has_no_test(self) -> bool:
+        evaluations = self.evaluations
+        is_empty = {split.get("test") for split in evaluations.clients.values()} == {0}
+        return is_empty and not (evaluations.cross_validated or self._reported("accuracy"))
+
+    @property
+    def _first(self) -> Asked:
+        """The question that `Baselines` and personal models are about."""
+        return "equal_classes" if self.is_balanced else "own_images"
+
+    @cached_property
+    def _pairs(self) -> dict[Asked, dict[str, Paired]]:
+        """By question and owner. A question that nobody has answered is missing."""
+        answers: dict[str, Mapping[Asked, Any]] = self._reported("comparisons")
+        answers |= {owner: self._from_baselines(owner) for owner in self._of_earlier_releases}
+        questions = {by_auc: asked for asked, by_auc in BY_AUC.items()}
+        pairs = defaultdict[Asked, dict[str, Paired]](dict)
+        for owner, answered in sorted(answers.items()):
+            for asked, pair in answered.items():
+                if (asked in questions) == self.by_auc:
+                    pairs[questions.get(asked, asked)][owner] = Paired.model_validate(pair)
+        return dict(pairs)
+
+    @cached_property
+    def _classes(self) -> dict[int, list[Paired]]:
+        """Version 0 and this one on the images of each class, as each task has reported them."""
+        classes = defaultdict[int, list[Paired]](list)
+        for _, changes in sorted(self._reported("class_changes").items()):
+            for number, pair in changes.items():
+                classes[int(number)].append(Paired.model_validate(pair))
+        return {number: parts for number, parts in classes.items() if number < len(self.evaluations.classes)}
+
+    @cached_property
+    def _sharing(self) -> dict[str, int]:
+        """For each owner that shares test groups with others, the most owners that test on one of its groups."""
+        most = max(1, len(self.evaluations.clients))
+        return {owner: int(min(max(1, count), most)) for owner, count in self._reported("owners_per_group").items()}
+
+    @cached_property
+    def _z_of_details(self) -> float:
+        classes = 0 if self.by_auc else len(self._classes)
+        return quantile(RISK_OF_DETAILS, sum(map(len, self._pairs.values())) + classes)
+
+    @cached_property
+    def _of_earlier_releases(self) -> set[str]:
+        return self.baselines.keys() - self._reported("comparisons").keys()
+
+    def _from_baselines(self, owner: str) -> dict[Asked, Paired]:
+        """What a worker of an earlier release has measured. It takes each image for a unit.
+
+        With a personal model it reports no variance for the joint one, so that gets the largest that is possible.
+        """
+        own, images = self.baselines[owner], int(min(max(1.0, self.evaluations.examples.get(owner, 0)), 2**53))
+        pair = Paired(before=own.alone, after=own.federation, variance=own.variance, cubes=images**-2, images=images)
+        if own.personal is None:
+            return {self._first: pair}
+        differing = min(own.alone + own.joint, 2 - own.alone - own.joint)
+        joint = pair.model_copy(update={"after": own.joint, "variance": differing / images})
+        return {self._first: joint, "personal": pair}
+
+    def _reported(self, fact: str) -> dict[str, Any]:
+        return self.evaluations.reported(self.version, fact)
+
+
+def _with_margin(gain: Gain, margin: float | None) -> Gain:
+    return gain if margin is None else gain.model_copy(update={"margin": margin})
+
+
+def _first_true(reasons: Mapping[str, object]) -> str:
+    return next((reason for reason, is_true in reasons.items() if is_true), UNREPORTED)

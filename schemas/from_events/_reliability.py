@@ -1,0 +1,93 @@
+"""Adds up the sums on doubt that the owners have reported for a version."""
+
+from dataclasses import dataclass
+from functools import cached_property
+
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.scores import _doubt
+from quorate.schemas.scores._doubt import Answered, Confidence, Doubt, Margins, PooledDoubt, Reliability
+
+
+@dataclass(frozen=True)
+class ReportedDoubt:
+    """The sums of all training clients at one version."""
+
+    evaluations: Evaluations
+    version: int
+
+    def for_model(self, error_rate: float | None = None) -> Doubt | None:
+        """What the adapter file keeps; None if nobody has reported sums, and no error rate is asked for.
+
+        error_rate: in place of the run's.
+        """
+        spec = self.evaluations.spec
+        if not ((rate := error_rate or spec.get("error_rate")) or self._sums):
+            return None
+        validation = Confidence.total([sums.validation for sums in self._sums])
+        doubt = Doubt(
+            temperature=1.0 if spec.get("thresholds") else validation.temperature(),  # thresholds are chosen without it
+            calibrating=0 if spec.get("thresholds") else validation.images,
+            unfamiliar_from=None if self._first_unfamiliar is None else _doubt.lower_edge(self._first_unfamiliar),
+            left_out=len(self._left_out),
+        )
+        return doubt.certified(rate, Margins.total([sums.certifying for sums in self._sums])) if rate else doubt
+
+    def for_report(self) -> Reliability | None:
+        """What that does to the test images."""
+        if (doubt := self.for_model()) is None:
+            return None
+        test = Confidence.total([sums.test for sums in self._sums])
+        return Reliability(
+            images=test.images,
+            grouped_pairs=test.grouped_pairs,
+            accuracy=test.right / test.images if test.images else None,
+            confidence=test.mean(doubt.temperature) if test.images else None,
+            uncalibrated=test.mean(1.0) if test.images else None,
+            temperature=doubt.temperature,
+            unfamiliar=self._unfamiliar_share(),
+            error_rate=doubt.error_rate,
+            certifying=doubt.certifying,
+            left_out=self._left_out,
+            no_promise=doubt.why_no_promise,
+            answers=self._answers(doubt),
+        )
+
+    def _unfamiliar_share(self) -> float | None:
+        distances = _doubt.added(sums.test_distances for sums in self._sums)
+        if self._first_unfamiliar is None or not (images := sum(distances.values())):
+            return None
+        return _doubt.count_from(distances, self._first_unfamiliar) / images
+
+    def _answers(self, doubt: Doubt) -> dict[str, Answered]:
+        if doubt.error_rate is None:
+            return {}
+        first = doubt.first_sure_bin
+        first = _doubt.LAST_BIN + 1 if first is None else first
+        return {
+            owner: Answered(images=m.answered(), answered=m.answered(first), wrong=_doubt.count_from(m.wrong, first))
+            for owner, m in self._margins.items()
+        }
+
+    @cached_property
+    def _sums(self) -> list[PooledDoubt]:
+        return [PooledDoubt.model_validate(s) for s in self.evaluations.reported(self.version, "doubt").values()]
+
+    @cached_property
+    def _margins(self) -> dict[str, Margins]:
+        reported = self.evaluations.reported(self.version, "margins")
+        return {owner: Margins.model_validate(margins) for owner, margins in sorted(reported.items())}
+
+    @cached_property
+    def _left_out(self) -> tuple[str, ...]:
+        """The clients that are absent or withhold their margins, if an error rate is asked for."""
+        asked = self.evaluations.clients if self.evaluations.spec.get("error_rate") else {}
+        return tuple(sorted(asked.keys() - self._margins.keys()))
+
+    @cached_property
+    def _first_unfamiliar(self) -> int | None:
+        measured = [sums for sums in self._sums if sums.distances]
+        return _doubt.first_unfamiliar_bin(
+            _doubt.added(sums.distances for sums in measured),
+            grouped_pairs=sum(sums.validation.grouped_pairs for sums in measured),
+            repeats=sum(sums.repeats for sums in measured),
+        )

@@ -1,0 +1,87 @@
+"""A comparison of runs, as `quorate compare --json` prints it. Accuracies are 0 to 1."""
+
+import operator
+from typing import Any
+
+from pydantic import Field, NonNegativeInt
+
+from quorate.schemas.base import Frozen, Name
+from quorate.schemas.from_events.measure import Measure
+from quorate.schemas.from_events.timeline import Status
+from quorate.schemas.report import Accuracy
+
+
+class Estimate(Frozen):
+    """The mean over seeds with its two-sided 95 % confidence interval (Student's t), which needs at least two seeds."""
+
+    mean: float
+    low: float | None = None
+    high: float | None = None
+    seeds: int = Field(ge=1, description="how many values, one per seed")
+
+
+class ComparedRun(Frozen):
+    """One run in the comparison. Accuracies are those of its last version."""
+
+    run: Name
+    group: str
+    seed: NonNegativeInt
+    status: Status
+    version: NonNegativeInt
+    zero_shot: Accuracy = Field(None, description="mean over the training owners, before any training")
+    mean: Accuracy = Field(None, description="mean over the training owners")
+    gain: float | None = Field(None, description="mean - zero_shot")
+    worst: Accuracy = Field(None, description="lowest of the training owners")
+    held_out: Accuracy = Field(None, description="mean over the held-out domains")
+    bytes_up: NonNegativeInt
+    bytes_down: NonNegativeInt
+    seconds: float = Field(description="of the run's clock, from its start to its last version")
+    virtual: bool = Field(description="whether that clock was virtual")
+
+
+class SeedGroup(Frozen):
+    """Runs that differ only in their seed, and had the same images.
+
+    differs: the settings in which this group differs from the others, by path. estimates: those of `mean`, `gain`,
+    `worst` and `held_out` over the finished runs; a seed that ran twice counts once, with its mean.
+    """
+
+    group: str
+    method: str
+    codec: str
+    mode: str
+    differs: dict[str, Any] = {}
+    runs: tuple[Name, ...]
+    estimates: dict[str, Estimate]
+
+
+class Difference(Frozen):
+    """The difference between two groups, over their common seeds."""
+
+    group: str
+    minus: str
+    estimates: dict[str, Estimate]
+
+
+class Comparison(Frozen):
+    """The result of `quorate compare`."""
+
+    runs: tuple[ComparedRun, ...]
+    groups: tuple[SeedGroup, ...]
+    differences: tuple[Difference, ...] = ()
+    notes: tuple[str, ...] = Field(
+        (), exclude_if=operator.not_, description="which runs lack owners or had other images"
+    )
+    by_auc: "Comparison | None" = Field(
+        default=None, exclude_if=operator.not_, description="if all runs have AUCs: the same with those as accuracies"
+    )
+
+    @property
+    def measure(self) -> Measure:
+        """The name of the figures of `shown`."""
+        return "AUC" if self.by_auc else "accuracy"
+
+    @property
+    def shown(self) -> "Comparison":
+        """The comparison in the measure of its runs."""
+        return self.by_auc or self

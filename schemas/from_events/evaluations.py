@@ -1,0 +1,307 @@
+"""Collects the participants of a run and the accuracy of its versions from its events."""
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from quorate.schemas.from_events._questions import Answers
+from quorate.schemas.names import reading
+from quorate.schemas.privacy import keeps_scores
+from quorate.schemas.report import Accuracies, HeldOut
+from quorate.schemas.run_records import Event
+from quorate.schemas.scores.benefit import Benefit
+from quorate.schemas.scores.class_changes import ClassChanges
+from quorate.schemas.scores.class_scores import (
+    Cell,
+    ClassScores,
+    Predictions,
+    Scores,
+    add_up,
+    class_scores,
+    mean_scores,
+    named_score,
+)
+from quorate.schemas.scores.class_scores import (
+    _pooled as pooled_histograms,
+)
+from quorate.schemas.scores.histograms import ROC_CORNER
+from quorate.schemas.scores.thresholds import Decisions, ThresholdTest, decisions
+from quorate.schemas.scores.untested import SiteTest
+
+T = TypeVar("T")
+
+
+def mean(values: Collection[float]) -> float | None:
+    """The mean, or None without values."""
+    return sum(values) / len(values) if values else None
+
+
+@dataclass(frozen=True)
+class Evaluation:
+    """The known accuracies of one version, 0 to 1. domains: the mean over the training clients of each domain."""
+
+    version: int
+    clients: Mapping[str, float]
+    held_out: Mapping[str, float]
+    domains: Mapping[str, float]
+
+
+class Evaluations:
+    """Collects participants and accuracies from events.
+
+    clients: numbers of images of each training client. domains: by client or held-out owner. accuracies: by version and
+    owner, None if an owner did not report one. zero_shot: of the frozen backbone. examples: numbers of test images.
+    tails, zero_shot_tail: accuracy on the test images of each client's rare classes, and their number.
+    validations: accuracies on the validation images, by version and client.
+    classes: their names. predictions, zero_shot_predictions: of each owner whose worker reports them.
+    facts: all that was reported, by version and owner. spec: the keys of `evaluate` in the `experiment`.
+    keeps_scores: the run is on sites, and its privacy keeps all scores there.
+    sites: all that were asked to take part; none in a site's own copy, which knows nothing of the others.
+    start_differs: why version 0 is not the model that the run of `start_from` has reported; empty if it is.
+    earlier_thresholds: those of that model, by label. class_changes: what has become of its classes.
+    tests: as in the event `described`.
+    """
+
+    def __init__(self, events: Iterable[Event] = ()) -> None:
+        self.clients: dict[str, Mapping[str, int]] = {}
+        self.held_out: set[str] = set()
+        self.domains: dict[str, tuple[str, ...]] = {}
+        self.accuracies: dict[int, dict[str, float | None]] = {}
+        self.validations: dict[int, dict[str, float]] = {}
+        self.zero_shot: dict[str, float] = {}
+        self.examples: dict[str, float] = {}
+        self.tails: dict[int, dict[str, tuple[float, float]]] = {}
+        self.zero_shot_tail: dict[str, tuple[float, float]] = {}
+        self.classes: tuple[str, ...] = ()
+        self.predictions: dict[int, dict[str, Predictions]] = {}
+        self.zero_shot_predictions: dict[str, Predictions] = {}
+        self.facts: dict[int, dict[str, Mapping[str, Any]]] = {}
+        self.experiment: Mapping[str, Any] = {}
+        self.spec: Mapping[str, Any] = {}
+        self.method = ""
+        self.sites: set[str] = set()
+        self.keeps_scores = False
+        self.start_differs = ""
+        self.earlier_thresholds: dict[str, float] = {}
+        self.tests: dict[str, SiteTest] = {}
+        self.class_changes = ClassChanges()
+        self.last_complete = -1
+        for event in events:
+            self.add(event)
+
+    def add(self, event: Event) -> Evaluation | None:
+        """Add an event. Returns the evaluation that it completes, unless a later version has a complete one."""
+        facts = event.facts
+        if event.event == "started":
+            self.experiment = experiment = facts.get("experiment", {})
+            self.spec, self.method = experiment.get("evaluate", {}), experiment.get("method", {}).get("name", "")
+            self.keeps_scores = bool(experiment.get("sites")) and keeps_scores(experiment)
+            self.sites = set() if facts.get("site") else set(experiment.get("sites") or ())
+        if event.event == "invited":
+            self.sites.update(facts.get("sites", ()))
+        if event.event == "continued":
+            self.start_differs = facts.get("differs", "")
+            self.class_changes = ClassChanges.model_validate(facts.get("class_changes", {}))
+            self.earlier_thresholds = {reading(name): p for name, p in facts.get("thresholds", {}).items()}
+        if event.event in ("described", "joined"):
+            self.clients |= facts["clients"]
+            self.held_out |= set(facts["held_out"])
+            self.domains |= {name: tuple(domains) for name, domains in facts.get("domains", {}).items()}
+            self.classes = tuple(facts.get("classes", self.classes))
+            self.tests |= {site: SiteTest.model_validate(test) for site, test in facts.get("tests", {}).items()}
+        return self._add_scores(event) if event.event in ("evaluated", "unevaluated") else None
+
+    def _add_scores(self, event: Event) -> Evaluation | None:
+        facts, owner = event.facts, str(event.client)
+        # A missing evaluation is recorded when the loop gives up on it. By then the run may have newer versions.
+        version = event.version if event.event == "evaluated" else int(facts.get("base", event.version))
+        if event.event == "evaluated":
+            self.facts.setdefault(version, {})[owner] = facts
+            for earlier in (self.accuracies, self.validations, self.tails, self.predictions):
+                if version in earlier:
+                    earlier[version].pop(owner, None)
+        accuracies = self.accuracies.setdefault(version, {})
+        accuracies[owner] = facts.get("accuracy", accuracies.get(owner))
+        validations = self.validations.setdefault(version, {})
+        for name, values in (("zero_shot", self.zero_shot), ("examples", self.examples), ("validation", validations)):
+            if name in facts:
+                values[owner] = facts[name]
+        for name, tails in (("tail", self.tails.setdefault(version, {})), ("tail_zero_shot", self.zero_shot_tail)):
+            if name in facts:
+                tails[owner] = facts[name], max(0.0, facts.get("tail_examples", 0.0))
+        own = self.predictions.setdefault(version, {})
+        for name, predictions in (("predictions", own), ("zero_shot_predictions", self.zero_shot_predictions)):
+            if name in facts:
+                predictions[owner] = Predictions.model_validate(facts[name])
+        if version < self.last_complete or not self._is_complete(accuracies):
+            return None
+        self.last_complete = version
+        return self.at(version)
+
+    def _is_complete(self, accuracies: Mapping[str, float | None]) -> bool:
+        if not self.clients or len(accuracies) < len(self.clients) + len(self.held_out):
+            return False
+        return {*self.clients, *self.held_out} <= accuracies.keys()
+
+    def forget_before(self, version: int) -> None:
+        """Delete the accuracies of older versions, to save memory while a long run is monitored."""
+        self.accuracies = {v: accuracies for v, accuracies in self.accuracies.items() if v >= version}
+        self.validations = {v: accuracies for v, accuracies in self.validations.items() if v >= version}
+        self.facts = {v: facts for v, facts in self.facts.items() if v >= version}
+        self.tails = {v: tails for v, tails in self.tails.items() if v >= version}
+        self.predictions = {v: predictions for v, predictions in self.predictions.items() if v >= version}
+
+    def known_at(self, version: int) -> dict[str, float]:
+        """The known accuracies of clients and held-out owners at a version."""
+        return {owner: a for owner, a in self.accuracies.get(version, {}).items() if a is not None}
+
+    def site_of(self, owner: str) -> str:
+        """The site that an owner is named after; empty for a simulated one."""
+        while owner and owner not in self.sites:
+            owner = owner.rpartition(".")[0]
+        return owner
+
+    def silent_sites(self) -> set[str]:
+        """The sites that have no owner in a run that has begun."""
+        return self.sites - set(map(self.site_of, (*self.clients, *self.held_out))) if self.clients else set()
+
+    def unscored(self, version: int) -> list[str]:
+        """The owners with test images and the silent sites that have not evaluated a version, if that was due."""
+        if self.keeps_scores or version not in self.accuracies:
+            return []
+        tested = {name for name, split in self.clients.items() if split.get("test") or split.get("cross_validated")}
+        tested |= self.held_out & self.accuracies[version].keys()  # their numbers of images are not on record
+        return sorted((tested | self.silent_sites()) - self.facts.get(version, {}).keys())
+
+    def left_out(self, version: int) -> tuple[str, ...]:
+        """Those of them that the mean accuracy lacks; none if there is no mean."""
+        unscored = self.unscored(version) if self.reported(version, "accuracy") else []
+        return tuple(name for name in unscored if name not in self.held_out)
+
+    def at(self, version: int) -> Evaluation:
+        """The known accuracies of a version, sorted by name."""
+        known = dict(sorted(self.known_at(version).items()))
+        clients = {owner: a for owner, a in known.items() if owner in self.clients}
+        by_domain: dict[str, list[float]] = {}
+        for client, accuracy in clients.items():
+            for domain in self.domains.get(client, ()):
+                by_domain.setdefault(domain, []).append(accuracy)
+        return Evaluation(
+            version=version,
+            clients=clients,
+            held_out={owner: a for owner, a in known.items() if owner in self.held_out},
+            domains={domain: sum(values) / len(values) for domain, values in sorted(by_domain.items())},
+        )
+
+    def validation(self, version: int) -> float | None:
+        """The mean accuracy of the clients on their validation images."""
+        return mean(self.validations.get(version, {}).values())
+
+    @property
+    def cross_validated(self) -> tuple[str, ...]:
+        """The clients that are tested on their folds."""
+        splits = sorted(self.clients.items())
+        return tuple(name for name, split in splits if split.get("cross_validated") and not split.get("test"))
+
+    @property
+    def score(self) -> str:
+        """What picks the best version."""
+        return str(self.spec.get("score", "accuracy"))
+
+    def validation_score(self, version: int) -> float | None:
+        """That score on the validation images."""
+        if self.score == "accuracy":
+            return self.validation(version)
+        return named_score(self.score, self._predictions(version, "validation_predictions"))
+
+    def benefit(self, version: int) -> Benefit | None:
+        """The federation against each owner alone; None if nobody has compared them at this version."""
+        return Answers(self, version).benefit()
+
+    def grouped_pairs(self, version: int, owner: str) -> float:
+        """How many pairs of an owner's test images belong to one group, or are copies."""
+        return max(0.0, float(self.facts.get(version, {}).get(owner, {}).get("grouped_pairs", 0.0)))
+
+    def reported(self, version: int, fact: str) -> dict[str, Any]:
+        """A fact of each training client that has reported it."""
+        owners = self.facts.get(version, {})
+        return {owner: facts[fact] for owner, facts in owners.items() if owner in self.clients and fact in facts}
+
+    def _predictions(self, version: int, fact: str) -> list[Predictions]:
+        return [Predictions.model_validate(p) for p in self.reported(version, fact).values()]
+
+    def class_scores(self, version: int) -> tuple[ClassScores, ...]:
+        """The scores of each class over the test images of all training clients; none where they are unknown."""
+        classes = class_scores(self.classes, self._of_clients(version), self._zero_shot(version))
+        if not (classes and self.spec.get("thresholds")):
+            return classes
+        chosen = zip(classes, self.decisions(version), strict=True)
+        return tuple(c.model_copy(update={"threshold": decided.scores}) for c, decided in chosen)
+
+    def decisions(self, version: int) -> list[Decisions]:
+        """What the threshold of each class gives; nothing if the model has no thresholds.
+
+        A run that only scores an earlier model takes the thresholds of that.
+        """
+        mode, names = self.spec.get("thresholds"), map(reading, self.classes)
+        earlier = {c: self.earlier_thresholds[name] for c, name in enumerate(names) if name in self.earlier_thresholds}
+        if mode == "auto":
+            score = ROC_CORNER if self.score == "accuracy" else self.score
+            return decisions(score, len(self.classes), self._threshold_tests(version), earlier)
+        if not (mode or (earlier and self.spec.get("all_images"))):
+            return []
+        validation, test = self._predictions(version, "validation_predictions"), self._of_clients(version)
+        tests = [ThresholdTest.model_construct(validation=pooled_histograms(validation), test=pooled_histograms(test))]
+        return decisions(self.score, len(self.classes), tests, {} if mode else earlier)
+
+    def _threshold_tests(self, version: int) -> list[ThresholdTest]:
+        """Each test as a sum over the tasks that have reported it."""
+        tasks = [list(map(ThresholdTest.model_validate, own)) for own in self.reported(version, "thresholds").values()]
+        places = range(max(map(len, tasks), default=1))
+        return [ThresholdTest.total(own[place] for own in tasks if place < len(own)) for place in places]
+
+    def zero_shot_scores(self, version: int = 0) -> Scores:
+        """The means of the class scores of the frozen backbone, for the clients that have evaluated a version."""
+        return mean_scores(self.classes, self._zero_shot(version))
+
+    def scores(self, version: int) -> Scores:
+        """The means of the class scores."""
+        return mean_scores(self.classes, self._of_clients(version))
+
+    def confusion(self, version: int) -> tuple[Cell, ...]:
+        """The confusion matrix over the test images of all training clients."""
+        return add_up(self._of_clients(version))
+
+    def _zero_shot(self, version: int) -> list[Predictions]:
+        clients = [owner for owner in self.predictions.get(version, {}) if owner in self.clients]
+        return list(_of_all(self.zero_shot_predictions, clients).values())
+
+    def _of_clients(self, version: int) -> list[Predictions]:
+        return [p for owner, p in self.predictions.get(version, {}).items() if owner in self.clients]
+
+    def report(self, version: int) -> Accuracies:
+        """Accuracies of the frozen backbone and of a version, None where they are unknown."""
+        evaluation, clients = self.at(version), sorted(self.clients)
+        return Accuracies(
+            zero_shot={c: self.zero_shot.get(c) for c in clients},
+            final={c: evaluation.clients.get(c) for c in clients},
+            held_out={
+                owner: HeldOut(zero_shot=self.zero_shot.get(owner), final=evaluation.held_out.get(owner))
+                for owner in sorted(self.held_out)
+            },
+            mean=mean(evaluation.clients.values()),
+            worst=min(evaluation.clients.values(), default=None),
+            tail=_pooled(self.tails.get(version, {})),
+            zero_shot_tail=_pooled(_of_all(self.zero_shot_tail, self.tails.get(version) or self.zero_shot_tail)),
+        )
+
+
+def _of_all(values: Mapping[str, T], owners: Collection[str]) -> dict[str, T]:
+    """The values of exactly these owners, or none: before and after must be about the same images."""
+    return {owner: values[owner] for owner in owners} if all(owner in values for owner in owners) else {}
+
+
+def _pooled(tails: Mapping[str, tuple[float, float]]) -> float | None:
+    """The accuracy on the images of all owners together. tails: of each, its accuracy and its number of images."""
+    images = sum(count for _, count in tails.values())
+    return sum(accuracy * count for accuracy, count in tails.values()) / images if images else None

@@ -1,0 +1,126 @@
+"""The timeline of a run, version by version, as `quorate report --json` prints it. Times are by the run's clock."""
+
+import operator
+from typing import Literal
+
+from pydantic import Field, NonNegativeInt
+
+from quorate.schemas.base import Frozen, Name
+from quorate.schemas.events import WaitingEvent
+from quorate.schemas.messages import ALL
+from quorate.schemas.report import Report
+from quorate.schemas.scores.class_scores import OptionalShare
+
+Status = Literal["running", "unfinished", "finished", "failed", "cancelled"]
+"""running: a loop owns the run. unfinished: no loop owns it, but it has not ended."""
+
+
+class LateUpdate(Frozen):
+    """An update that counted in a later round than it was asked in. lag: merges of its group since its base version."""
+
+    client: Name
+    lag: NonNegativeInt
+
+
+class MissingUpdate(Frozen):
+    """An update that did not count because it was lost or rejected."""
+
+    client: Name
+    task: str
+    reason: str
+    detail: str = ""
+
+
+class Resending(Frozen):
+    """A task that was sent again. attempt: the new one."""
+
+    task: str
+    attempt: int
+    reason: str
+    clients: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_, description="whom it asks to train")
+
+
+class TimelineRound(Frozen):
+    """One round. version: the version that it makes.
+
+    at: seconds between the start of the run and the close of the round. asked: clients asked in this round.
+    counted: those of them whose updates counted, or have arrived while the round is open. late: the same for clients
+    asked earlier. without: clients that were asked and not waited for, or have not answered while the round is open.
+    taken_up: how often a loop resumed the run from the previous version, as far as known.
+    """
+
+    version: NonNegativeInt
+    group: str = Field(default=ALL, description="the variant that the round trains; other events may concern others")
+    at: float | None = None
+    wall: float | None = Field(default=None, description="when it closed, in Unix seconds")
+    seconds: float | None = None
+    quorum_s: float | None = Field(default=None, description="from opening to quorum; null if a deadline closed it")
+    grace_s: float | None = Field(default=None, description="from quorum to close")
+    asked: tuple[Name, ...] = ()
+    counted: tuple[Name, ...] = ()
+    late: tuple[LateUpdate, ...] = ()
+    without: tuple[Name, ...] = ()
+    working: tuple[Name, ...] = Field(
+        default=(), exclude_if=operator.not_, description="in the open round, those of `without` that have begun"
+    )
+    rejected: tuple[MissingUpdate, ...] = ()
+    lost: tuple[MissingUpdate, ...] = ()
+    resent: tuple[Resending, ...] = ()
+    retries: NonNegativeInt = 0
+    ignored: dict[str, int] = Field(default={}, description="number of messages that belonged to no task, by reason")
+    taken_up: NonNegativeInt = 0
+    fold_s: float | None = Field(default=None, description="real seconds of fold and merge")
+    commit_s: float | None = Field(default=None, description="real seconds of storing the version")
+    accuracy: dict[Name, float] = Field(default={}, description="per owner and held-out domain, 0 to 1")
+    mean: float | None = Field(default=None, description="mean accuracy of the training owners, 0 to 1")
+    auc: dict[Name, float] = Field(
+        default={}, exclude_if=operator.not_, description="with several labels: as `accuracy`, the mean AUC"
+    )
+    mean_auc: OptionalShare = Field(default=None, description="its mean over the training owners, 0 to 1")
+    left_out: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_, description="who is missing from `mean`")
+    loss: float | None = Field(default=None, description="training loss, mean over the updates that arrived")
+    validation: float | None = Field(
+        default=None,
+        description="accuracy on the validation images of the owners asked, before their training, 0 to 1",
+    )
+
+    @property
+    def score(self) -> float | None:
+        """The mean of the owners in the run's measure."""
+        return self.mean_auc if self.auc else self.mean
+
+
+class RunOwner(Frozen):
+    """The loop that owns a run. silent_s: seconds since it renewed its lease; null where leases are not renewed."""
+
+    name: str
+    silent_s: float | None = None
+
+
+class RunTimeline(Frozen):
+    """A run from its start until now. began, last: when its first and its latest event happened, in Unix seconds."""
+
+    run: Name
+    status: Status
+    reason: str = ""
+    method: str = ""
+    protection: str = Field(default="", exclude=True, description="whether updates are masked or the model is private")
+    owner: RunOwner | None = None
+    version: NonNegativeInt = 0
+    versions: NonNegativeInt = Field(default=0, description="the number of its last version")
+    clients: NonNegativeInt = 0
+    began: float | None = None
+    last: float | None = None
+    rounds: tuple[TimelineRound, ...] = ()
+    open: TimelineRound | None = Field(default=None, description="the open round; of a failed run, its last one")
+    report: Report | None = None
+    participants: dict[Name, str] = Field(
+        default={}, exclude=True, description="the site of each owner; empty if it is simulated"
+    )
+    silent: tuple[Name, ...] = Field(default=(), exclude=True, description="the sites that have no owner yet")
+    waiting: WaitingEvent | None = Field(default=None, exclude=True, description="for whom its loop waits now")
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether it has finished, has failed or was cancelled."""
+        return self.status not in ("running", "unfinished")

@@ -1,0 +1,84 @@
+"""Adds up the events of a run, for its report, its progress and its metrics."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+
+from quorate.schemas import events as kinds
+from quorate.schemas.from_events.evaluations import Evaluation, Evaluations
+from quorate.schemas.run_records import Event
+
+INCOMPLETE = {
+    "alone_overdue": "{} had no time to fit a model alone or a personal one: raise rounds.deadline_s",
+    "per_class_withheld": "the scores per class leave out {}, whose site's policy withholds them",
+    "comparisons_withheld": "the verdict leaves out {} with fewer groups to test on than the site's min_count",
+    "auc_withheld": "the owners' AUCs and the verdict leave out {}, whose site's policy withholds them",
+    "thresholds_withheld": (
+        "the thresholds are chosen and tested without the sites whose policies withhold that; a label that no other "
+        "site records keeps 50 %, which finds few cases of a rare one (set method.params.class_weight: balanced)"
+    ),
+}
+"""Warnings, by the fact with which an owner says that its evaluation lacks something."""
+
+
+class Totals:
+    """The sums of all events so far.
+
+    counts: events by name. used: updates that counted and were not replaced. lags: counted updates by their lag.
+    weights: by client. version: the last one closed or loaded. evaluation: the one that the last event completed.
+    """
+
+    def __init__(self, events: Iterable[Event] = ()) -> None:
+        self.started, self.described = kinds.StartedEvent(), kinds.DescribedEvent()
+        self.finished: kinds.FinishedEvent | None = None
+        self.started_at = 0.0
+        self.version = self.bytes_up = self.bytes_down = self.encodes = self.queries = self.used = 0
+        self.counts, self.lags, self.weights = Counter[str](), Counter[int](), defaultdict[str, float](float)
+        self.adapters: dict[str, str] = {}
+        self.evaluations = Evaluations()
+        self.evaluation: Evaluation | None = None
+        for event in events:
+            self.add(event)
+
+    def add(self, event: Event) -> kinds.Facts:
+        """Take in the next event, and return its facts. Raises ConfigError if they are damaged."""
+        facts = kinds.facts_of(event)
+        self.counts[event.event] += 1
+        self.evaluation = self.evaluations.add(event)
+        match facts:
+            case kinds.AskedEvent():
+                self.bytes_down += facts.bytes
+            case kinds.AcceptedEvent() | kinds.RejectedEvent():
+                self.bytes_up += facts.bytes
+            case kinds.AnsweredEvent():
+                self.encodes += facts.encodes
+            case kinds.QueriedEvent():
+                self.queries += facts.queries
+            case kinds.ClosedEvent():
+                self.version = event.version
+                self.used += facts.counted - len(facts.replaced)
+                self.lags.update(facts.lags)
+                for client, weight in facts.weights.items():
+                    self.weights[client] += weight
+            case kinds.StartedEvent():
+                self.started, self.started_at = facts, event.at
+            case kinds.DescribedEvent():
+                self.described, self.adapters = facts, dict(facts.adapters)
+            case kinds.JoinedEvent():
+                self.adapters |= facts.adapters
+            case kinds.LoadedEvent():
+                self.version = event.version
+            case kinds.FinishedEvent():
+                self.finished, self.version = facts, event.version
+        return facts
+
+    @property
+    def wasted_share(self) -> float:
+        """The share of the asked updates that were never counted or were replaced by a newer one."""
+        asked = self.counts["asked"]
+        return (asked - self.used) / asked if asked else 0.0
+
+    def final_warnings(self) -> Iterator[str]:
+        """What the last evaluation gives reason to warn of."""
+        for fact, warning in INCOMPLETE.items():
+            if owners := len(self.evaluations.reported(self.version, fact)):
+                yield warning.format("1 owner" if owners == 1 else f"{owners:,} owners")

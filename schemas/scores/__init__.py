@@ -1,0 +1,1 @@
+"""The scores that owners report, and the figures computed from them."""

@@ -1,0 +1,120 @@
+"""What an owner gains by joining: its test accuracy with the federation's model, beside what it has without."""
+
+import operator
+from collections.abc import Iterable, Mapping, Sequence
+from math import sqrt
+from statistics import fmean
+
+from pydantic import Field
+
+from quorate.schemas.base import Frozen, Label, Name
+from quorate.schemas.scores._paired import Difference
+from quorate.schemas.scores.class_changes import ClassChanges
+from quorate.schemas.scores.class_scores import Share
+
+Z = 1.96
+"""The normal quantile of a 95 % interval."""
+
+BASELINES = ("zero_shot", "local_only", "centralised")
+"""Methods whose results say nothing about joining a federation."""
+
+PERSONAL_METHODS = ("fedmd", "local_only", "perada", "pfedmac", "zoopfl")
+"""Methods whose scores are those of each owner's personal model. Reports cannot ask a method: that imports torch."""
+
+
+class _Accuracies(Frozen):
+    zero_shot: Share = Field(description="the frozen backbone, 0 to 1")
+    commonest: Share | None = Field(None, description="always naming the owner's commonest training class, 0 to 1")
+    alone: Share = Field(description="logistic regression on the owner's own images, 0 to 1")
+    joint: Share = Field(description="the model that the method has trained, 0 to 1")
+    personal: Share | None = Field(None, description="with `evaluate.personal`: that model, adapted, 0 to 1")
+
+    @property
+    def federation(self) -> float:
+        """The accuracy of the model that the owner gets by joining."""
+        return self.joint if self.personal is None else self.personal
+
+
+class Baselines(_Accuracies):
+    """What an owner reports: accuracies on the same test images.
+
+    variance: of federation minus alone, as in `Paired`.
+    """
+
+    variance: Share
+
+
+class Gain(_Accuracies):
+    """The accuracies of one owner, or their means over the owners."""
+
+    gain: float = Field(description="personal, or else joint, minus alone, -1 to 1")
+    margin: float = Field(description="half the width of the interval of the gain, as in `Difference`")
+
+    @classmethod
+    def of(cls, owners: Sequence[Baselines], images: float) -> "Gain":
+        """The mean over owners with so many test images in all, and a 95 % interval that stands by itself.
+
+        Two more images on which the models differ keep the interval from vanishing if there are none.
+        """
+        means = {name: _mean(getattr(owner, name) for owner in owners) for name in _Accuracies.model_fields}
+        variance = sum(owner.variance for owner in owners) / len(owners) ** 2 + 2 / max(1.0, images) ** 2
+        gain = round(fmean(owner.federation - owner.alone for owner in owners), 6)
+        return cls.model_validate(means | {"gain": gain, "margin": Z * sqrt(variance)})
+
+
+class Question(Frozen):
+    """Whether a model of the run is better than another one, on the test images of each owner and on average."""
+
+    mean: Difference | None = Field(default=None, description="each owner counting the same; null if it was not asked")
+    owners: dict[Name, Difference] = Field(default={}, description="by the owner of the test images")
+    models: int = Field(default=0, exclude_if=operator.not_, description="the most that one owner has scored of others")
+    not_asked: str = Field(default="", exclude_if=operator.not_, description="why there is no answer")
+
+
+class Change(ClassChanges, Question):
+    """The result of a run with `start_from` against the earlier model, on the classes that both know."""
+
+    classes: dict[Label, Difference] = Field({}, description="recall on the test images of all owners together")
+    untested: tuple[Label, ...] = Field((), description="classes without a test image")
+
+
+class Benefit(Frozen):
+    """The federation against each owner alone. Reports of Quorate 0.7 and older lack the three questions.
+
+    `mean` and `clients` have the accuracies of all models for the first question, or if `balanced` for the second.
+    """
+
+    balanced: bool = Field(False, description="whether all classes of an owner count the same in these accuracies")
+    baseline: str = Field("", description="the method, if it is a baseline and no federation")
+    mean: Gain
+    clients: dict[Name, Gain]
+    never_found: tuple[Label, ...] = Field((), description="classes of which no personal model finds a test image")
+    own_images: Question | None = Field(
+        None, exclude_if=operator.not_, description="question 1: joint against alone on the owner's images as they are"
+    )
+    equal_classes: Question | None = Field(
+        None, exclude_if=operator.not_, description="question 2: each class counts the same, also when alone is fitted"
+    )
+    other_owners: Question | None = Field(
+        None, exclude_if=operator.not_, description="question 3: joint against the own models of the other owners"
+    )
+    personal: Question | None = Field(
+        None, exclude_if=operator.not_, description="personal against alone: question 1, or if `balanced` question 2"
+    )
+    counting_images: tuple[Name, ...] = Field(
+        (), exclude_if=operator.not_, description="owners whose older workers took each image for a patient"
+    )
+
+
+def gains(owners: Mapping[str, Baselines], images: Mapping[str, float]) -> tuple[Gain, dict[str, Gain]]:
+    """The mean gain, and that of each owner, sorted by name. images: their numbers of test images."""
+    names = sorted(owners)
+    mean = Gain.of([owners[name] for name in names], sum(images.get(name, 0) for name in names))
+    return mean, {name: Gain.of([owners[name]], images.get(name, 0)) for name in names}
+
+
+def _mean(values: Iterable[float | None]) -> float | None:
+    """None if any value is unknown, so that all means are over the same owners."""
+    listed = list(values)
+    known = [value for value in listed if value is not None]
+    return fmean(known) if len(known) == len(listed) else None

@@ -1,1 +1,0 @@
-"""Plugins: frozen CLIP backbones. Only this folder imports open_clip, and only inside functions."""

@@ -1,0 +1,1 @@
+"""Answers an evaluation task: counts and sums about an owner's test images."""

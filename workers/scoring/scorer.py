@@ -1,0 +1,87 @@
+"""Applies the model of an evaluation task to images, and with cross-validation the models that leave folds out."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+
+import torch
+from torch import nn
+
+from quorate.compute.tensors import Tensors
+from quorate.data.encoding.lazy_images import in_batches
+from quorate.data.images import Indices
+from quorate.data.splitting.owners import Owner
+from quorate.learning.inference._familiar import Distance, distance_of
+from quorate.learning.linear.folds import OUTSIDE_THE_OUTLINE, next_fold
+from quorate.learning.method import Examples, Method
+from quorate.learning.setting import Setting
+from quorate.learning.training import logits_of, one_thread
+from quorate.workers.execution.resources import select
+from quorate.workers.scoring._pairing import units_in
+from quorate.workers.scoring.owner_scores import Scored, Turn, joined
+
+
+@dataclass(frozen=True)
+class Scorer:
+    """setting, incoming: on the device of the task. All results are on the CPU."""
+
+    method: Method
+    setting: Setting
+    group: str
+    incoming: Tensors
+    _models: dict[tuple[int, ...], nn.Module] = field(default_factory=dict)
+
+    def model(self, private: Tensors) -> nn.Module:
+        """That of a client with this private state. All clients without one share a model, which is built once."""
+        return self.method.personal(self.setting, self.group, self.incoming, private) if private else self._without()
+
+    @one_thread()
+    def logits(self, model: nn.Module, examples: Examples, part: Indices) -> Scored:
+        """What a model makes of some of the examples."""
+        chosen = select(examples, part)
+        return Scored(logits_of(model, chosen.to(self.setting.texts.device)).cpu(), chosen.y)
+
+    @one_thread()
+    def scored(self, model: nn.Module, owner: Owner, examples: Examples, part: Indices) -> Scored:
+        """As `logits`, with the units of the images and their distances from the training images."""
+        distance, chunks = self._distance, in_batches(select(examples, part).x)
+        distances = torch.cat(list(map(distance, chunks))) if distance else None
+        return replace(self.logits(model, examples, part), units=units_in(owner, part), _distances=distances)
+
+    def tested(self, owner: Owner, examples: Examples) -> Scored:
+        """The logits for all images that an owner tests on, each from the model that has not learned from it."""
+        folds = [self.left_out(owner, examples, fold) for fold in range(len(owner.parts.test_folds))]
+        return joined(folds) or self.logits(self._without(), examples, owner.parts.test)
+
+    def left_out(self, owner: Owner, examples: Examples, fold: int, folds: tuple[int, ...] = ()) -> Scored:
+        """The logits for a fold, from the model that leaves it out. folds: all that it leaves out, if these are two."""
+        return self.logits(self._without(*folds or (fold,)), examples, owner.parts.folds[fold])
+
+    def turns(self, owner: Owner, examples: Examples, test: Scored) -> Iterator[Turn]:
+        """The turns of `Evaluation`; none for an owner with a plain split. test: the model on the test part."""
+        parts = owner.parts
+
+        def left_out(fold: int, *folds: int) -> Scored:
+            found = self.scored(self._without(*folds), owner, examples, parts.folds[fold])
+            return found if fold in OUTSIDE_THE_OUTLINE else replace(found, _distances=None)
+
+        if parts.folds:
+            yield Turn(parts.with_turn(parts.tuning, parts.test), left_out(0, 0), test)
+        elif len(parts.former_val):  # the noise of privacy leaves the model little memory of these images
+            val = self.scored(self._without(), owner, examples, parts.tuning)
+            yield Turn(parts.with_turn(parts.tuning, parts.test), val, test)
+        for fold, tested in enumerate(parts.test_folds):
+            other = next_fold(fold)
+            yield Turn(parts.with_turn(parts.folds[other], tested), left_out(other, fold, other), left_out(fold, fold))
+
+    def _without(self, *folds: int) -> nn.Module:
+        if folds not in self._models:
+            tensors = self.method.without(self.incoming, folds) if folds else self.incoming
+            self._models[folds] = self.method.personal(self.setting, self.group, tensors, {})
+        return self._models[folds]
+
+    @cached_property
+    def _distance(self) -> Distance | None:
+        """From the training images, if the model has their outline."""
+        distance = distance_of(self.incoming, (self.setting.dim, *self.setting.statistics))
+        return distance.cpu() if distance else None
