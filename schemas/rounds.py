@@ -94,15 +94,24 @@ class Rounds(Frozen):
         return self
 
     @property
+    def waits_for_slow_sites(self) -> bool:
+        """Which of the two protocols the run has (docs/rounds.md). Any `min_updates` above 0 chooses this one.
+
+        If true, a live site has ten deadlines for a task, and a round stays open for it when the run cannot do without
+        its update. If false, a task has one deadline, and a round knows only its quorum, its floor and its deadline.
+        """
+        return self.min_updates > 0
+
+    @property
     def task_ttl_s(self) -> float:
         """How long the grants of a task are valid: as long as its result may be admitted."""
         admissible_s = self.deadline_s * (1 + self.max_staleness) + self.grace_s
-        return max(admissible_s, 2 * self.slow_task_s) if self.min_updates else admissible_s
+        return max(admissible_s, 2 * self.slow_task_s) if self.waits_for_slow_sites else admissible_s
 
     @property
     def slow_task_s(self) -> float:
         """How long a task may take if its owner is known to be working on it."""
-        return stretched(self.deadline_s) if self.min_updates else self.deadline_s
+        return stretched(self.deadline_s) if self.waits_for_slow_sites else self.deadline_s
 
     def working_s(self, images: int) -> float:
         """`slow_task_s` for a task that goes through so many images."""
@@ -110,4 +119,4 @@ class Rounds(Frozen):
 
     def queued_s(self, images: int) -> float:
         """`task_ttl_s` for such a task, which may wait behind two like it."""
-        return max(self.task_ttl_s, 2 * self.working_s(images)) if self.min_updates else self.task_ttl_s
+        return max(self.task_ttl_s, 2 * self.working_s(images)) if self.waits_for_slow_sites else self.task_ttl_s

@@ -161,7 +161,7 @@ class History:
 
     def _without_slot(self) -> int:
         """With `min_updates`, the clients in flight at offline sites. A client is named after its site."""
-        prefixes = tuple(f"{site}." for site in self.offline if self.spec.min_updates)
+        prefixes = tuple(f"{site}." for site in self.offline if self.spec.waits_for_slow_sites)
         return sum(f"{client}.".startswith(prefixes) for _, client in self.in_flight) if prefixes else 0
 
     def _offline(self, event: Event) -> None:

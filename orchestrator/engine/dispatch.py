@@ -66,7 +66,7 @@ class Dispatcher:
         self.attendance.check(now)
         for task_id in self.state.open.due(now):
             task = self.state.open[task_id]
-            if self.state.spec.min_updates:
+            if self.state.spec.waits_for_slow_sites:
                 self.attendance.monitor.suspect(task.site)
             self.decisions.give_up(task, self.state.expiry_reason(task))
 

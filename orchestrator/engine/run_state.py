@@ -85,7 +85,8 @@ class RunState(TaskState):
 
     def dump(self) -> dict[str, Any]:
         """The fields of a commit that hold tasks and clients, right after a version has opened."""
-        failures = self.ledger.failures if self.spec.min_updates or self.spec.tolerance else {}  # others do not use it
+        uses_failures = self.spec.waits_for_slow_sites or self.spec.tolerance
+        failures = self.ledger.failures if uses_failures else {}
         return {
             "version": self.version, "seq": self.seq, "open": tuple(self.open.values()), "rounds": self.rounds,
             "expired": tuple(self.expired.values()), "held": tuple(self.held.values()), "finished": self.finished,
@@ -105,7 +106,7 @@ class RunState(TaskState):
     def images_of(self, task: OpenTask) -> int:
         """Those of its site. Without `min_updates` only the last evaluation has any: more time changes no model."""
         is_last = task.kind == "evaluate" and task.base == self.version and self.has_last_version()
-        if not (task.site and (self.spec.min_updates or is_last)):
+        if not (task.site and (self.spec.waits_for_slow_sites or is_last)):
             return 0
         own = (d.clients | d.held_out for d in self.commit.descriptions if d.site == task.site)
         return sum(split.images for splits in own for split in splits.values())
@@ -339,7 +340,7 @@ class RunState(TaskState):
         """Let the clients of a site that joined after version 0 take part."""
         self.commit = self.commit.model_copy(update={"descriptions": (*self.commit.descriptions, found)})
         self.roster = groups.Roster.of(self.commit.descriptions, self.model.assignment, self.rounds)
-        self.has_newcomers = bool(self.spec.min_updates)
+        self.has_newcomers = self.spec.waits_for_slow_sites
 
     # --- arrivals
 

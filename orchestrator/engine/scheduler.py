@@ -79,7 +79,7 @@ class Scheduler:
         if wanted == self.evaluated or not (is_due or (self.plan.experiment.sites and is_last)):
             return
         tasks = evaluation_tasks(self.state, self.state.commit, self.clock.now())
-        if self.spec.min_updates and version and not is_last and not self.plan.experiment.may_end_anywhere:
+        if self.spec.waits_for_slow_sites and version and not is_last and not self.plan.experiment.may_end_anywhere:
             slow = slow_sites(self.state)
             tasks = tuple(task for task in tasks if task.site not in slow)
         if self.state.stopped and version < self.spec.versions and not self.plan.experiment.may_end_anywhere:
@@ -136,7 +136,7 @@ class Scheduler:
 
     def _pick_online_first(self, free: list[str], budget: int, group: str) -> list[str]:
         """With `min_updates`, clients of offline sites get only the slots that are left."""
-        if not (self.spec.min_updates and self.state.offline):
+        if not (self.spec.waits_for_slow_sites and self.state.offline):
             return self._pick(free, budget, group)
         offline = [client for client in free if self.state.roster.sites[client] in self.state.offline]
         online = [client for client in free if client not in offline]

@@ -221,7 +221,7 @@ class Startup:
     def _awaits_approval(self) -> bool:
         """Whether an owner gets all of `start_s` to approve, because the run may be over soon after its start."""
         is_pending = any(trouble.kind == "approval" for trouble in self.tasks.troubles.values())
-        return is_pending and bool(self.plan.experiment.rounds.min_updates)
+        return is_pending and self.plan.experiment.rounds.waits_for_slow_sites
 
     def _awaits_classes(self, descriptions: Collection[Description]) -> bool:
         """Whether the sites differ in their classes, so that an offline one may have a class that it cannot add later.
@@ -230,7 +230,7 @@ class Startup:
         """
         experiment = self.plan.experiment
         differ = len({classes_of([d]) for d in descriptions}) > 1
-        return differ and experiment.model.classes is None and not experiment.rounds.min_updates
+        return differ and experiment.model.classes is None and not experiment.rounds.waits_for_slow_sites
 
     def agree(self, descriptions: tuple[Description, ...]) -> Setting:
         """The classes and the backbone of the run. Raises RunFailed if there is no common one."""

@@ -53,7 +53,7 @@ class StartupTasks(TaskState):
         """How long a site may be offline: a deadline, unless the experiment has chosen how long to wait for it."""
         if self.start_s != START_S:
             return self.start_s
-        return self.spec.deadline_s if self.spec.min_updates else max(self.spec.deadline_s, ABSENT_S)
+        return self.spec.deadline_s if self.spec.waits_for_slow_sites else max(self.spec.deadline_s, ABSENT_S)
 
     def record_offline(self) -> tuple[str, ...]:
         """Record and return the sites that still owe an answer and have no worker."""

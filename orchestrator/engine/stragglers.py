@@ -20,7 +20,7 @@ MAX_ENCODING_ATTEMPTS = 200
 
 def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
     """The tasks for which the round of a group stays open, even after its grace period and its deadline."""
-    if not state.spec.min_updates:
+    if not state.spec.waits_for_slow_sites:
         return []
     live = [task for task in _live_tasks(state) if task.group == group]
     progress, joining = state.progress(group), joining_tasks(state, now)
@@ -44,7 +44,7 @@ def awaited_until(state: RunState, group: str, now: float) -> float | None:
 def groups_to_serve(state: RunState) -> list[str]:
     """The groups that may make the next version. The last versions are kept for those whose clients need them."""
     groups = state.groups_online()
-    if not state.spec.min_updates or len(groups) == 1:
+    if not state.spec.waits_for_slow_sites or len(groups) == 1:
         return groups
     needs, unmerged = dict.fromkeys(groups, 0), state.accepted_clients()
     for client in _live_clients(state, ()):
@@ -80,12 +80,13 @@ def slow_sites(state: RunState) -> set[str]:
 
 def may_keep_encoding(state: RunState, task: OpenTask, reason: str) -> bool:
     """Whether a site that cannot do a task for this reason gets more time."""
-    return bool(state.spec.min_updates) and reason.startswith(STILL_ENCODING) and task.attempt < MAX_ENCODING_ATTEMPTS
+    is_encoding = reason.startswith(STILL_ENCODING) and task.attempt < MAX_ENCODING_ATTEMPTS
+    return state.spec.waits_for_slow_sites and is_encoding
 
 
 def joining_tasks(state: RunState, now: float) -> list[OpenTask]:
     """The tasks of live sites that have missed the start, and are reading or encoding their images."""
-    if not state.spec.min_updates or state.joint_start:
+    if not state.spec.waits_for_slow_sites or state.joint_start:
         return []
     tasks = (task for task in state.open.values() if task.kind == "describe" and task.site not in state.offline)
     return [task for task in tasks if now < given_up_at(state, task)]

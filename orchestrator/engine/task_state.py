@@ -124,7 +124,7 @@ class TaskState:
 
     def _taken_slots(self, group: str | None = None) -> int:
         """With `min_updates`, offline sites take none, or a site with several clients could block all."""
-        exempt = self.offline if self.spec.min_updates else ()
+        exempt = self.offline if self.spec.waits_for_slow_sites else ()
         return sum(len(t.clients) for t in self.training_tasks() if group in (None, t.group) and t.site not in exempt)
 
     def clients_in_flight(self, group: str = ALL) -> int:
@@ -178,7 +178,7 @@ class TaskState:
         """Keep an answer until it may be admitted."""
         task_id = held.manifest.task_id
         self.held[task_id] = held
-        if self.spec.min_updates:
+        if self.spec.waits_for_slow_sites:
             self._update(task_id)  # its time limit has changed
 
     def admissible_at(self, held: Held) -> float:

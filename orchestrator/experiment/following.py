@@ -65,14 +65,14 @@ def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregato
     rounds, changes = experiment.rounds, dict[str, Any]()
     if rounds.model_fields_set.isdisjoint(COUNTS):
         rounds = _with_fitting_counts(experiment, traits)
-    elif rounds.min_updates and rounds.model_fields_set.intersection(COUNTS) == {"floor"}:
+    elif rounds.waits_for_slow_sites and rounds.model_fields_set.intersection(COUNTS) == {"floor"}:
         fitted = _with_fitting_counts(experiment, traits)
         changes = {key: max(getattr(fitted, key), rounds.floor) for key in ("quorum", "in_flight")}
     if traits.fast_server_lr and rounds.tolerance is not None and experiment.model.inner_blocks:
         rounds = with_default(rounds, "server_lr", traits.fast_server_lr)
     if traits.incremental and "max_staleness" not in rounds.model_fields_set:
         changes["max_staleness"] = INCREMENTAL_STALENESS
-    elif rounds.min_updates and rounds.refill == "at_close" and "max_staleness" not in rounds.model_fields_set:
+    elif rounds.waits_for_slow_sites and rounds.refill == "at_close" and "max_staleness" not in rounds.model_fields_set:
         changes["max_staleness"] = 0  # an average forgets an owner that it lacks, so each round waits for live ones
     if rounds.max_staleness and not (traits.discounted and aggregator.discounts) and not is_chosen("rounds.staleness"):
         changes["staleness"] = Constant(name="constant")
@@ -91,7 +91,7 @@ def with_protected_quorum(experiment: Experiment) -> Experiment:
     """
     rounds = experiment.rounds
     written = rounds.model_dump(include=set(COUNTS), exclude_unset=True)
-    is_from_init = rounds.min_updates and written == counts_for(rounds.in_flight)
+    is_from_init = rounds.waits_for_slow_sites and written == counts_for(rounds.in_flight)
     if not (is_from_init and experiment.data and experiment.is_protected):
         return experiment
     rounds = rounds.model_copy(update=counts_for(rounds.in_flight, spares_one=False))
@@ -106,7 +106,7 @@ def fitting_codec(experiment: Experiment, traits: Traits, is_chosen: IsChosen, *
 def _with_fitting_counts(experiment: Experiment, traits: Traits) -> Rounds:
     """The rounds of an experiment that sets no counts."""
     rounds, sites = experiment.rounds, len(experiment.sites or ())
-    spares_one = bool(rounds.min_updates) and not experiment.privacy
+    spares_one = rounds.waits_for_slow_sites and not experiment.privacy
     if traits.incremental or traits.clips or (sites and spares_one):
         return rounds.model_copy(update=_asking_all(experiment, traits, spares_one=spares_one))
     if 0 < sites < rounds.floor and not experiment.is_protected:  # the round rule limits the quorum by itself
