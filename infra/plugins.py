@@ -16,7 +16,8 @@ from typing import Any
 from pydantic import ValidationError
 from pydantic_core import PydanticSerializationError
 
-from quorate.old_paths import renamed
+from quorate.old_folders import former_names
+from quorate.old_paths import old_folders, renamed
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import PluginError, QuorateError
 from quorate.schemas.input_parsing import Location, Spelling, parse_input
@@ -77,10 +78,11 @@ def plugin_class(package: str, name: str, *, allowed: Collection[str] | None = N
     """The class of a plugin. Raises PluginError for an unknown name, or if the module does not hold exactly one."""
     if ":" in name:
         return _dotted(name, allowed)
-    if name not in names(package):
+    files = _files(package)
+    if name not in files:
         hint = suggestion(name, names(package))
         raise PluginError(f"no {package.rpartition('.')[2]} plugin {shorten(name)!r}", hint=hint)
-    package = renamed(package)
+    package, _ = files[name]
     module = importlib.import_module(f"{package}.{name}")
     classes = [v for v in vars(module).values() if isinstance(v, type) and v.__module__ == module.__name__]
     plugins = [c for c in classes if "Params" in vars(c)]
@@ -142,7 +144,7 @@ class About:
 
 def about(package: str) -> Iterator[About]:
     """The documentation of each plugin of a family, read without importing it."""
-    for name, path in _files(package).items():
+    for name, (_, path) in _files(package).items():
         tree = ast.parse(Path(path).read_text(encoding="utf-8"))
         for node in tree.body:
             if isinstance(node, ast.ClassDef) and "Params" in [getattr(inner, "name", "") for inner in node.body]:
@@ -161,12 +163,20 @@ def _literals(node: ast.ClassDef) -> Iterator[tuple[str, Any]]:
                 continue
 
 
-def _files(package: str) -> dict[str, str]:
-    """The file of each plugin. Without Path, which is slow: every task loads several plugins."""
-    spec = importlib.util.find_spec(renamed(package))
-    folders = list(spec.submodule_search_locations or ()) if spec else []
-    files = sorted((folder, file) for folder in folders for file in glob.glob("[!_]*.py", root_dir=folder))
-    return {file.removesuffix(".py"): os.path.join(folder, file) for folder, file in files}
+def _files(family: str) -> dict[str, tuple[str, str]]:
+    """The package and the file of each plugin. Without Path, which is slow: every task loads several plugins."""
+    found: dict[str, tuple[str, str]] = {}
+    for package, folder in _folders(renamed(family)):
+        for file in sorted(glob.glob("[!_]*.py", root_dir=folder)):
+            found.setdefault(file.removesuffix(".py"), (package, os.path.join(folder, file)))
+    return found
+
+
+def _folders(family: str) -> list[tuple[str, str]]:
+    """The folder of a family, and then its former ones, where users may have plugins. Each comes with its package."""
+    spec = importlib.util.find_spec(family)
+    present = [(family, folder) for folder in spec.submodule_search_locations or ()] if spec else []
+    return present + [(old, folder) for old in former_names(family) for folder in old_folders(old)]
 
 
 def _dotted(name: str, allowed: Collection[str] | None) -> type[Any]:

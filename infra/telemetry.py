@@ -1,6 +1,6 @@
 """Turns off what our libraries would report to their makers.
 
-They read these variables when they are loaded, so `workers` and `orchestrator` set them as they are imported.
+They read these variables when they are loaded, so each package above `infra` sets them as it is imported.
 `quorate` itself must not: every Python of the environment imports it at its start, for the old import paths.
 """
 

@@ -1,4 +1,4 @@
-"""Where the folders and files of 0.22 are now. `old_paths` applies this after its own table."""
+"""Where the folders and files of release 0.22 are now. All names are below `quorate`."""
 
 FOLDERS = {
     "orchestrator.cli": "cli",
@@ -55,7 +55,13 @@ FILES = (
     ("schemas", "schemas.from_events", "_image_sets _questions _reliability comparison evaluations measure"),
     ("schemas", "schemas.from_events", "short_names timeline totals"),
 )  # fmt: skip
+"""Single modules: the old folder, the new one, and the names."""
 TABLE = FOLDERS | {f"{old}.{name}": f"{new}.{name}" for old, new, names in FILES for name in names.split()}
+
+
+def former_names(package: str) -> list[str]:
+    """The names that a whole package has had."""
+    return [f"quorate.{old}" for old, new in FOLDERS.items() if f"quorate.{new}" == package]
 
 
 def relocated(name: str) -> str:

@@ -13,7 +13,7 @@ Use = Literal["train", "val", "test", "free"]
 """The part of an image. `free`: it is held out or belongs to no client, so a later run may put it into any part."""
 
 FOLDS = 5
-"""Of cross-validation (see `workers.linear.folds`)."""
+"""Of cross-validation (see `learning.linear.folds`)."""
 
 KEY_LENGTH = 8
 Keys = Annotated[str, StringConstraints(pattern=rf"^([A-Za-z0-9+/]{{{KEY_LENGTH}}})*$")]

@@ -1,4 +1,4 @@
-"""Tasks whose clients upload their updates as one blob (`workers.update_stack`): which do, and how it is admitted.
+"""Tasks whose clients upload their updates as one blob (`learning.update_stack`): which do, and how it is admitted.
 
 The blob is read, hashed and checked once. Each of its updates then counts or is rejected like any other.
 """

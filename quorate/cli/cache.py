@@ -22,7 +22,7 @@ from quorate.schemas.base import Frozen, canonical, digest
 from quorate.schemas.errors import ConfigError, StoreError
 
 THUMBNAILS = "thumbnails.sqlite"
-"""As in `workers.data.thumbnails`, which takes long to import."""
+"""As in `data.thumbnails`, which takes long to import."""
 
 VARIANTS = ("bf16", "int8")
 """Of images. `BackboneCache` derives the name of their file from that of the backbone's."""

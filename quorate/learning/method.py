@@ -57,7 +57,7 @@ class Traits:
     workers can refine several variants at the same time.
     mixed: its owners' models take different inputs: images, or the features of other backbones (`Method.variant`).
     objectives: those of an experiment that it can learn. It may name all if it leaves labels and logits to
-    `workers.training`, and takes the number of logits from `setting.texts`.
+    `learning.training`, and takes the number of logits from `setting.texts`.
     seeded: the model only means something together with fixed numbers that follow from the experiment's seed.
     means: how the names of those tensors of the model begin that are means of what owners end with, such as moments. A
     late update does not add its change to them, but moves them towards its own values, as with `rounds.apply: mix`.
@@ -101,7 +101,7 @@ class Examples:
     """Labelled images as frozen features. x: float32 (N, D), raw, not normalised. y: int64 (N,), indices of classes.
 
     For a method that is not `cached`, x stands for the preprocessed images: it supports `len(x)`, and `x[indices]`
-    gives float32 (B, 3, H, W). With several labels or captions, y is a matrix (see `workers.objectives`).
+    gives float32 (B, 3, H, W). With several labels or captions, y is a matrix (see `learning.objectives`).
     """
 
     x: torch.Tensor
@@ -249,7 +249,7 @@ class Method(Plugin, ABC):
     needs_consent: tuple[str, ...] = ()
     other_backbone: Choice | None = None
     _has_outline: ClassVar[bool] = False
-    """Whether its model can have an outline of the training images (see `workers.inference._familiar`)."""
+    """Whether its model can have an outline of the training images (see `learning.inference._familiar`)."""
     _takes_chunks: ClassVar[bool] = False
     """Whether it trains on the `HalfFeatures` of a large owner, and on one owner at a time. Both save memory."""
 

@@ -52,7 +52,7 @@ class Setting:
 
     experiment: as the user wrote it. classes: K names, in the order of the logits.
     texts: the class texts' features, float32 (K, D), rows of length 1. scale: CLIP's exp(logit_scale).
-    With several labels or captions, classes and texts are as `workers.objectives` says.
+    With several labels or captions, classes and texts are as `learning.objectives` says.
     dim: D, the length of a feature. fingerprint: a hash of the backbone.
     tower: the text tower, for learning prompts. vision: the image tower, for training inside it. None if there is none.
     features: encodes images with the backbone. backbones: loads another backbone.

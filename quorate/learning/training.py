@@ -94,7 +94,7 @@ class Recipe(AutoSteps):
 
 
 class Conditioned(Recipe):
-    """A recipe that whitens the SGD of a linear model and centres a hidden layer (see `workers.conditioning`).
+    """A recipe that whitens the SGD of a linear model and centres a hidden layer (see `learning.conditioning`).
 
     cautious: a client with few images per class keeps only a share of its change, and offsets its mix of classes.
     """

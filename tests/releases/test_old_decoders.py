@@ -13,7 +13,7 @@ from tests.support.odd_images import picture, saved
 
 
 @pytest.mark.filterwarnings("ignore:.* is now quorate:DeprecationWarning")
-@pytest.mark.parametrize("package", ["quorate.data", "quorate.pixels"])
+@pytest.mark.parametrize("package", ["quorate.workers.data", "quorate.workers.pixels"])
 def test_the_former_decoder_gives_the_pixels_of_pillow(package: str) -> None:
     fast, resampling = import_module(f"{package}.fast_decoding"), import_module(f"{package}.resampling")
     image = Image.fromarray(picture())

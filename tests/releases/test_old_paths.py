@@ -16,6 +16,8 @@ import pytest
 from quorate import old_paths
 from quorate.infra.plugins import names, plugin_class
 from quorate.learning.method import Method
+from quorate.old_folders import relocated
+from tests.support.sources import product_files
 
 HERE = Path(__file__).parent
 MODULES = (HERE / "modules.txt").read_text().split()
@@ -79,32 +81,13 @@ def old_imports(source: str) -> list[str]:
         words = [word for word in re.findall(r"[\w.]+", statement) if word not in ("from", "import")]
         found += [words[0], *(f"{words[0]}.{word}" for word in words[1:])] if statement[0] == "f" else words
     packages = ("quorate.compat.", *(f"{package}." for package in old_paths.PACKAGES))
-    return [name for name in found if name in old_paths.MOVED or f"{name}.".startswith(packages)]
+    return [
+        name for name in found if name in old_paths.MOVED or relocated(name) != name or f"{name}.".startswith(packages)
+    ]
 
 
 def test_the_product_imports_no_wrapper_and_no_old_path() -> None:
-    root = HERE.parents[1]
-    files = [
-        *root.glob("quorate/*.py"),
-        *(
-            file
-            for name in (
-                "quorate/compute",
-                "quorate/pixels",
-                "quorate/models",
-                "quorate/data",
-                "quorate/learning",
-                "quorate/reports",
-                "quorate/status",
-                "quorate/discovery",
-                "quorate/use",
-                "quorate/api",
-                "quorate/cli",
-            )
-            for file in root.glob(f"{name}/**/*.py")
-        ),
-        *(file for name in old_paths.PACKAGES for file in root.glob(f"{name}/**/*.py")),
-    ]
+    files = [file for name, file in product_files().items() if not name.startswith("compat")]
     assert {file: found for file in files if (found := old_imports(file.read_text()))} == {}
 
 
@@ -115,6 +98,7 @@ def test_the_product_imports_no_wrapper_and_no_old_path() -> None:
         "def f():\n    from quorate.compat.tables import read_table  # noqa",
         "from quorate.workers.data import (\n    images,\n    layouts,\n)",
         "import workers.method",
+        "from quorate.workers import tensors",
     ],
 )
 def test_such_an_import_is_found(source: str) -> None:

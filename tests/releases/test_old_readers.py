@@ -6,28 +6,28 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
-from quorate.data.images import NO_DOMAIN, Images, ListedImage
-from quorate.data.splitting.owners import owners_of, read_images
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 
 with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-    from quorate.api.discovery import folders
-    from quorate.api.discovery.columns import Columns
-    from quorate.api.discovery.given_table import table_reading
-    from quorate.api.discovery.huggingface import huggingface_reading
-    from quorate.api.discovery.reading import Choices, Reading
-    from quorate.api.discovery.search import search
-    from quorate.api.discovery.split_lists import with_lists
-    from quorate.api.discovery.summary import summary
-    from quorate.api.discovery.tables import TableSearch
-    from quorate.data.file_tree import FileTree, left_out, list_files
-    from quorate.data.image_folders import Expected, list_class_folders, read_folders
-    from quorate.data.image_index import ImageIndex
-    from quorate.data.image_tables import ImageTable, index_images, open_image_table, read_table
-    from quorate.data.layouts import Listing, list_layout, listed_in, with_split_lists
-    from quorate.data.path_patterns import with_fields
-    from quorate.data.table_paths import TableFiles
+    from quorate.orchestrator.api.discovery import folders
+    from quorate.orchestrator.api.discovery.columns import Columns
+    from quorate.orchestrator.api.discovery.given_table import table_reading
+    from quorate.orchestrator.api.discovery.huggingface import huggingface_reading
+    from quorate.orchestrator.api.discovery.reading import Choices, Reading
+    from quorate.orchestrator.api.discovery.search import search
+    from quorate.orchestrator.api.discovery.split_lists import with_lists
+    from quorate.orchestrator.api.discovery.summary import summary
+    from quorate.orchestrator.api.discovery.tables import TableSearch
+    from quorate.workers.data.file_tree import FileTree, left_out, list_files
+    from quorate.workers.data.image_folders import Expected, list_class_folders, read_folders
+    from quorate.workers.data.image_index import ImageIndex
+    from quorate.workers.data.image_tables import ImageTable, index_images, open_image_table, read_table
+    from quorate.workers.data.images import NO_DOMAIN, Images, ListedImage
+    from quorate.workers.data.layouts import Listing, list_layout, listed_in, with_split_lists
+    from quorate.workers.data.owners import owners_of, read_images
+    from quorate.workers.data.path_patterns import with_fields
+    from quorate.workers.data.table_paths import TableFiles
 
 PATHS = [f"{('east', 'west')[i // 12]}/{('cat', 'dog')[i // 6 % 2]}/{i + 10}.png" for i in range(24)]
 LAYOUT = "{owner}/{class}/*"
@@ -167,7 +167,7 @@ def test_readings_of_a_table(root: Path) -> None:
 
 def test_a_reading_of_hugging_face(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     types = {"image": "Image", "label": "ClassLabel"}
-    monkeypatch.setattr("quorate.data.datasets.huggingface.HuggingFace.column_types", lambda *_: types)
+    monkeypatch.setattr("quorate.workers.datasets.huggingface.HuggingFace.column_types", lambda *_: types)
     params = {"folder": tmp_path, "split": None, "image": "image", "label": "label"}
     assert huggingface_reading(FileTree(tmp_path), Choices(), tmp_path) == Reading("huggingface", params, (), 0)
 

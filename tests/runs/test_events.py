@@ -14,6 +14,7 @@ from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.run_records import Event
 from tests.support.embedded import run
 from tests.support.small_runs import MODES, SYNC, small
+from tests.support.sources import product_files
 from tests.support.summary_events import make_event
 from tests.support.toys import paint
 
@@ -31,7 +32,7 @@ def assert_fits(event: Event) -> None:
 
 def written() -> Iterator[tuple[str, set[str]]]:
     """The name and the named facts of each `journal.record("name", ...)` in the source."""
-    for path in (ROOT / "orchestrator").rglob("*.py"):
+    for path in product_files().values():
         for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
             match node:
                 case ast.Call(func=ast.Attribute(attr="record"), args=[ast.Constant(value=str(name)), *_]):

@@ -55,7 +55,7 @@ class Machine:
         return self.processes[-1]
 
     def _command(self, words: tuple[str, ...]) -> list[str]:
-        return [sys.executable, "-m", "quorate.cli.app", *words]
+        return [sys.executable, "-m", "quorate.orchestrator.cli.app", *words]
 
 
 def until(process: Process, text: str) -> Process:

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from quorate.orchestrator.experiment import shipped
+from tests.support.sources import product_files
 
 ROOT = Path(__file__).parents[2]
 PACKAGES = ("orchestrator", "workers", "schemas", "infra")
@@ -50,12 +51,10 @@ def test_the_wheel_takes_one_name_beside_other_packages(wheel: zipfile.ZipFile) 
 
 
 def test_every_module_is_inside_and_nothing_that_is_not_ours(wheel: zipfile.ZipFile) -> None:
-    ours = {f"quorate/{p.relative_to(ROOT)}" for package in PACKAGES for p in (ROOT / package).rglob("*.py")}
-    ours |= {f"quorate/{p.name}" for p in (ROOT / "quorate").glob("*.py")}
-    ours |= {f"quorate/compat/{p.name}" for p in (ROOT / "quorate" / "compat").glob("*.py")}
+    ours = {file.relative_to(ROOT).as_posix() for file in product_files().values()}
     inside = {name for name in wheel.namelist() if name.endswith(".py")}
     assert inside == ours
-    assert len(ours) > 60
+    assert len(ours) > 800
 
 
 def test_type_checkers_are_told_that_the_package_is_typed(wheel: zipfile.ZipFile) -> None:

@@ -9,6 +9,7 @@ import pytest
 
 from quorate.infra import telemetry
 from quorate.use.export.bundle import LOAD
+from tests.support.sources import packages
 
 EXPECTED = {
     "ORT_DISABLE_TELEMETRY": "1",
@@ -25,7 +26,10 @@ def variables_after(program, **given):
     return {name: found[name] for name in EXPECTED if name in found}
 
 
-@pytest.mark.parametrize("package", ["quorate.workers", "quorate.orchestrator", "benchmarks.tower"])
+LOADING_LIBRARIES = [f"quorate.{name}" for name in packages() if name not in ("schemas", "infra", "compat")]
+
+
+@pytest.mark.parametrize("package", [*LOADING_LIBRARIES, "benchmarks.tower"])
 def test_it_is_off_before_the_first_module_of_a_package_is_loaded(package):
     assert variables_after(f"import {package}") == EXPECTED
 

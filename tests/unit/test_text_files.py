@@ -12,27 +12,10 @@ import pytest
 
 from quorate.cli.app import program
 from quorate.infra.disk.files import write_whole
+from tests.support.sources import product_files
 
 ROOT = Path(__file__).parents[2]
-FOLDERS = (
-    "schemas",
-    "infra",
-    "workers",
-    "orchestrator",
-    "quorate/compute",
-    "quorate/pixels",
-    "quorate/models",
-    "quorate/data",
-    "quorate/learning",
-    "quorate/reports",
-    "quorate/status",
-    "quorate/discovery",
-    "quorate/use",
-    "quorate/api",
-    "quorate/cli",
-    "benchmarks",
-    "scripts",
-)
+FILES = [*product_files().values(), *ROOT.glob("benchmarks/**/*.py"), *ROOT.glob("scripts/**/*.py")]
 TEXT = ("read_text", "write_text")
 OPENS = {"open": (1, "r"), "fdopen": (1, "r"), "NamedTemporaryFile": (0, "w+b"), "TemporaryFile": (0, "w+b")}
 """Where each takes its mode, and which it has else. A path's own `open` takes it first."""
@@ -70,11 +53,10 @@ def _is_text(call: ast.Call) -> bool:
     return isinstance(mode, ast.Constant) and isinstance(mode.value, str) and "b" not in mode.value
 
 
-@pytest.mark.parametrize("folder", FOLDERS)
-def test_text_files_are_utf_8_in_any_locale(folder: str) -> None:
+def test_text_files_are_utf_8_in_any_locale() -> None:
     found = [
         f"{path.relative_to(ROOT)}:{line}"
-        for path in sorted((ROOT / folder).rglob("*.py"))
+        for path in FILES
         for line in in_the_locales_encoding(path.read_text(encoding="utf-8"))
     ]
     assert not found, 'say encoding="utf-8"'
@@ -113,8 +95,7 @@ def test_an_error_names_the_file_that_was_meant(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["page.html"]
 
 
-@pytest.mark.parametrize("folder", FOLDERS)
-def test_nobody_is_told_to_install_a_strangers_package(folder: str) -> None:
+def test_nobody_is_told_to_install_a_strangers_package() -> None:
     """The name `quorate` on the package index belongs to another program."""
-    for path in sorted((ROOT / folder).rglob("*.py")):
+    for path in FILES:
         assert not re.search(r"pip install\s+(-U\s+)?['\"]?quorate", path.read_text(encoding="utf-8")), path

@@ -1,4 +1,4 @@
-"""The sums from which a run calibrates its model and sets its flags (see `schemas._doubt`). All is on the CPU."""
+"""The sums from which a run calibrates its model and sets its flags (`schemas.scores._doubt`). All is on the CPU."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

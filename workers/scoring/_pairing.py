@@ -1,4 +1,4 @@
-"""Compares two models on the same test images, unit by unit (see `schemas._paired`). Everything here is on the CPU."""
+"""Compares two models on the same test images, unit by unit (see `schemas.scores._paired`). All is on the CPU."""
 
 import torch
 

@@ -1,6 +1,6 @@
 """The two losses of the solver: cross-entropy over the classes, and binary cross-entropy for each of several labels.
 
-The form of `y` chooses between them, as in `workers.objectives`. Weights and counts are (K,) for classes. For labels
+The form of `y` chooses between them, as in `learning.objectives`. Weights and counts are (K,) for classes. For labels
 they are (K, 2): for the images that lack the label, and for those that have it. An unknown label has no weight.
 """
 

@@ -5,7 +5,7 @@ Steps belong to images, so it does not matter who owns which. The targets of a c
 With `model.inner_blocks` a second solver works on the embedding and the statistics together. The head on the embedding
 is trained all the same: it serves sites that took no part, and the owners too if it validates better.
 
-With `use_all_labels` each solver also trains the models of cross-validation (see `workers.linear.folds`).
+With `use_all_labels` each solver also trains the models of cross-validation (see `learning.linear.folds`).
 """
 
 from collections.abc import Mapping, Sequence
