@@ -8,7 +8,7 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import Fuse, Killed, run
-from tests.support.small_runs import MODES, small
+from tests.support.small_runs import MODES, in_mode, small
 from tests.support.tiers import Sweep
 from tests.support.toys import paint
 
@@ -21,7 +21,7 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.mark.sample(4)
 @pytest.mark.parametrize("mode", MODES)
 def test_killed_anywhere_a_run_ends_as_if_undisturbed(images: Path, tmp_path: Path, mode: str, sweep: Sweep) -> None:
-    made = small(images, codec={"name": "fp16"}, **MODES[mode])
+    made = in_mode(images, MODES[mode])
     many = 40 if mode == "expiring" else 14  # what tells there is a crash between two tasks that expire together
     assert_survives_crashes(made, tmp_path, sweep, many)
 

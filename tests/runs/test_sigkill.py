@@ -26,7 +26,7 @@ from tests.support.crashes import facts
 from tests.support.embedded import run
 from tests.support.long_run import ROOT, WITHIN_S, started
 from tests.support.run_audit import whole
-from tests.support.small_runs import EVERY_MODE, SYNC, small
+from tests.support.small_runs import EVERY_MODE, SYNC, in_mode, small
 from tests.support.toys import paint
 
 KILLS = int(os.environ.get("QUORATE_KILLS", "2"))
@@ -59,7 +59,7 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.mark.sample(3)
 @pytest.mark.parametrize("mode", EVERY_MODE)
 def test_killed_at_any_moment_a_run_ends_as_if_undisturbed(images: Path, tmp_path: Path, mode: str) -> None:
-    asked = small(images, codec={"name": "fp16"}, **EVERY_MODE[mode])
+    asked = in_mode(images, EVERY_MODE[mode])
     began = time.monotonic()
     alone = process(asked, tmp_path / "alone")
     alone.join(WITHIN_S)

@@ -21,7 +21,7 @@ from quorate.schemas.experiment import Experiment
 from tests.support.crashes import Snapshots, facts
 from tests.support.embedded import Fuse, Fused, Killed, ignore, runtime
 from tests.support.run_audit import whole
-from tests.support.small_runs import EVERY_MODE, small
+from tests.support.small_runs import EVERY_MODE, in_mode, small
 from tests.support.tiers import Sweep
 from tests.support.toys import paint
 
@@ -95,7 +95,7 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_killed_at_each_step_a_run_ends_as_if_undisturbed(
     images: Path, tmp_path: Path, mode: str, sweep: Sweep
 ) -> None:
-    made = small(images, codec={"name": "fp16"}, **EVERY_MODE[mode])
+    made = in_mode(images, EVERY_MODE[mode])
     alone = Steps()
     undisturbed = facts(lives(made, tmp_path / "alone", alone))
     assert set(alone.seen) >= TABLE

@@ -61,6 +61,7 @@ def rounds(draw: st.DrawFn) -> dict[str, Any]:
         "server_lr": draw(st.sampled_from([1.0, 0.6])),
         "retries": draw(st.integers(0, 3)),
         "clients_per_task": draw(st.sampled_from([1, 1, 2, 3])),
+        "min_updates": draw(st.sampled_from([0, 0, 1, 3])),
     }  # fmt: skip
 
 
@@ -172,6 +173,7 @@ class Engine(RuleBasedStateMachine):
     def _end(self, status: str, reason: str = "") -> None:
         assert self.loop is not None
         SEEN[status] += 1
+        SEEN[f"{status} with min_updates"] += self.experiment.rounds.waits_for_slow_sites
         self.world.fuse.left = -1
         number, journal = self.loop.state.version, self.loop.journal
         journal.record("finished", self.world.clock.now(), number, status=status, reason=reason)

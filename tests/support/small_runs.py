@@ -20,13 +20,27 @@ def small(images: Path, **changes: object) -> Experiment:
     return made.model_copy(update={"data": made.data.model_copy(update={"partition": partition})})
 
 
+def in_mode(images: Path, mode: dict[str, Any]) -> Experiment:
+    """A small experiment in a mode. Its codec keeps a residual that a crash must not lose, unless the mode has one."""
+    return small(images, **{"codec": {"name": "fp16"}, **mode})
+
+
 def events(of: list[Event], *names: str) -> list[Event]:
     return [e for e in of if e.event in names]
 
 
 FEDBUFF = {"versions": 5, "in_flight": 3, "quorum": 2, "floor": 1, "refill": "at_arrival", "max_staleness": 5}
 FEDASYNC = {**FEDBUFF, "quorum": 1, "apply": "mix", "server_lr": 0.6}
+FROM_INIT = {"versions": 6, "in_flight": 4, "quorum": 3, "floor": 2, "min_updates": 3, "grace_s": 0.2, "deadline_s": 2}
+"""The counts that `init` writes for four owners. The times are short, so that slow owners miss rounds and deadlines."""
 MODES = {
+    "init's averaging": {"rounds": {**FROM_INIT, "versions": 3}, "simulate": {**SLOW, "dropout": 0.1}},
+    "init's logistic": {
+        "rounds": {**FROM_INIT, "tolerance": 0.05},
+        "simulate": SLOW,
+        "method": {"name": "logistic"},
+        "codec": {"name": "raw"},
+    },
     "synchronous": {"rounds": {**SYNC, "versions": 2}},
     "k of n": {"rounds": {**QUORUM, "versions": 4}, "simulate": {**SLOW, "dropout": 0.2}},
     "expiring": {
