@@ -1,7 +1,8 @@
-"""Input and output: object store, state store, stream, queue, logs, settings.
+"""Input and output: the queue, the stores, files, settings and logs.
 
-`blobs`, `state`, `stream` and `bus` define the stores and the queue, and implement them for a single process.
-`s3_blobs`, `redis_state`, `redis_stream` and `celery_bus` do so for servers. `runtime` chooses by the settings.
+`queues/`, `object_store/` and `state_store/` each define an interface, and implement it for a single process and for
+servers. `runtime` chooses by the `settings`. `sites/` and `access/` connect and admit sites, and `local/` starts
+servers on this machine. `disk/`, `network/`, `formats/` and `terminal/` serve all layers, and `plugins` loads plugins.
 
-Only this package imports celery, redis and minio.
+It may import `schemas`, but not torch. Only this package imports celery, redis and minio.
 """

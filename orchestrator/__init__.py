@@ -1,12 +1,15 @@
-"""Runs an experiment and reports on it. `run.py` is the place to start reading.
+"""Leads a run, from its experiment to its report. `run` is the place to start reading.
 
-cli: the commands. experiment: from a YAML file to a checked plan. engine: one run, round by round.
-storage: what a run stores, and the lease on it. simulation: delays and absences of simulated clients.
-monitoring: who watches a run. reports, export, audit: what is made of a run afterwards.
-api: the Python interface. discovery: reads a user's folder. use: predicts, scores, reviews and serves.
-aggregators, selectors: plugins, one file each.
+experiment  from a YAML file to a checked plan
+engine      the loop: whom to ask, what to accept, when to close; `selectors` and `aggregators` are its plugins
+storage     commits, the journal and the lease; `outcome` computes the report from them, and `audit` checks them
+privacy     noise, budgets and the key holder
+launching   starts a run in this process; `service` owns submitted runs, and `monitoring` watches a run
+simulation  delays and absences of simulated owners
 
 The loop never loads a backbone and never reads images: what needs either goes to a worker as a task.
+
+It may import `workers` only where tests/unit/test_architecture.py lists it, and all layers below that.
 """
 
 from quorate.infra import telemetry

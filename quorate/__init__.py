@@ -4,8 +4,8 @@
     result = quorate.run("mine.yaml", seed=1)
     result.accuracy, result.predict(["a.jpg"])
 
-The four folders of this package stand at the top of the repository and are linked from here, so that an installed
-Quorate takes one name, `quorate`, beside whatever else is installed.
+docs/architecture.md maps the packages. `orchestrator`, `workers`, `infra` and `schemas` stand at the top of the
+repository and are linked from here, so that an installed Quorate takes one name beside whatever else is installed.
 """
 
 import importlib

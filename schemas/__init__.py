@@ -1,5 +1,8 @@
-"""The contracts of Quorate: pydantic models only. No I/O, no torch, no decisions.
+"""The contracts of Quorate, and the figures that follow from them. Nothing here does I/O or needs torch.
 
-Written by users: `experiment`. Sent: `messages`, `decisions`. Stored: `run_records`, `report`, `adapter`. Printed as
-JSON: `timeline`, `comparison`. Raised: `errors`.
+Users write `experiment` and `policy`. Workers and the orchestrator send `messages` and `decisions`. A run stores
+`run_records`, `events`, `report` and `adapter`. `scores/` has what owners report, and `from_events/` what is computed
+from a journal. `errors` has all exceptions.
+
+It may import no other package of Quorate.
 """

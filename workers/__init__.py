@@ -1,6 +1,11 @@
-"""What a worker runs, and the learning library that the orchestrator shares: data, models, methods and codecs.
+"""What only a worker runs. `celery_worker` is its program.
 
-`execution/` executes tasks, `method.py` is the base class of methods.
+execution   a task from its arrival to its answer; `worker` is the place to start reading
+scoring     answers an evaluation task
+governance  a site's policy, approvals and ledger
+privacy     protects an update before it leaves
+
+It may import `learning` and the layers below that (docs/architecture.md).
 """
 
 from quorate.infra import telemetry

@@ -1,4 +1,7 @@
-"""The command line: `app` lists the commands, and each is in the module of its name."""
+"""The command line: `app` lists the commands, and each is in the module of its name.
+
+It may import `api` and the layers below that (docs/architecture.md).
+"""
 
 from quorate.infra import telemetry
 

@@ -1,4 +1,7 @@
-"""How Quorate runs torch: tensors, devices, threads and exact arithmetic."""
+"""How Quorate runs torch: tensors, devices, threads and exact arithmetic.
+
+It may import `infra` and `schemas`.
+"""
 
 from quorate.infra import telemetry
 

@@ -1,12 +1,13 @@
-"""Everything about the images that clients hold.
+"""The images that owners hold, from their files to their features.
 
-images            which images a data set has; findings says what a user should know about them
-reading           reads them from folders and tables
-backbone_input    from an image file to the input of a backbone; the package `pixels` decodes it
-owners            which client owns which images; train_test_split splits what each has
-group_split       keeps groups and copies in one part; image_copies finds copies by their thumbnails
-features          what a frozen backbone computes for them, cached on disk by feature_cache
-shapes            draws the data set `shapes`
+datasets       plugins that list a source of images; `reading` reads folders and tables for them
+images         which images a data set has; `findings` says what a user should know about them
+partitions     plugins that divide images among simulated owners
+splitting      gives each image an owner and a split; `image_copies` finds copies, which must stay together
+encoding       what a frozen backbone computes for the images; `feature_cache` keeps that on disk
+shapes         draws the data set `shapes`
+
+It may import `models` and the layers below that (docs/architecture.md).
 """
 
 from quorate.infra import telemetry

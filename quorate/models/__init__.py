@@ -1,4 +1,8 @@
-"""Plugins: frozen CLIP backbones. Only this folder imports open_clip, and only inside functions."""
+"""The frozen CLIP backbones. Each file without an underscore is a plugin, and `weights/` has the bundled models.
+
+It may import `pixels` and the layers below that (docs/architecture.md).
+Only this package imports open_clip, and only inside functions.
+"""
 
 from quorate.infra import telemetry
 

@@ -5,6 +5,8 @@ jpeg_reduction      decodes a large JPEG at a fraction of its size
 previews            decodes files for a quick look, within a limit on the work
 image_transform     resizes and scales pixels
 decoding_processes  does both for many files
+
+It may import `compute` and the layers below that (docs/architecture.md).
 """
 
 from quorate.infra import telemetry

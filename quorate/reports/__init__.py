@@ -1,7 +1,9 @@
-"""Reports about stored runs: as text, as JSON and as an HTML page.
+"""Shows stored runs as text and as HTML pages.
 
-`run_catalog` finds the runs, `summary` and `timeline` compute the figures from their events, `plain_text` and `html`
-show them.
+`run_catalog` finds the runs, and `orchestrator.outcome` has computed their figures. `short_report`, `plain_text` and
+`html` show them.
+
+It may import `orchestrator`, except for its engine, and the layers below that (docs/architecture.md).
 """
 
 from quorate.infra import telemetry

@@ -1,4 +1,10 @@
-"""Uses a finished model: `open_model` opens one, and each folder does the work of one command."""
+"""Uses a finished model. `open_model` opens one, and each folder does the work of one command.
+
+predicting: `predict`. scoring: `evaluate`. adapting: `adapt`. review: `review`. serving: `serve`. export: `export`.
+`labelled` reads the labelled images for them.
+
+It may import `discovery` and the layers below that (docs/architecture.md).
+"""
 
 from quorate.infra import telemetry
 

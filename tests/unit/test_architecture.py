@@ -19,29 +19,36 @@ import pytest
 from PIL import Image
 
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from tests.support.sources import product_files
 
 ROOT = Path(__file__).parents[2]
 ORDER = (
-    "schemas",
-    "infra",
-    "compute",
-    "pixels",
-    "models",
-    "data",
-    "learning",
-    "workers",
-    "orchestrator",
-    "reports",
-    "status",
-    "discovery",
-    "use",
-    "api",
-    "cli",
-)
-"""A package may import itself and what stands left of it."""
+    "schemas", "infra", "compute", "pixels", "models", "data", "learning", "workers", "orchestrator",
+    "reports", "status", "discovery", "use", "api", "cli",
+)  # fmt: skip
+"""The layers. A package may import itself and what stands left of it."""
+
+BESIDE = {"__init__", "__main__", "plugin", "compat", "old_folders", "old_modules", "old_names", "old_paths"}
+"""What is in no layer: the entry points, and what keeps released names working."""
+
+FROM_WORKERS = {
+    "engine.site_monitor": {"execution.site"},
+    "experiment.capacity": {"execution.site_result"},
+    "experiment.estimate": {"execution.private_state"},
+    "experiment.preflight": {"execution.run_data"},
+    "launching._corrected_labels": {"execution.run_data"},
+    "launching.launcher": {"execution.freed_memory", "execution.worker"},
+    "privacy.masked_sum": {"privacy.protected_update"},
+    "privacy.mechanism": {"privacy.protected_update"},
+    "storage._deletion": {"governance._run_files", "governance.kept_results"},
+    "storage.kept_versions": {"governance.kept_results"},
+    "storage.model_lookup": {"governance.kept_results", "governance.site_file"},
+}
+"""All that the orchestrator imports of the workers: shared constants, a site's files, and the worker of a run in one
+process. Otherwise the two only exchange messages, so this list should not grow."""
 
 STEPS = ("twins", "reading", "options", "propose", "check", "decision", "show")
-"""The same for the parts of `orchestrator.discovery`."""
+"""The same for the parts of `discovery`."""
 
 FOLDERS: dict[str, tuple[str, ...]] = {
     "aggregators": (),
@@ -79,11 +86,7 @@ Sources = dict[str, str]
 
 @functools.cache
 def _sources() -> Sources:
-    paths = [path for package in ORDER for path in sorted((ROOT / "quorate" / package).rglob("*.py"))]
-    return {
-        ".".join(p.relative_to(ROOT / "quorate").with_suffix("").parts).removesuffix(".__init__"): p.read_text()
-        for p in paths
-    }
+    return {name: file.read_text() for name, file in product_files().items() if name.partition(".")[0] in ORDER}
 
 
 @functools.cache
@@ -103,7 +106,7 @@ def _imports(source: str) -> Iterator[tuple[str, bool]]:
         if isinstance(node, ast.ImportFrom):
             module = "." * node.level + (node.module or "").removeprefix("quorate.")
             yield module, is_at_top
-            yield from ((f"{module}.{alias.name}", is_at_top) for alias in node.names)
+            yield from ((f"{module}.{alias.name}".removeprefix("quorate."), is_at_top) for alias in node.names)
 
 
 def leftwards(module: str, source: str) -> list[str]:
@@ -116,7 +119,7 @@ def leftwards(module: str, source: str) -> list[str]:
 def between_folders(module: str, source: str) -> list[str]:
     """Imports between parts of the orchestrator that FOLDERS does not allow."""
     own, names = _part(module), {name for name, _ in _imports(source)}
-    if own not in FOLDERS:
+    if not own:
         return []
     return [n for n in sorted(names) if _part(n) and _part(n) not in (own, *FOLDERS[own])]
 
@@ -125,6 +128,13 @@ def _part(name: str) -> str:
     """The folder or file of the orchestrator that a dotted name is in."""
     top, _, rest = name.partition(".")
     return rest.partition(".")[0] if top == "orchestrator" else ""
+
+
+def engine_inside(module: str, source: str) -> list[str]:
+    """Imports of the engine from outside of the orchestrator."""
+    if _within(module, ("orchestrator",)):
+        return []
+    return sorted({name for name, _ in _imports(source) if _within(name, ("orchestrator.engine",))})
 
 
 def step_by_step(module: str, source: str) -> list[str]:
@@ -180,7 +190,7 @@ def synchronous(module: str, source: str) -> list[str]:
 
 
 def unreadable_is_not_absent(module: str, source: str) -> list[str]:
-    """Methods of `Path` that differ between Pythons. Use `infra.file_status`, or `os.path` to ignore errors."""
+    """Methods of `Path` that differ between Pythons. Use `infra.disk.file_status`, or `os.path` to ignore errors."""
     source = source.replace("Path(__file__).resolve()", "")  # in an export's script, which cannot import Quorate
     calls = re.finditer(
         r"(?<!job)(?<!self)(?<!entry)\.(exists|is_dir|is_file|resolve)\(\)|Path\.(exists|is_dir|is_file)", source
@@ -196,6 +206,7 @@ Rule = Callable[[str, str], list[str]]
 RULES: tuple[Rule, ...] = (
     leftwards,
     between_folders,
+    engine_inside,
     step_by_step,
     at_home,
     lazily,
@@ -222,6 +233,12 @@ def test_every_module_keeps_the_rule(rule: Rule) -> None:
         (leftwards, "workers.execution.worker", "from . import tensors"),
         (between_folders, "orchestrator.outcome.summary", "from quorate.orchestrator.engine import loop"),
         (between_folders, "orchestrator.engine.loop", "def f():\n    from quorate.orchestrator.run import execute"),
+        (leftwards, "models._base", "from quorate.data.images import Images"),
+        (leftwards, "pixels.decoding", "from quorate import models"),
+        (leftwards, "learning.method", "from quorate.workers.execution import worker"),
+        (leftwards, "orchestrator.run", "def f():\n    from quorate.reports import plain_text"),
+        (engine_inside, "cli.run", "from quorate.orchestrator.engine import loop"),
+        (engine_inside, "status.snapshot", "from quorate.orchestrator import engine"),
         (step_by_step, "discovery.propose.search", "import quorate.discovery.check.doubts"),
         (step_by_step, "discovery.check.trial", "from quorate.discovery import show"),
         (at_home, "workers.execution.worker", "import redis"),
@@ -231,7 +248,7 @@ def test_every_module_keeps_the_rule(rule: Rule) -> None:
         (at_home, "infra.object_store.blobs", "import torch"),
         (at_home, "schemas.base", "from torch.nn import Module"),
         (at_home, "data.encoding.features", "def f():\n    import open_clip"),
-        (at_home, "workers.models_of_mine", "def f():\n    import open_clip"),
+        (at_home, "models_of_mine", "def f():\n    import open_clip"),
         (lazily, "models.tiny", "import open_clip"),
         (lazily, "models.tiny", "class A:\n    from open_clip import create_model"),
         (alone, "learning.methods.fedclip", "from quorate.learning.methods import fedavg"),
@@ -258,7 +275,8 @@ def test_a_rule_catches_what_it_forbids(rule: Rule, module: str, source: str) ->
             "import quorate.schemas.base, quorate.infra.object_store.blobs, quorate.compute.tensors",
         ),
         (between_folders, "orchestrator.engine.loop", "from quorate.orchestrator.storage import lease"),
-        (between_folders, "cli.run", "from quorate.orchestrator.engine import loop"),
+        (engine_inside, "orchestrator.run", "from quorate.orchestrator.engine import loop"),
+        (leftwards, "data.encoding.features", "from quorate.models._base import Backbone"),
         (at_home, "infra.state_store.redis_state", "import redis"),
         (at_home, "models._clip", "def f():\n    import open_clip"),
         (lazily, "models._clip", "def f():\n    import open_clip"),
@@ -270,6 +288,31 @@ def test_a_rule_catches_what_it_forbids(rule: Rule, module: str, source: str) ->
 )
 def test_a_rule_allows_what_is_right(rule: Rule, module: str, source: str) -> None:
     assert rule(module, source) == []
+
+
+def test_every_module_is_in_a_layer() -> None:
+    assert {name.partition(".")[0] for name in product_files()} == {*ORDER, *BESIDE}
+
+
+def test_the_orchestrator_imports_only_the_listed_modules_of_the_workers() -> None:
+    sources = _sources()
+    files = {name for name in sources if _within(name, ("workers",)) and product_files()[name].stem != "__init__"}
+    found = {
+        (module.removeprefix("orchestrator."), name.removeprefix("workers."))
+        for module, source in sources.items()
+        for name, _ in _imports(source)
+        if _within(module, ("orchestrator",)) and name in files
+    }
+    assert found == {(module, name) for module, names in FROM_WORKERS.items() for name in names}
+
+
+@pytest.mark.parametrize("package", ORDER)
+def test_a_layer_names_the_one_below_it_and_has_its_line_in_the_map(package: str) -> None:
+    below = ORDER[: ORDER.index(package)]
+    allowed = f"`{below[-1]}`" if below else "no other package"
+    assert f"It may import {allowed}" in " ".join(ast.get_docstring(ast.parse(_sources()[package])).split())
+    lines = re.findall(r"(?m)^(?:quorate/)?(\w+)/  ", (ROOT / "docs/architecture.md").read_text())
+    assert tuple(reversed(lines)) == ORDER
 
 
 def test_the_list_of_longer_ones_names_nothing_that_is_short_enough() -> None:
@@ -298,7 +341,7 @@ from pathlib import Path
 from quorate import infra, schemas
 for package in (schemas, infra):
     for found in pkgutil.walk_packages(package.__path__, package.__name__ + "."):
-        if not any(server in found.name for server in "celery redis s3 .access .formats .local .sites".split()):
+        if not any(part in found.name for part in "celery redis s3 .access. .formats._ .local. .sites.".split()):
             __import__(found.name)
 HEAVY = ("torch", "torchvision", "open_clip", "celery", "kombu", "redis", "minio", "numpy", "matplotlib")
 loaded = {"contracts": [m for m in HEAVY if m in sys.modules]}

@@ -217,7 +217,7 @@ def test_the_glossary_is_sorted_and_says_each_word_once() -> None:
 
 def test_the_map_names_every_folder_of_plugins() -> None:
     for package in FAMILIES.values():
-        assert re.search(rf"(^|\s){package.rpartition('.')[2]}/ ", read("CONTRIBUTING.md")), package
+        assert re.search(rf"(^|\s){package.rpartition('.')[2]}/\s", read("CONTRIBUTING.md")), package
 
 
 def test_the_example_of_a_new_method_trains(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

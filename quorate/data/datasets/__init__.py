@@ -1,1 +1,1 @@
-"""Plugins that turn a source of images into `Images`. `quorate/data` reads the files (tables: `image_tables`)."""
+"""Plugins that turn a source of images into `Images`. `data.reading` reads folders and tables for them."""
