@@ -257,6 +257,8 @@ def _run_to_end(
             reason += "; the run can be resumed"
     at, last = runtime.bus.clock.now(), commits.last()
     number = last.version if last else 0
+    if loop:
+        loop.delivery.record_unanswered(at)
     best = loop.state.judged().best if loop and not (last and last.has_folds) else None
     chosen = {"best": {"version": best.version, "validation": best.accuracy(best.sites)}} if best else {}
     coded = {"code": code} if code else {}

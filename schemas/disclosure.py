@@ -255,7 +255,7 @@ DISCLOSURES = (
     Disclosure(
         "how its workers run: their random names, version, device, backbone, load, times and numbers of encoded images",
         {
-            "Manifest": "wire run task_id attempt worker results outputs encodes seconds device",
+            "Manifest": "wire run task_id attempt worker results outputs encodes seconds device early",
             "Description": "fingerprint flags",
             "ClientResult": "encodes",
             "Label": "encodes",

@@ -212,6 +212,21 @@ class EvaluatedEvent(Facts):
     """An owner evaluated a version. `Evaluations` reads the facts, which are whatever its worker has measured."""
 
 
+EARLY = "early"
+"""The fact of an `evaluated` event that has an owner's scores, but not its part of the verdict."""
+
+
+class DeliveredEvent(Facts):
+    """The last version has its scores and can be used, and the verdict follows. The journal does not keep this event.
+
+    mean, worst: over the owners; None if they keep their scores or have no test images.
+    """
+
+    measure: str = "accuracy"
+    mean: float | None = None
+    worst: float | None = None
+
+
 class UnevaluatedEvent(Problem):
     """An owner did not evaluate the version `base`."""
 

@@ -238,6 +238,7 @@ class Manifest(Frozen):
 
     seconds: wall time on the worker. device: where it trained, evaluated or merged: `cpu`, or the name of the GPU;
     followed by `with bf16 features` or `with int8 features` where the backbone's `precision` has chosen that.
+    early: the task is an evaluation that goes on. These are its scores without the verdict; the answer repeats them.
     """
 
     wire: Wire = WIRE
@@ -250,6 +251,7 @@ class Manifest(Frozen):
     encodes: Count = 0
     seconds: Seconds
     device: Shown = Field(default="cpu", exclude_if=lambda device: device == "cpu")
+    early: bool = Field(default=False, exclude_if=operator.not_)
 
 
 class TaskFailure(Frozen):

@@ -9,6 +9,7 @@ from quorate.infra.state_store.stream import Entry
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.attendance import Attendance
 from quorate.orchestrator.engine.decision_log import DecisionLog
+from quorate.orchestrator.engine.delivery import Delivery
 from quorate.orchestrator.engine.events import read
 from quorate.orchestrator.engine.refinement import Refinement
 from quorate.orchestrator.engine.registration import Registration, is_refusal, refusal
@@ -34,6 +35,7 @@ class Dispatcher:
     refinement: Refinement
     attendance: Attendance
     undecided: list[tuple[Manifest | TaskFailure, float]] = field(default_factory=list)
+    delivery: Delivery = field(kw_only=True)
 
     def dispatch(self, entry: Entry, *, replaying: bool) -> None:
         """Handle one entry. Outside a replay, decisions were applied when they were made."""
@@ -41,7 +43,10 @@ class Dispatcher:
         if reason := why_foreign(entry, content, self.state, self.state.commit.descriptions):
             self.state.journal.record_ignored(entry.at, self.state.version, reason)
         elif isinstance(content, Manifest):
-            self._take(with_own_weights(entry, content, self.state.commit.descriptions), entry.at, replaying=replaying)
+            self.delivery.hear(content)
+            if not content.early:
+                manifest = with_own_weights(entry, content, self.state.commit.descriptions)
+                self._take(manifest, entry.at, replaying=replaying)
         elif content is not None:
             self._take(content, entry.at, replaying=replaying)
 

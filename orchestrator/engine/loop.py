@@ -18,6 +18,7 @@ from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
 from quorate.orchestrator.engine.attendance import Attendance
 from quorate.orchestrator.engine.decision_log import DecisionLog
+from quorate.orchestrator.engine.delivery import Delivery
 from quorate.orchestrator.engine.dispatch import Dispatcher
 from quorate.orchestrator.engine.ledger import Ledger
 from quorate.orchestrator.engine.liveness import LivenessMonitor
@@ -37,7 +38,9 @@ from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
 from quorate.schemas.decisions import ON_REQUEST, SETTLED, Started, Stopped
 from quorate.schemas.errors import BlobExists, BlobMissing
+from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import Commit, Event
+from quorate.workers.execution.early_scores import early_scores_to
 
 
 class Loop:
@@ -70,9 +73,11 @@ class Loop:
         self.scheduler = Scheduler(plan, state, self.decisions, self.clock, simulator)
         self.attendance = Attendance(plan, state, self.decisions)
         registration = Registration(state, self.decisions, runtime.blobs)
+        self.delivery = Delivery(state, commits)
         self.dispatcher = Dispatcher(
-            state, self.admission, self.decisions, registration, self.refinement, attendance=self.attendance
-        )
+            state, self.admission, self.decisions, registration, self.refinement,
+            attendance=self.attendance, delivery=self.delivery,
+        )  # fmt: skip
         self.liveness = LivenessMonitor(self.run, runtime.state, runtime.bus, simulator)
         self.shown_troubles: object = None
         self.must_finish = False
@@ -92,8 +97,9 @@ class Loop:
 
     def run_to_end(self) -> None:
         """Run until the last version. Raises QuorumError, LeaseLost, Cancelled, and what stores and bus raise."""
-        while self.step():
-            pass
+        with early_scores_to(self._hear_early):
+            while self.step():
+                pass
 
     def step(self) -> bool:
         """Replay, if a commit was loaded; then evaluate, ask, close or listen, once. False if nothing is left to do."""
@@ -107,6 +113,7 @@ class Loop:
                 self.drain()
                 self._take_turn()
             elif any(task.kind == "evaluate" for task in self.state.open.values()):
+                self.delivery.deliver(self.clock.now())
                 self._listen(self.state.open.next_due())
             else:
                 return False
@@ -274,6 +281,11 @@ class Loop:
     def _take(self, entry: Entry, *, replaying: bool = False) -> None:
         self.state.cursor = entry.id
         self.dispatcher.dispatch(entry, replaying=replaying)
+
+    def _hear_early(self, manifest: Manifest) -> None:
+        """Take the scores of a task that runs in this process, in the middle of that task."""
+        self.delivery.hear(manifest)
+        self.delivery.deliver(self.clock.now())
 
     def _check_health(self) -> None:
         """Renew the lease, check which workers are alive, and send what the bus did not take."""

@@ -160,6 +160,8 @@ class ProgressDisplay(LiveDisplay):
                 self._closed(facts)
             case events.EvaluatedEvent():
                 self._evaluated(event.version)
+            case events.DeliveredEvent():
+                self._delivered(event.version, facts)
             case events.RejectedEvent() | events.LostEvent() | events.UnevaluatedEvent() | events.ResentEvent():
                 self._problem(event, facts)
             case events.FinishedEvent():
@@ -288,6 +290,13 @@ class ProgressDisplay(LiveDisplay):
         compared = f"; zero-shot {percent(mean(zero_shot))}" if zero_shot and not self.shown_accuracies else ""
         self.shown_accuracies.add(version)
         self._tell(f"{self._label(version)} {measure} {_mean_and_worst(shown, version)}{compared}")
+
+    def _delivered(self, version: int, facts: events.DeliveredEvent) -> None:
+        label = self._label(version)
+        if facts.mean is not None and version not in self.shown_accuracies:
+            self.shown_accuracies.add(version)
+            self._tell(f"{label} {facts.measure} mean {percent(facts.mean)}, worst {percent(facts.worst)}")
+        self._tell(f"{label} ready to use as {self.run}@{version}, while the owners fit their own models to compare")
 
     def _problem(self, event: Event, facts: events.Problem) -> None:
         """Print what went wrong, if it is no routine and one of the first few reasons of its kind."""

@@ -18,7 +18,7 @@ from quorate.orchestrator.service.spool import Ending, Job, Progress, Submission
 from quorate.orchestrator.service.supervisor import OUTAGE
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConfigError, DataError, QuorateError, SettingsError
-from quorate.schemas.events import WaitingEvent, first
+from quorate.schemas.events import DeliveredEvent, WaitingEvent, first
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.evaluations import Evaluations, mean
 from quorate.schemas.run_records import Event
@@ -57,7 +57,11 @@ class Feed:
         if event.event == "waiting":
             return {"waiting": event, "troubles": first([event], WaitingEvent).troubles}
         if event.event in ("loaded", "committed"):
-            return {"version": event.version, "last": event.wall, "waiting": None}
+            return {"version": event.version, "last": event.wall, "waiting": None, "is_delivered": False}
+        if event.event == "delivered":
+            facts = first([event], DeliveredEvent)
+            scores = facts.model_dump(include={"mean", "worst"}) if facts.measure == "accuracy" else {}
+            return {"is_delivered": True, **scores}
         if (evaluation := self.evaluations.add(event)) and (known := evaluation.clients.values()):
             self.evaluations.forget_before(evaluation.version)
             return {"mean": mean(known), "worst": min(known)}

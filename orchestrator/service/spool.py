@@ -58,6 +58,7 @@ class Progress(Frozen):
 
     mean, worst: the accuracies of the clients at the last version that was evaluated.
     troubles: of the last `waiting` event; a new version does not end them.
+    is_delivered: the version is the last one and can be used, and the verdict follows.
     """
 
     experiment: Experiment
@@ -68,6 +69,7 @@ class Progress(Frozen):
     worst: float | None = None
     waiting: Event | None = None
     troubles: dict[str, Trouble] = {}
+    is_delivered: bool = Field(default=False, exclude_if=lambda is_delivered: not is_delivered)
 
 
 class Ending(Frozen):

@@ -160,8 +160,19 @@ class Commits:
 
     def put_journal(self, version: int, events: Iterable[Event]) -> BlobRef:
         """Store the events that belong to a commit."""
-        data = b"".join(canonical(event) + b"\n" for event in events)
+        data = _lines(events)
         return put_once(self.blobs, keys.journal(self.run, version, digest(data)), data)
+
+    def put_early_events(self, version: int, events: Iterable[Event]) -> None:
+        """Store the scores of the last version for those who use it before the run ends. They are no checkpoint."""
+        put_once(self.blobs, keys.early_events(self.run, version), _lines(events))
+
+    def early_events(self, version: int) -> list[Event]:
+        """What `put_early_events` has stored, if anything. Raises BlobError, ValidationError."""
+        try:
+            return _parsed(self.blobs.read(keys.early_events(self.run, version), limit=LARGEST))
+        except BlobMissing:
+            return []
 
     def journal(self) -> list[Event]:
         """The events of all commits and of the end of the run, in order."""
@@ -171,7 +182,7 @@ class Commits:
 
     def events(self, blob: BlobRef) -> list[Event]:
         """The events of one commit. Raises BlobError, ValidationError."""
-        return [Event.model_validate_json(line) for line in self.blobs.get(blob).splitlines()]
+        return _parsed(self.blobs.get(blob))
 
     def beginning(self) -> list[Event]:
         """The events that led to version 0, or none before it."""
@@ -205,7 +216,10 @@ class JournalReader:
         self._events: list[Event] = []
 
     def journal(self, commits: Commits) -> list[Event]:
-        """As `Commits.journal`. It starts over for another run, also for a new one of the same name."""
+        """As `Commits.journal`, but with the early scores of a run that has not ended.
+
+        It starts over for another run, also for a new one of the same name.
+        """
         found, last = list(commits.blobs.keys(keys.versions(commits.run))), next(reversed(self._read), None)
         if last and (last not in found or commits.journal_of(last) != self._read[last]):
             self._read, self._events = {}, []
@@ -213,8 +227,18 @@ class JournalReader:
             blob = commits.journal_of(key)
             self._events += commits.events(blob)
             self._read[key] = blob
+        # Read first, because the end of the run deletes them.
+        early = commits.early_events(keys.commit_version(found[-1])) if found else []
         final = commits.final()
-        return self._events + (commits.events(final.journal) if final else [])
+        return self._events + (commits.events(final.journal) if final else early)
+
+
+def _lines(events: Iterable[Event]) -> bytes:
+    return b"".join(canonical(event) + b"\n" for event in events)
+
+
+def _parsed(lines: bytes) -> list[Event]:
+    return [Event.model_validate_json(line) for line in lines.splitlines()]
 
 
 def put_once(blobs: BlobStore, key: str, data: bytes) -> BlobRef:

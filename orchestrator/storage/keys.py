@@ -7,6 +7,7 @@ runs/<run>/setting/<sha>.json         the setting, with the classes and the back
 runs/<run>/versions/<n>.json          the commits
 runs/<run>/models/<n>-<sha>...        the tensors of a group at a version
 runs/<run>/journal/<n>-<sha>.jsonl    the events of a commit
+runs/<run>/journal/<n>-early.jsonl    the scores of the last version, until the run has ended
 runs/<run>/updates/<task>/...         what workers upload
 runs/<run>/private/<task>/...         private state of simulated clients
 runs/<run>/personal/<task>/...        their models of `evaluate.personal`
@@ -81,6 +82,11 @@ def earlier_model(run: str, sha256: str) -> str:
 def journal(run: str, number: int, sha256: str) -> str:
     """The events of a version. With the digest, because a commit that failed may have left other events behind."""
     return f"{root(run)}journal/{number:08d}-{sha256[:16]}.jsonl"
+
+
+def early_events(run: str, number: int) -> str:
+    """The scores of the last version. The sweep deletes them, as it does any journal that nothing refers to."""
+    return f"{root(run)}journal/{number:08d}-early.jsonl"
 
 
 def merged_model(run: str, sha256: str) -> str:

@@ -14,7 +14,7 @@ from quorate.infra.disk import files
 from quorate.infra.runtime import connect_blobs
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.storage import keys, personal_models, run_folder
-from quorate.orchestrator.storage.commits import Commits
+from quorate.orchestrator.storage.commits import Commits, JournalReader
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.schemas.adapter import AdapterFacts
@@ -156,7 +156,7 @@ class StoredRun:
             tensors = {group: commits.get_model(blob) for group, blob in commit.models[version].items()}
         except BlobMissing:
             return None
-        events, final = [e for e in commits.journal() if e.event != "finished"], commits.final()
+        events, final = [e for e in JournalReader().journal(commits) if e.event != "finished"], commits.final()
         groups = {name: home(name, commit.assignment, tensors) for d in commit.descriptions for name in d.clients}
         client = client and owner_id(client, groups)
         more = dict(self._personal_files(commit, events, client))

@@ -98,6 +98,8 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
         waiting = first([progress.waiting] if progress and progress.waiting else [], WaitingEvent)
         if waiting.paused:
             reason = remark = f"paused: waiting for {', '.join(waiting.who)}"
+        elif progress and progress.is_delivered:
+            remark = "ready to use; the verdict follows"
         elif without := [action.who for action in to_do if action.run == job.name]:
             reason = remark = f"no work from {', '.join(without)}"
     facts = {"run": job.name, "status": status, "reason": reason, "began": job.submission().at}

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
+from quorate.schemas.events import EARLY
 from quorate.schemas.scores._paired import (
     BY_AUC,
     RISK_OF_DETAILS,
@@ -30,6 +31,7 @@ OTHER_CLASSES = (
 )
 NO_TEST = "the owners that train have no test images"
 NO_TIME = "the owners had no time for it; raise rounds.deadline_s"
+NOT_ARRIVED = "the owners' comparisons have not arrived"
 FEW_OWN_MODELS = "fewer than two owners have sent their own model in time (sites need share_own_model: true)"
 
 
@@ -106,6 +108,7 @@ class Answers:
             "evaluate.final is false": not self.spec.get("final", True),
             NO_TEST: self._has_no_test,
             NO_TIME: self._reported("alone_overdue"),
+            NOT_ARRIVED: self._reported(EARLY),
         }
         return _first_true(reasons)
 
@@ -123,6 +126,7 @@ class Answers:
     def _why_not(self, asked: Asked) -> str:
         experiment, is_new = self.experiment, len(self._of_earlier_releases) < len(self.baselines)
         reasons: dict[str, object] = {SCORES_KEPT: self.evaluations.keeps_scores}
+        reasons[NOT_ARRIVED] = not self.baselines and self._reported(EARLY)
         reasons[EARLIER_RELEASE] = self.baselines and not is_new
         if self.by_auc and asked != "earlier" and (reason := self.why_not_compared()):
             return reason

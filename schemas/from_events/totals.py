@@ -9,6 +9,7 @@ from quorate.schemas.run_records import Event
 
 INCOMPLETE = {
     "alone_overdue": "{} had no time to fit a model alone or a personal one: raise rounds.deadline_s",
+    kinds.EARLY: "the verdict and the search for near copies lack {}, of which only the scores have arrived",
     "per_class_withheld": "the scores per class leave out {}, whose site's policy withholds them",
     "comparisons_withheld": "the verdict leaves out {} with fewer groups to test on than the site's min_count",
     "auc_withheld": "the owners' AUCs and the verdict leave out {}, whose site's policy withholds them",

@@ -78,6 +78,7 @@ class ClientTask:
 
     setting, incoming: on the device of the task. The clients' examples go there too, and updates come back to the CPU.
     keep: gets the results of an evaluation too. It serves programs of earlier releases.
+    on_scores: gets the results of an evaluation before the owners fit their own models, which can take long.
     """
 
     task: Task
@@ -88,6 +89,7 @@ class ClientTask:
     private: PrivateStore
     blobs: BlobClient
     keep: Callable[[Sequence[ClientResult]], None] = lambda _: None
+    on_scores: Callable[[Sequence[ClientResult]], None] = lambda _: None
 
     def encode(self) -> int:
         """Encode the images of all clients that have a use for features. Returns how many were encoded."""
@@ -318,6 +320,8 @@ class ClientTask:
             self.task, self.setting, self.method, self.resources, self.private, self.blobs, clients, results
         )
         if self._may_be_last and (spec.alone or spec.personal):
+            if any(len(found.train) for found in clients.values()):
+                self.on_scores(list(results.values()))
             questions.ask(MOST_COMPARED)
         questions.lend()
 

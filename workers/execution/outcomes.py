@@ -31,9 +31,9 @@ class LastAnswer:
     def take_failure(self, error_type: type[Exception] | None) -> TaskFailed | None:
         """Why the task since the last call has failed, or None. error_type: of the error that ended it."""
         last, self._last = self._last, None
-        if last is None:
+        answer = json.loads(last[1]) if last else {}
+        if last is None or answer.get("early"):
             return TaskFailed("no answer reached the run: see the worker's log")
-        answer = json.loads(last[1])
         if last[0] == "failure":
             prefix = LATE.get(error_type, "refused: " if answer.get("refused") else "")
             return TaskFailed(prefix + answer["message"], error_type in LATE)

@@ -10,7 +10,7 @@ from quorate.data.splitting.owners import Owner
 from quorate.data.splitting.split_gaps import site_test
 from quorate.learning.linear.personal_model import folder_name
 from quorate.learning.pipeline import of_method
-from quorate.schemas.errors import BlobError, CodecError
+from quorate.schemas.errors import BlobError, CodecError, ConfigError
 from quorate.schemas.messages import ClientResult, Split, Task
 from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.execution.private_state import PrivateFiles
@@ -42,6 +42,15 @@ def keep_result(task: Task, resources: Resources, results: Sequence[ClientResult
     )
     tensors = _named(MODEL, resources.model(model)) | _of_clients(task, results, PrivateFiles(site.data.private))
     KeptResults(site.data.private).write(kept, pack(tensors, {FACTS: kept.model_dump_json()}))
+
+
+def is_kept(task: Task, resources: Resources) -> bool:
+    """Whether this worker's site has the model of a task already."""
+    if resources.site:
+        with suppress(ConfigError):
+            kept = KeptResults(resources.site.data.private).read(task.run, task.base).values()
+            return (task.group, task.inputs["model"].blob.sha256) in {(one.group, one.model) for one in kept}
+    return False
 
 
 def split_of(owner: Owner) -> Split:

@@ -7,8 +7,9 @@ nor on its earlier tasks, nor on the attempt.
 import contextlib
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 import structlog
@@ -51,6 +52,7 @@ from quorate.workers.execution.blob_client import BlobClient, FutureUpload
 from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, within_deadline
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.description import describe
+from quorate.workers.execution.early_scores import send_early
 from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
 from quorate.workers.execution.freed_memory import returning_freed_memory
 from quorate.workers.execution.heartbeat import StallDetector, beating, report
@@ -60,7 +62,7 @@ from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, 
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.site_capacity import check_capacity
-from quorate.workers.execution.site_result import keep_result
+from quorate.workers.execution.site_result import is_kept, keep_result
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.withheld_scores import Message
 
@@ -134,7 +136,7 @@ class Worker:
         self._blobs.start_task(task.deadline_s, task.deadline_key)
         if self._gate:
             self._gate.begin(task)
-        self._stall = StallDetector()
+        self._stall, self._sender = StallDetector(), sender
         with structlog.contextvars.bound_contextvars(**logs.facts(task)), beating(self.state, task, self._stall):
             with queries_announced_to(self._gate.query if self._gate else None):
                 author, body = self._attempt(task, started, sender)
@@ -235,24 +237,36 @@ class Worker:
         for variant, own in slots.items():
             with self._needed_here(task):
                 its_setting = setting.with_backbone(variant.other_backbone)
-            parts.append(self._clients(task.model_copy(update={"clients": tuple(own)}), its_setting, variant))
+            part = task.model_copy(update={"clients": tuple(own)})
+            parts.append(self._clients(part, its_setting, variant, is_whole=len(slots) == 1))
         results = {result.client: result for part in parts for result in part.results}
         in_order = tuple(results[slot.client] for slot in task.clients)
         return replace(parts[0], results=in_order, encodes=sum(part.encodes for part in parts))
 
-    def _clients(self, task: Task, setting: Setting, method: Method) -> TaskOutput:
-        """Train or evaluate the clients of a task."""
+    def _clients(self, task: Task, setting: Setting, method: Method, *, is_whole: bool = True) -> TaskOutput:
+        """Train or evaluate the clients of a task. is_whole: they are all that the loop has asked with it."""
         model = self._resources.model(task.inputs["model"])
         together = len(task.clients) if task.kind == "train" and method.trains_together else 1
         chosen = self._device(setting, method, together * size(model))
         clients = ClientTask(
-            task, setting.to(chosen), method, on_device(model, chosen), self._resources, self._private, self._blobs
-        )
+            task, setting.to(chosen), method, on_device(model, chosen), self._resources, self._private, self._blobs,
+            on_scores=partial(self._deliver, task) if is_whole else lambda _: None,
+        )  # fmt: skip
         encodes = clients.encode()
         with returning_freed_memory(clients.most_copied()):
             results = tuple(clients.train() if task.kind == "train" else clients.evaluate())
         variant = self._resources.features(setting.experiment.model.backbone).backbone.image_variant
         return TaskOutput(results=results, encodes=encodes, device=chosen, image_variant=variant)
+
+    def _deliver(self, task: Task, results: Sequence[ClientResult]) -> None:
+        """Give the site its model and the run its scores, ahead of the answer."""
+        if not is_kept(task, self._resources):  # a task that comes twice must not replace its whole result
+            keep_result(task, self._resources, results)
+        manifest = Manifest(
+            run=task.run, task_id=task.task_id, attempt=task.attempt, worker=self.name, results=tuple(results),
+            seconds=0, early=True,
+        )  # fmt: skip
+        send_early(self._allowed(manifest), self.stream, self._sender)
 
     def _device(self, setting: Setting, method: Method, parameters: int) -> torch.device:
         """Where a task works that trains so many bytes of parameters at the same time."""

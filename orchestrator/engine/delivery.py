@@ -1,0 +1,95 @@
+"""Delivers the last version as soon as it has its scores, while owners still fit their own models for the verdict.
+
+A worker sends the scores in an early manifest, and again in its answer. Only the answer goes into the journal, so
+nothing counts twice. Until the run ends, the store has the scores beside the journal, for `predict` and `export`.
+"""
+
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from quorate.orchestrator.engine.admission import _scores
+from quorate.orchestrator.engine.registration import sites_joined_later
+from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.update_checks import _impossible_doubt, implausible
+from quorate.orchestrator.storage.commits import Commits
+from quorate.schemas.events import EARLY
+from quorate.schemas.from_events.evaluations import Evaluations, mean
+from quorate.schemas.from_events.measure import measured
+from quorate.schemas.messages import ClientResult, Manifest
+from quorate.schemas.run_records import Event, OpenTask
+
+DELIVERED = ("invited", "joined", "refused", "stopped", "evaluated", "unevaluated")
+"""The events since the last commit that say whose scores these are."""
+OF_VERDICT = ("baselines", "comparisons", "class_changes", "personal_predictions", "personal_model")
+"""The facts that an early result leaves out, because a verdict of the fast owners alone would mislead."""
+
+
+@dataclass(eq=False)
+class Delivery:
+    """early: the usable results of early manifests, by their task, until it is answered."""
+
+    state: RunState
+    commits: Commits
+    early: dict[str, tuple[OpenTask, list[ClientResult]]] = field(default_factory=dict)
+    is_done: bool = False
+
+    def hear(self, manifest: Manifest) -> None:
+        """Keep the scores of an early manifest, or forget them if this is the answer."""
+        state, task = self.state, self.state.open.get(manifest.task_id)
+        if manifest.run != self.commits.run:
+            return
+        if not manifest.early:
+            self.early.pop(manifest.task_id, None)
+        elif task and task.kind == "evaluate" and task.task_id not in state.held:
+            results = {result.client: result for result in reversed(manifest.results)}  # the first of a client counts
+            usable = [result for result in map(results.get, task.clients) if result and self._is_usable(result, task)]
+            self.early = {name: kept for name, kept in self.early.items() if kept[0].base == state.version}
+            self.early[task.task_id] = task, usable
+
+    def deliver(self, now: float) -> None:
+        """Store the scores and tell the watchers, once, if the run waits only for the verdict. Raises BlobError."""
+        if self.is_done or not self._waits_only_for_verdict():
+            return
+        state = self.state
+        known = [event for event in state.journal.events if event.event in DELIVERED]
+        events = [self._without_verdict(event) for event in (*known, *self._events(now))]
+        self.commits.put_early_events(state.version, events)
+        self.is_done = True
+        state.journal.announce(self._announcement(events, now))
+
+    def record_unanswered(self, now: float) -> None:
+        """At the end of the run, let the early scores of the tasks without an answer count."""
+        for event in map(self._without_verdict, self._events(now)):
+            self.state.journal.record(event.event, now, event.version, event.client, **event.facts)
+
+    def _is_usable(self, result: ClientResult, task: OpenTask) -> bool:
+        return not (
+            result.failed or implausible(result) or _impossible_doubt(result, task, self.state.commit.descriptions)
+        )
+
+    def _waits_only_for_verdict(self) -> bool:
+        state = self.state
+        tasks = {
+            t.task_id for t in state.open.values() if t.kind == "evaluate" and t.base == state.version and t.clients
+        }
+        return state.has_last_version() and bool(tasks) and tasks <= self.early.keys()
+
+    def _events(self, now: float) -> Iterator[Event]:
+        version = self.state.version
+        for result in (result for task, results in self.early.values() if task.base == version for result in results):
+            facts = _scores(result)
+            yield Event(event="evaluated", at=now, wall=time.time(), version=version, client=result.client, facts=facts)
+
+    def _without_verdict(self, event: Event) -> Event:
+        if event.event != "evaluated" or event.version != self.state.version:
+            return event
+        facts = {name: fact for name, fact in event.facts.items() if name not in OF_VERDICT}
+        return event.model_copy(update={"facts": facts | {EARLY: 1.0} if "accuracy" in facts else facts})
+
+    def _announcement(self, events: list[Event], now: float) -> Event:
+        version, owners = self.state.version, sites_joined_later((), self.state.commit)
+        measure, evaluations = measured(Evaluations([*owners, *events]), version)
+        scores = evaluations.at(version).clients.values()
+        facts = {"measure": measure, "mean": mean(scores), "worst": min(scores, default=None)}
+        return Event(event="delivered", at=now, wall=time.time(), version=version, facts=facts)

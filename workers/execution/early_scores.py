@@ -1,0 +1,38 @@
+"""How the scores of a last evaluation reach the loop before the owners have fitted their own models.
+
+They travel as an `early` manifest in the stream. A loop in the worker's own process cannot read the stream until the
+task has ended, so it listens here.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+
+from quorate.infra.state_store.stream import StreamWriter
+from quorate.schemas.errors import QuorateError
+from quorate.schemas.messages import Manifest, _is_since, to_loop
+
+_listener: ContextVar[Callable[[Manifest], None] | None] = ContextVar("early_scores_listener", default=None)
+
+
+@contextmanager
+def early_scores_to(listener: Callable[[Manifest], None]) -> Iterator[None]:
+    """Pass on the early manifests of the tasks that this thread executes in the block."""
+    token = _listener.set(listener)
+    try:
+        yield
+    finally:
+        _listener.reset(token)
+
+
+def send_early(manifest: Manifest, stream: StreamWriter, sender: str | None) -> None:
+    """Send an early manifest if the loop knows them. sender: as for `to_loop`.
+
+    A failure must not end the task, whose answer has the same scores.
+    """
+    with suppress(QuorateError, OSError):
+        if sender is None:
+            if listener := _listener.get():
+                listener(Manifest.model_validate_json(to_loop(manifest)))
+        elif _is_since(sender, 23):
+            stream.append(manifest.run, "manifest", to_loop(manifest, sender))
