@@ -5,12 +5,13 @@ and one loop at a time holds the lease of a run (storage.lease).
 """
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from math import inf
 
 from quorate.infra.clock import VirtualClock
+from quorate.infra.queues.bus import LocalBus
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.stream import Entry
 from quorate.orchestrator.engine import awaited_clients, round_rule, stragglers, validation
@@ -97,7 +98,7 @@ class Loop:
 
     def run_to_end(self) -> None:
         """Run until the last version. Raises QuorumError, LeaseLost, Cancelled, and what stores and bus raise."""
-        with early_scores_to(self._hear_early):
+        with early_scores_to(self._hear_early) if isinstance(self.runtime.bus, LocalBus) else nullcontext():
             while self.step():
                 pass
 

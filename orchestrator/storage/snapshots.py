@@ -20,7 +20,7 @@ from quorate.orchestrator.storage.outages import warn_once
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobMissing, ConfigError
-from quorate.schemas.events import FinishedEvent, StartedEvent, first, of_type
+from quorate.schemas.events import EARLY, FinishedEvent, StartedEvent, first, of_type
 from quorate.schemas.experiment import Setting
 from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.messages import ALL, OWN
@@ -60,7 +60,8 @@ class Snapshot:
     @property
     def has_ended(self) -> bool:
         """Whether its run makes no further versions."""
-        return first(self.events[-1:], FinishedEvent).status != "unfinished"
+        is_delivered = any(EARLY in event.facts for event in self.events if event.version == self.version)
+        return is_delivered or first(self.events[-1:], FinishedEvent).status != "unfinished"
 
     def adapter(self) -> "Adapter":
         """The model, as it would be read from its file."""

@@ -127,6 +127,7 @@ def test_the_model_and_its_scores_do_not_wait_for_a_slow_sites_own_model(
     assert adapter.facts.doubt and adapter.facts.model_dump() == final.facts.model_dump()
     early = build_report("r", federation.delivered.events, adapter.facts.sha256)
     assert (early.status, early.accuracy, early.classes) == ("unfinished", report.accuracy, report.classes)
+    assert federation.delivered.has_ended
     assert (early.benefit, early.not_compared) == (None, NOT_ARRIVED)  # not the verdict of the two fast sites
     assert keys.early_events("r", report.version) not in set(federation.commits.blobs.keys(keys.root("r")))
 

@@ -4,13 +4,13 @@ They travel as an `early` manifest in the stream. A loop in the worker's own pro
 task has ended, so it listens here.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 
 from quorate.infra.state_store.stream import StreamWriter
 from quorate.schemas.errors import QuorateError
-from quorate.schemas.messages import Manifest, _is_since, to_loop
+from quorate.schemas.messages import ClientResult, Manifest, Task, _is_since, to_loop
 
 _listener: ContextVar[Callable[[Manifest], None] | None] = ContextVar("early_scores_listener", default=None)
 
@@ -23,6 +23,12 @@ def early_scores_to(listener: Callable[[Manifest], None]) -> Iterator[None]:
         yield
     finally:
         _listener.reset(token)
+
+
+def early_manifest(task: Task, worker: str, results: Sequence[ClientResult]) -> Manifest:
+    """The scores of a task that goes on."""
+    address = {"run": task.run, "task_id": task.task_id, "attempt": task.attempt}
+    return Manifest(**address, worker=worker, results=tuple(results), seconds=0, early=True)
 
 
 def send_early(manifest: Manifest, stream: StreamWriter, sender: str | None) -> None:

@@ -44,13 +44,13 @@ def keep_result(task: Task, resources: Resources, results: Sequence[ClientResult
     KeptResults(site.data.private).write(kept, pack(tensors, {FACTS: kept.model_dump_json()}))
 
 
-def is_kept(task: Task, resources: Resources) -> bool:
-    """Whether this worker's site has the model of a task already."""
-    if resources.site:
-        with suppress(ConfigError):
-            kept = KeptResults(resources.site.data.private).read(task.run, task.base).values()
-            return (task.group, task.inputs["model"].blob.sha256) in {(one.group, one.model) for one in kept}
-    return False
+def keep_early_result(task: Task, resources: Resources, results: Sequence[ClientResult]) -> None:
+    """As `keep_result`, unless the site has that model: a task that comes twice must not replace its whole result."""
+    with suppress(ConfigError):  # a damaged file is replaced
+        kept = KeptResults(resources.site.data.private).read(task.run, task.base) if resources.site else {}
+        if (task.group, task.inputs["model"].blob.sha256) in {(one.group, one.model) for one in kept.values()}:
+            return
+    keep_result(task, resources, results)
 
 
 def split_of(owner: Owner) -> Split:

@@ -52,7 +52,7 @@ from quorate.workers.execution.blob_client import BlobClient, FutureUpload
 from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, within_deadline
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.description import describe
-from quorate.workers.execution.early_scores import send_early
+from quorate.workers.execution.early_scores import early_manifest, send_early
 from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
 from quorate.workers.execution.freed_memory import returning_freed_memory
 from quorate.workers.execution.heartbeat import StallDetector, beating, report
@@ -62,7 +62,7 @@ from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, 
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.site_capacity import check_capacity
-from quorate.workers.execution.site_result import is_kept, keep_result
+from quorate.workers.execution.site_result import keep_early_result, keep_result
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.withheld_scores import Message
 
@@ -260,13 +260,8 @@ class Worker:
 
     def _deliver(self, task: Task, results: Sequence[ClientResult]) -> None:
         """Give the site its model and the run its scores, ahead of the answer."""
-        if not is_kept(task, self._resources):  # a task that comes twice must not replace its whole result
-            keep_result(task, self._resources, results)
-        manifest = Manifest(
-            run=task.run, task_id=task.task_id, attempt=task.attempt, worker=self.name, results=tuple(results),
-            seconds=0, early=True,
-        )  # fmt: skip
-        send_early(self._allowed(manifest), self.stream, self._sender)
+        keep_early_result(task, self._resources, results)
+        send_early(self._allowed(early_manifest(task, self.name, results)), self.stream, self._sender)
 
     def _device(self, setting: Setting, method: Method, parameters: int) -> torch.device:
         """Where a task works that trains so many bytes of parameters at the same time."""
