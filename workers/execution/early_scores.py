@@ -27,8 +27,10 @@ def early_scores_to(listener: Callable[[Manifest], None]) -> Iterator[None]:
 
 def early_manifest(task: Task, worker: str, results: Sequence[ClientResult]) -> Manifest:
     """The scores of a task that goes on."""
-    address = {"run": task.run, "task_id": task.task_id, "attempt": task.attempt}
-    return Manifest(**address, worker=worker, results=tuple(results), seconds=0, early=True)
+    return Manifest(
+        run=task.run, task_id=task.task_id, attempt=task.attempt, worker=worker, results=tuple(results), seconds=0,
+        early=True,
+    )  # fmt: skip
 
 
 def send_early(manifest: Manifest, stream: StreamWriter, sender: str | None) -> None:
