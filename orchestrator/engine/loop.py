@@ -12,6 +12,7 @@ from math import inf
 
 from quorate.infra.clock import VirtualClock
 from quorate.infra.queues.bus import LocalBus
+from quorate.infra.queues.early_scores import early_scores_to
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.stream import Entry
 from quorate.orchestrator.engine import awaited_clients, round_rule, stragglers, validation
@@ -41,7 +42,6 @@ from quorate.schemas.decisions import ON_REQUEST, SETTLED, Started, Stopped
 from quorate.schemas.errors import BlobExists, BlobMissing
 from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import Commit, Event
-from quorate.workers.execution.early_scores import early_scores_to
 
 
 class Loop:

@@ -22,6 +22,7 @@ from quorate.data.encoding.encoding_progress import reporting_to
 from quorate.data.splitting.owners import Owner
 from quorate.infra import activity, logs
 from quorate.infra.plugins import load
+from quorate.infra.queues.early_scores import early_manifest, send_early
 from quorate.infra.state_store.state import StateStore
 from quorate.infra.state_store.stream import Author, StreamWriter
 from quorate.learning import training_device
@@ -52,7 +53,6 @@ from quorate.workers.execution.blob_client import BlobClient, FutureUpload
 from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, within_deadline
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.description import describe
-from quorate.workers.execution.early_scores import early_manifest, send_early
 from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
 from quorate.workers.execution.freed_memory import returning_freed_memory
 from quorate.workers.execution.heartbeat import StallDetector, beating, report
