@@ -1,4 +1,4 @@
-"""docs/maintenance.md: release 0.7 begins a run, and first the coordinator and then the site are upgraded under it."""
+"""docs/maintenance.md: coordinators and sites of different releases work together, also if one is upgraded in a run."""
 
 import json
 import os
@@ -55,7 +55,8 @@ class Machine:
         return self.processes[-1]
 
     def _command(self, words: tuple[str, ...]) -> list[str]:
-        return [sys.executable, "-m", "quorate.orchestrator.cli.app", *words]
+        package = "quorate.cli" if self.source == ROOT else "quorate.orchestrator.cli"
+        return [sys.executable, "-m", f"{package}.app", *words]
 
 
 def until(process: Process, text: str) -> Process:
@@ -68,17 +69,24 @@ def last_version(site: Process) -> int:
     return max(map(int, re.findall(r"\[joint:v(\d+)-north", site.text)))
 
 
+def checkout(commit: str, folder: Path) -> Path:
+    """The source of an earlier release."""
+    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip(f"this checkout lacks the commit {commit}; tests/releases resumes stored runs of its release")
+    folder.mkdir()
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+    return folder
+
+
 @pytest.fixture
 def machines(tmp_path: Path) -> Iterator[tuple[Machine, Machine]]:
     """The coordinator and the site north, both with release 0.7."""
     needed(valkey(), "Valkey"), needed(minio(), "MinIO"), needs_haproxy()
-    archive = subprocess.run(["git", "archive", OLD_COMMIT], cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"this checkout lacks the commit {OLD_COMMIT}; tests/releases resumes a stored run of 0.7")
-    for name in ("source", "coordinator", "north"):
+    source = checkout(OLD_COMMIT, tmp_path / "source")
+    for name in ("coordinator", "north"):
         (tmp_path / name).mkdir()
-    subprocess.run(["tar", "-x", "-C", tmp_path / "source"], input=archive.stdout, check=True)
-    both = Machine(tmp_path / "coordinator", tmp_path / "source"), Machine(tmp_path / "north", tmp_path / "source")
+    both = Machine(tmp_path / "coordinator", source), Machine(tmp_path / "north", source)
     try:
         yield both
     finally:
@@ -117,3 +125,24 @@ def test_a_run_of_0_7_outlasts_the_upgrade_of_its_coordinator_and_of_its_site(
     assert "none missing (finished)" in coordinator.type("audit", "joint")
     assert re.search(rf"north +online .* {re.escape(__version__)} ", coordinator.type("site", "list"))
     assert re.search(r"^joint +logistic", north.type("ledger"), re.MULTILINE)
+
+
+@pytest.mark.parametrize("older", ["coordinator", "north"])
+def test_one_side_may_have_release_0_22_whose_folders_differ(
+    machines: tuple[Machine, Machine], tmp_path: Path, older: str
+) -> None:
+    coordinator, north = machines
+    for machine in machines:
+        machine.source = checkout("75b98e7b", tmp_path / "0.22") if machine.folder.name == older else ROOT
+    public = ("--public", f"127.0.0.1:{free_port()}", "--listen", "127.0.0.1")
+    until(coordinator.keep_running("up", *public, "--site", "north"), "Ctrl-C stops")
+    shutil.copy(coordinator.folder / ".quorate/up/sites/north.invitation", north.folder)
+    write_site_images(north.folder / "images")
+    until(north.keep_running("join", "north.invitation", "images"), '"event": "ready"')
+    coordinator.type("init", "--method", "fedclip", "--backbone", "tiny")
+    coordinator.type("submit", "joint.yaml", "--set", "rounds.versions=3")
+    report = json.loads(coordinator.type("watch", "joint", "--json"))
+    assert (report["status"], report["ledger"]["north"]["accepted"]) == ("finished", 3)
+    assert "none missing (finished)" in coordinator.type("audit", "joint")
+    versions = {machine.folder.name: machine.type("version").split()[0] for machine in machines}
+    assert versions.pop(older) == "0.22.0" and list(versions.values()) == [__version__]
