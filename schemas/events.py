@@ -176,6 +176,7 @@ class ClosedEvent(Facts):
     """A round closed. updates, replaced: (client, base). lags: numbers of updates. changed: groups with a new model.
 
     change: how far the model has moved, in a run with `rounds.tolerance`.
+    stand_ins: the clients that count with their latest model again, in a run with `rounds.keep_latest`.
     """
 
     group: str = ALL
@@ -183,6 +184,7 @@ class ClosedEvent(Facts):
     late: int = 0
     updates: tuple[tuple[str, int], ...] = ()
     replaced: tuple[tuple[str, int], ...] = ()
+    stand_ins: tuple[str, ...] = ()
     without: tuple[str, ...] = ()
     weights: dict[str, float] = {}
     lags: dict[int, int] = {}

@@ -84,7 +84,7 @@ class Model(Frozen):
     With null the backbone decides: SigLIP squashes, and most others crop.
     backbone: the frozen CLIP: a plugin, or the name of a model on the Hugging Face hub.
     inner_blocks: also encode statistics of three inner blocks of the image tower, which keep the texture that the
-    embedding has lost. `logistic` uses them; other methods take the embedding, from the same cache.
+    embedding has lost. `logistic` and FedCLIP's preset `narrow` use them; others take only the embedding.
     prompts: texts with `{}` for the class name; their features are averaged.
     classes: the names of the classes, in their order; null takes the classes of all owners, sorted.
     """
@@ -198,10 +198,11 @@ class Experiment(Frozen):
     `model.classes: null` stands for the earlier classes and then the new ones of the data.
     public: a data set of public images, for methods that need one; only workers of the pool read it.
     model: the frozen CLIP and its texts. method: what the owners train, and how the server merges it.
-    use_all_labels: `logistic` learns from all images, and cross-validation tests it (docs/how-logistic-works.md). With
-    privacy per image or group, it also trains on the validation images. Other methods ignore the key, and so do runs
-    with `evaluate.patience` or `evaluate.thresholds: true`, which need validation images. `auto` is `true`, unless the
-    run finds at its start that there are too many images, classes or owners for folds.
+    use_all_labels: `logistic` or FedCLIP's preset `narrow` learns from all images, and cross-validation tests it
+    (docs/how-logistic-works.md). With privacy per image or group, `logistic` also trains on the validation images.
+    Other methods ignore the key, and so do runs with `evaluate.patience` or `evaluate.thresholds: true`, which need
+    validation images. `auto` is `true`, unless the run finds at its start that there are too many images, classes or
+    owners for folds.
     rounds: when a round closes. selector: whom to ask. aggregator: how many updates become one step.
     codec: how an update is compressed. transforms: steps applied to an update before compression, such as clipping.
     privacy: differential privacy per owner, image or group. secure_aggregation: hides each update from the
@@ -359,12 +360,12 @@ class Setting(Frozen):
 
     @field_serializer("experiment", mode="wrap")
     def _omit_implied_defaults(self, experiment: Experiment, serialise: SerializerFunctionWrapHandler) -> object:
-        """Workers of release 0.3 do not know `defaults`. No worker needs to know when the run pauses or ends.
+        """Workers of release 0.3 do not know `defaults`. No worker needs to know how the run waits or ends.
 
         `use_all_labels: auto` is `true` for them, until the run decides otherwise.
         """
         experiment = experiment.with_all_labels(bool(experiment.use_all_labels))
-        rounds = experiment.rounds.model_copy(update={"tolerance": None, "min_updates": 0})
+        rounds = experiment.rounds.model_copy(update={"tolerance": None, "min_updates": 0, "keep_latest": False})
         if experiment.method.name == "logistic":  # releases before 0.16 refuse any other value with it
             rounds = rounds.model_copy(update={"server_lr": 1.0})
         values = serialise(experiment.model_copy(update={"rounds": rounds})).items()

@@ -57,6 +57,9 @@ class Rounds(Frozen):
     less than this. Only `logistic` measures its change; other methods make all versions.
     min_updates: how often each live owner must count before the run ends. If set, a slow owner has ten deadlines for a
     task, and unset `in_flight`, `quorum` and `floor` follow the number of sites, so that the others go on without it.
+    keep_latest: while a slow owner works, its latest model stays in the mean of every version. Late updates then count
+    in full, and the default of `max_staleness` is 3. Runs with masks or privacy ignore the key, and so do methods that
+    do not simply average models.
     """
 
     versions: int = Field(default=20, ge=0, le=99_999_999)
@@ -75,6 +78,7 @@ class Rounds(Frozen):
     clients_per_task: int = Field(default=1, ge=1, le=MAX_CLIENTS_PER_TASK)
     tolerance: float | None = Field(default=None, ge=0, le=1, exclude_if=operator.not_)
     min_updates: int = Field(default=0, ge=0, le=1_000_000, exclude_if=operator.not_)
+    keep_latest: bool = Field(default=False, exclude_if=operator.not_)
 
     @model_validator(mode="before")
     @classmethod

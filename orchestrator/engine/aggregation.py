@@ -64,7 +64,7 @@ class Aggregation:
         before = self.state.model
         folds: dict[str, Fold] = {}
         replaced = self.replaced(counted)
-        for a in (a for a in counted if a not in replaced):
+        for a in [*(a for a in counted if a not in replaced), *self.standing_in(counted)]:
             lag = self.state.lag(a)
             if a.group not in folds:
                 folds[a.group] = with_defaults(self.plan.method.fold(self.plan.aggregator, before, a.group), Fold)
@@ -76,10 +76,22 @@ class Aggregation:
     def replaced(self, counted: list[Accepted]) -> list[Accepted]:
         """The counted updates that get no weight because a newer one of the same client is counted too.
 
-        counted: sorted by client and base. None are replaced where the aggregator takes all updates of a client.
+        counted: sorted by client and base. None are replaced where all updates of a client are added.
         """
-        newest = {a.client: a for a in counted}
-        return [a for a in counted if self.plan.aggregator.per_owner and newest[a.client] != a]
+        newest, only_newest = {a.client: a for a in counted}, self.plan.aggregator.per_owner or self.spec.keep_latest
+        return [a for a in counted if only_newest and newest[a.client] != a]
+
+    def standing_in(self, counted: list[Accepted]) -> list[Accepted]:
+        """With `keep_latest`, the last counted updates of the clients that are still working on their next one.
+
+        A client whose site is offline or whose task has expired is left out, so that it does not hold the others back.
+        """
+        if not self.spec.keep_latest:
+            return []
+        state = self.state
+        working = {*state.training_clients(), *state.accepted_clients()} - {a.client for a in counted}
+        live = [client for client in sorted(working) if state.roster.sites[client] not in state.offline]
+        return [state.latest[client] for client in live if client in state.latest]
 
     def _prepare(self, fold: Fold, accepted: Accepted, lag: int) -> None:
         """Tell a fold the client's last counted update, if it is kept, and its loss if the new update is fresh."""
@@ -91,10 +103,10 @@ class Aggregation:
     def _step(self, accepted: Accepted, lag: int) -> Tensors:
         """The update itself; with `apply: mix` (FedAsync) the difference of base + update from the current model.
 
-        The latter also holds for the tensors that are means by the method's traits.
+        The latter also holds with `keep_latest`, and for the tensors that are means by the method's traits.
         """
         delta, means = self.admission.tensors(accepted), self.plan.method.traits.means
-        mixed = [k for k in delta if self.spec.apply == "mix" or k.startswith(means)]
+        mixed = [k for k in delta if self.spec.apply == "mix" or self.spec.keep_latest or k.startswith(means)]
         if not mixed or not lag:
             return delta
         base = self.commits.get_model(self.state.model_blobs[accepted.base][accepted.group])

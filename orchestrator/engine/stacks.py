@@ -29,7 +29,7 @@ def may_stack(plan: Plan, state: RunState, group: str) -> bool:
     """
     experiment, spec = plan.experiment, plan.experiment.rounds
     keeps_state = not plan.method.sends_plain_updates or not plan.codec.lossless or bool(plan.transforms)
-    if keeps_state or experiment.sites or experiment.is_protected or plan.aggregator.recalls:
+    if keeps_state or experiment.sites or experiment.is_protected or plan.aggregator.recalls or spec.keep_latest:
         return False
     model = state.model_blobs[state.rounds[group].base][group]
     is_small = max(spec.in_flight, spec.quorum) * model.size <= LARGEST_ROUND

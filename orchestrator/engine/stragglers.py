@@ -31,7 +31,8 @@ def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
     versions_left = state.spec.versions - state.version
     nearly_stale = [task for task in live if state.lag(task) >= state.spec.max_staleness]
     last_chance = [task for task in live if max(_lacking(state, client) for client in task.clients) >= versions_left]
-    may_join_later = state.spec.max_staleness and state.spec.min_updates + 1 < versions_left
+    counts_late = state.spec.max_staleness and not state.spec.keep_latest  # a new site has no model to stand in
+    may_join_later = counts_late and state.spec.min_updates + 1 < versions_left
     dominant = [task for task in live if _is_dominant(state, task)]
     return nearly_stale + last_chance + dominant + ([] if may_join_later else joining)
 

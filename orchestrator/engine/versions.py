@@ -73,14 +73,13 @@ class Versions:
         counted = state.take_counted(closed)
         began = time.perf_counter()
         state.model = refined or self.aggregation.merge(counted)
-        if self.plan.aggregator.recalls or self.plan.method.traits.ensembles:
-            state.latest |= {a.client: a for a in counted}
+        stand_ins = self._renew_latest(counted)
         change = self._note_change(before, counted)
         merged = time.perf_counter()
         self._inform_selector(before, counted, closed, at)
         stored = self._store_models(before, closed)
         changed = self._changed_groups(closed, stored)
-        self._record_closing(counted, closed, at, {"changed": sorted(changed), **waited, **change})
+        self._record_closing(counted, closed, at, {"changed": sorted(changed), **waited, **change, **stand_ins})
         self._open_round(closed, stored, changed, at)
         if state.joint_start and state.version == 1:
             increments.end_joint_start(state, at)
@@ -102,6 +101,19 @@ class Versions:
         rounds = setting.experiment.rounds.model_copy(update={"versions": state.version})
         experiment = setting.experiment.model_copy(update={"rounds": rounds})
         self.last_setting = self.commits.put_setting(canonical(setting.model_copy(update={"experiment": experiment})))
+
+    def _renew_latest(self, counted: list[Accepted]) -> dict[str, list[str]]:
+        """Keep the clients' last updates, if the run needs them. Returns who had a stand-in, for the journal.
+
+        A stand-in may be as old as two of the slowest tasks. Older ones are of clients that are seldom asked.
+        """
+        state, stand_ins = self.state, [a.client for a in self.aggregation.standing_in(counted)]
+        if self.plan.aggregator.recalls or self.plan.method.traits.ensembles or self.spec.keep_latest:
+            state.latest |= {a.client: a for a in counted}
+        if self.spec.keep_latest:
+            oldest = state.version + 1 - 2 * self.spec.max_staleness
+            state.latest = {client: a for client, a in state.latest.items() if a.base >= oldest}
+        return {"stand_ins": stand_ins} if stand_ins else {}
 
     def _note_change(self, before: State, counted: list[Accepted]) -> dict[str, float]:
         """Measure how far a merge has moved the model, if the run ends by that. Returns the fact for the journal."""
@@ -185,7 +197,7 @@ class Versions:
         state = self.state
         known = {**state.model_blobs, state.version: stored}
         needed = state.model_origins() | {(state.version, group) for group in stored}
-        if self.plan.method.traits.ensembles:
+        if self.plan.method.traits.ensembles or self.spec.keep_latest:
             needed |= {(a.base, a.group) for a in state.latest.values()}
         kept = {n: {g: ref for g, ref in blobs.items() if (n, g) in needed} for n, blobs in known.items()}
         state.model_blobs = {n: blobs for n, blobs in kept.items() if blobs}

@@ -9,6 +9,7 @@ from itertools import chain
 from quorate.learning.setting import ImageTower, TextTower
 from quorate.orchestrator.experiment.following import can_use_all_labels
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.slow_site_rules import against_latest_models
 from quorate.schemas.experiment import Experiment, Simulate
 from quorate.schemas.objective import IN_WORDS
 
@@ -87,6 +88,8 @@ def _aggregation(plan: Plan) -> Iterator[str]:
             f"rounds.server_lr is {e.rounds.server_lr:g}, but rounds.apply: mix moves the model no further than to "
             "what an owner has trained; use rounds.server_lr: 1 or less"
         )
+    if e.rounds.keep_latest and (reason := against_latest_models(e, plan.method, plan.aggregator, plan.transforms)):
+        yield f"{reason}; leave out rounds.keep_latest"
     aggregator, least = f"aggregator {e.aggregator.name}", plan.aggregator.least
     if e.rounds.floor < least:
         yield (

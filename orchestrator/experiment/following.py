@@ -26,16 +26,27 @@ COUNTS = ("floor", "quorum", "in_flight")
 INCREMENTAL_STALENESS = 20
 """The default of `max_staleness` for a method to which a late update does no harm."""
 
+LATEST_STALENESS = 3
+"""Its default with `keep_latest`: a slow owner then answers once in four versions."""
+
 IsChosen = Callable[[str], bool]
 """Whether the user has chosen the value at a dotted path for these plugins."""
 
 
 def following_unit(experiment: Experiment) -> Experiment:
-    """With privacy per image or group: a method that clips each, and a budget for all versions. Raises ConfigError."""
+    """With privacy: a method that bears noise. Raises ConfigError.
+
+    With privacy per image or group, that is one that clips each, and the budget is for all versions.
+    """
     privacy, method = experiment.privacy, experiment.method
-    if privacy is None or not privacy.is_per_unit:
+    if privacy is None:
         return experiment
-    if other := plugins.load(FAMILIES["method"], method).per_unit:
+    loaded = plugins.load(FAMILIES["method"], method)
+    if loaded.with_privacy is not None:
+        method = Choice(name=method.name, params=dict(loaded.with_privacy))
+    if not privacy.is_per_unit:
+        return experiment.model_copy(update={"method": method})
+    if other := loaded.per_unit:
         if method.params:
             message = f"with privacy per {privacy.unit}, method {other} takes the place of {method.name}"
             raise ConfigError(message, hint="leave out method.params")
@@ -72,9 +83,12 @@ def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregato
         rounds = with_default(rounds, "server_lr", traits.fast_server_lr)
     if traits.incremental and "max_staleness" not in rounds.model_fields_set:
         changes["max_staleness"] = INCREMENTAL_STALENESS
+    elif rounds.keep_latest and "max_staleness" not in rounds.model_fields_set:
+        changes["max_staleness"] = LATEST_STALENESS
     elif rounds.waits_for_slow_sites and rounds.refill == "at_close" and "max_staleness" not in rounds.model_fields_set:
         changes["max_staleness"] = 0  # an average forgets an owner that it lacks, so each round waits for live ones
-    if rounds.max_staleness and not (traits.discounted and aggregator.discounts) and not is_chosen("rounds.staleness"):
+    discounts = traits.discounted and aggregator.discounts and not rounds.keep_latest
+    if rounds.max_staleness and not discounts and not is_chosen("rounds.staleness"):
         changes["staleness"] = Constant(name="constant")
     too_low = [key for key in COUNTS if getattr(rounds, key) < aggregator.least]
     if not any(is_chosen(f"rounds.{key}") for key in too_low):

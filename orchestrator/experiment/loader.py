@@ -27,6 +27,7 @@ from quorate.orchestrator.experiment.following import (
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.privacy_rules import privacy_conflicts
+from quorate.orchestrator.experiment.slow_site_rules import against_latest_models
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError, PluginError
@@ -199,8 +200,13 @@ def _with_private_counts(experiment: Experiment) -> Experiment:
 
 def _following_plugins(experiment: Experiment, changed: list[str]) -> Experiment:
     """The experiment with the keys that follow its method and aggregator. changed: the paths of the overrides."""
-    traits = plugins.load(FAMILIES["method"], experiment.method).traits
-    aggregator = _loaded("aggregator", experiment.aggregator, Aggregator)
+    method = plugins.load(FAMILIES["method"], experiment.method)
+    traits, aggregator = method.traits, _loaded("aggregator", experiment.aggregator, Aggregator)
+    if experiment.rounds.keep_latest:
+        transforms = [_loaded("transform", choice, Transform) for choice in experiment.transforms]
+        if against_latest_models(experiment, method, aggregator, transforms):
+            rounds = experiment.rounds.model_copy(update={"keep_latest": False})
+            experiment = experiment.model_copy(update={"rounds": rounds})
     lossless = plugins.load(FAMILIES["codec"], experiment.codec).lossless
     is_chosen = partial(_is_chosen, experiment, changed)
     if not _is_within("rounds.quorum", changed):

@@ -27,6 +27,7 @@ from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import capacity, preflight, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
+from quorate.orchestrator.experiment.slow_site_rules import about_slow_sites
 from quorate.orchestrator.monitoring.progress_display import backbone_name
 from quorate.pixels import image_files
 from quorate.schemas.disclosure import disclosures
@@ -89,6 +90,8 @@ def _note_what_sites_send(plan: Plan, findings: Findings) -> None:
     findings.add_fact(
         f"the data are at {sites}: each owner checks them there with `quorate check site.yaml`", is_main=True
     )
+    if waiting := about_slow_sites(experiment, plan.method, plan.aggregator, plan.transforms):
+        findings.summary.append(waiting)
     for item in disclosures(experiment.model_dump(mode="json")):
         findings.add_fact(f"leaves each site: {item}")
     if plan.method.sends:

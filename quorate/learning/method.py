@@ -27,6 +27,10 @@ if TYPE_CHECKING:
 SOLVER = "solver."
 """How the names of those tensors of a model begin that only serve its training. `start_from` leaves them behind."""
 
+LEFT_OUT = SOLVER + "left_out."
+"""How the names of those tensors of version 0 begin that come from the models of an earlier run's folds. Its delivered
+model has learned from all images, so no model that is tested on them may start from it."""
+
 INNER = "inner_blocks."
 """How the names of those tensors begin, perhaps after SOLVER, that need the statistics of inner blocks. The others
 are a whole model on the embedding, which serves sites that took no part."""
@@ -226,6 +230,10 @@ def added(total: Tensors, more: Tensors) -> Tensors:
     return total | {name: t.double() + total.get(name, 0.0) for name, t in more.items()}
 
 
+def _without_left_out(model: Tensors) -> Tensors:
+    return {name: t for name, t in model.items() if not name.startswith(LEFT_OUT)}
+
+
 class Method(Plugin, ABC):
     """A federated method. The docstring's first line is its summary in `quorate list`.
 
@@ -233,6 +241,7 @@ class Method(Plugin, ABC):
     method, what it costs, what travels. All are literals, and plugins of other families may have them too.
     traits: see Traits. Params: the parameters, which an experiment sets under `method.params`.
     needs_consent: the URLs and the code from outside of Quorate that its parameters name; a site must list them.
+    with_privacy: the parameters that take the place of its own in a run with `privacy`, if these bear no noise.
     other_backbone: of a method from `variant()` that does not work on the run's backbone.
     per_unit: the name of the method that takes its place in a run with privacy per image or group.
     """
@@ -247,6 +256,7 @@ class Method(Plugin, ABC):
     named: frozenset[str] = frozenset()
     """The owners and sites that its parameters name: a name that nobody has is reported."""
     needs_consent: tuple[str, ...] = ()
+    with_privacy: Mapping[str, object] | None = None
     other_backbone: Choice | None = None
     _has_outline: ClassVar[bool] = False
     """Whether its model can have an outline of the training images (see `learning.inference._familiar`)."""
@@ -289,6 +299,14 @@ class Method(Plugin, ABC):
         return False
 
     @property
+    def averages_models(self) -> bool:
+        """Whether an update leads from the incoming model to the owner's, and the server needs only their mean."""
+        own, traits = type(self), self.traits
+        is_plain = all(getattr(own, name) is getattr(Method, name) for name in ("form", "fold", "refines"))
+        is_special = traits.groups or traits.pools or traits.mixed or traits.sees_each or traits.incremental
+        return is_plain and traits.trains and traits.sums and traits.aggregates and not (is_special or traits.clips)
+
+    @property
     def sends_plain_updates(self) -> bool:
         """Whether all updates of a task have one form, leave no private state, and go into no merge task."""
         return False
@@ -319,7 +337,7 @@ class Method(Plugin, ABC):
 
     def form(self, model: Tensors) -> Tensors:
         """Tensors with the names and shapes of an update, on any device, also `meta`. By default those of the model."""
-        return model
+        return _without_left_out(model)
 
     def implausible(self, update: Tensors, model: Tensors) -> str:
         """Why an update of the right form cannot be genuine, or an empty string. An implausible update is rejected."""
@@ -334,7 +352,8 @@ class Method(Plugin, ABC):
         """The next state. folded: the result of each variant's fold. By default model + server_lr * step for each."""
         tensors = dict(state.tensors)
         for group, step in folded.items():
-            tensors[group] = {k: v + server_lr * step[k] if k in step else v for k, v in tensors[group].items()}
+            model = _without_left_out(tensors[group])
+            tensors[group] = {k: v + server_lr * step[k] if k in step else v for k, v in model.items()}
         return State(tensors=tensors, server=state.server, assignment=state.assignment)
 
     def model_change(self, before: State, after: State) -> float | None:

@@ -62,6 +62,7 @@ def rounds(draw: st.DrawFn) -> dict[str, Any]:
         "retries": draw(st.integers(0, 3)),
         "clients_per_task": draw(st.sampled_from([1, 1, 2, 3])),
         "min_updates": draw(st.sampled_from([0, 0, 1, 3])),
+        "keep_latest": draw(st.booleans()),
     }  # fmt: skip
 
 
@@ -117,6 +118,7 @@ class Engine(RuleBasedStateMachine):
         self.ended = False
         self.owner = 0
         rounds = rounds if simulate is None else {**rounds, "clients_per_task": 1}  # else they are refused together
+        rounds = rounds if method == FEDAVG else {**rounds, "keep_latest": False}  # the others do not simply average
         self.version = 0
         self.torn = -1
         self.experiment = Experiment.model_validate({
@@ -131,6 +133,7 @@ class Engine(RuleBasedStateMachine):
 
     def _watch(self, event: Event) -> None:
         SEEN["restated" if event.event == "late" and "weight" not in event.facts else event.event] += 1
+        SEEN["stand-in"] += "stand_ins" in event.facts
         if "reason" in event.facts:
             SEEN[f"{event.event}: {str(event.facts['reason']).partition(':')[0]}"] += 1
 

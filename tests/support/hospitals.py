@@ -32,6 +32,7 @@ from tests.support.toys import paint
 
 SITES = ("east", "north", "south")
 BACKBONE = "tests.support.toys:ToyBackbone"
+PLUGINS = (BACKBONE,)
 NIGHT_S = 8 * 3600.0
 ALL_THREE = {"versions": 3, "in_flight": 3, "quorum": 3, "floor": 3}
 REFUSES = {"code": "client", "refused": True, "message": "the policy allows only ridge"}
@@ -165,7 +166,7 @@ class Bus:
         if name not in self.workers:
             root = self.federation.root
             data = Data(params={"root": str(self.federation.images / name)}, partition=self.federation.partition)
-            site = Site(name, SiteData(data=data, private=root / name, plugins=(BACKBONE,)))
+            site = Site(name, SiteData(data=data, private=root / name, plugins=PLUGINS))
             self.workers[name] = Worker(
                 name=name, stream=self.stream, state=self.state, cache=root / "cache", site=site
             )

@@ -14,7 +14,7 @@ import numpy as np
 import torch
 
 from quorate.data.train_test_split import Parts
-from quorate.learning.method import SOLVER
+from quorate.learning.method import LEFT_OUT, SOLVER
 from quorate.schemas.splits import FOLDS
 
 MODELS = 1 + FOLDS
@@ -26,11 +26,10 @@ OUTSIDE_THE_OUTLINE = (0, 1)
 """The folds that the outline of the training images leaves out: one sets the flag `unfamiliar`, and one tests it."""
 
 CHOICES = SOLVER + "fold_choices"
-"""Only the model of a cross-validated run has this tensor, with the settings that are chosen for each fold."""
+"""Only a cross-validated model of `logistic` has this tensor, with the settings that are chosen for each fold."""
 
-LEFT_OUT = SOLVER + "left_out."
-"""How the names of those tensors of version 0 begin that come from the models of an earlier run's folds. Its delivered
-model has learned from all images, so no model that is tested on them may start from it."""
+FOLDS_BEGUN = "folds.begun"
+"""How the name of the tensor ends that a cross-validated gate has instead. It is 0 until the folds' models train."""
 
 
 def next_fold(fold: int) -> int:

@@ -9,8 +9,8 @@ from torch.nn import functional
 
 from quorate.compute.tensors import Tensors, below
 from quorate.learning.linear import admm
-from quorate.learning.linear.folds import CHOICES, LEFT_OUT, MODELS, left_out_name
-from quorate.learning.method import _FAMILIAR, INNER, SOLVER
+from quorate.learning.linear.folds import CHOICES, FOLDS_BEGUN, MODELS, left_out_name
+from quorate.learning.method import _FAMILIAR, INNER, LEFT_OUT, SOLVER
 
 CLASS_WEIGHTS = SOLVER + "class_weights"
 
@@ -33,7 +33,7 @@ class ModelTensors:
     @property
     def has_folds(self) -> bool:
         """Whether it is cross-validated."""
-        return CHOICES in self.all
+        return CHOICES in self.all or any(name.endswith(FOLDS_BEGUN) for name in self.all)
 
     @property
     def has_inner_blocks(self) -> bool:

@@ -1,0 +1,38 @@
+"""Says whether a run can keep a slow owner's latest model in every version (`rounds.keep_latest`)."""
+
+from collections.abc import Sequence
+
+from quorate.learning.method import Method
+from quorate.learning.orchestrator_plugins import Aggregator
+from quorate.learning.pipeline import Transform
+from quorate.schemas.experiment import Experiment
+
+
+def against_latest_models(
+    experiment: Experiment, method: Method, aggregator: Aggregator, transforms: Sequence[Transform]
+) -> str:
+    """Return why an owner's latest model cannot stand in for it; empty if it can."""
+    reasons = {
+        "masks hide each owner's model": experiment.secure_aggregation,
+        "with privacy, each update may count only once": experiment.privacy,
+        f"method {experiment.method.name} does not simply average the owners' models": not method.averages_models,
+        f"aggregator {experiment.aggregator.name} uses earlier updates in its own way": aggregator.recalls,
+        "a transform mixes each update with earlier ones": any(transform.remembers for transform in transforms),
+    }
+    return next((reason for reason, holds in reasons.items() if holds), "")
+
+
+def about_slow_sites(
+    experiment: Experiment, method: Method, aggregator: Aggregator, transforms: Sequence[Transform]
+) -> str:
+    """Return what a slow site does to a run that makes all its sites count; empty if there is nothing to say."""
+    rounds = experiment.rounds
+    if rounds.keep_latest and rounds.max_staleness:
+        versions = rounds.max_staleness + 1
+        return f"The others go on beside a slow site: it answers once in {versions} versions, and counts in all."
+    if rounds.max_staleness or not (rounds.waits_for_slow_sites and method.traits.trains):
+        return ""
+    if reason := against_latest_models(experiment, method, aggregator, transforms):
+        return f"Each round waits for the slowest site, because {reason}."
+    cure = "a higher rounds.max_staleness" if rounds.keep_latest else "rounds.keep_latest: true"
+    return f"Each round waits for the slowest site; with {cure} the others go on."

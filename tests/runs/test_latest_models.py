@@ -1,0 +1,149 @@
+"""With `rounds.keep_latest`, a slow owner's latest model stays in every mean. In virtual time."""
+
+from math import inf
+
+import pytest
+import torch
+
+from quorate.api.functions import read
+from quorate.infra import plugins
+from quorate.learning.method import Method, Update
+from quorate.learning.readout import Cosine
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from quorate.orchestrator.experiment.slow_site_rules import about_slow_sites
+from quorate.schemas.base import Choice, Frozen, canonical
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Setting
+from tests.support import hospitals
+from tests.support.hospitals import BACKBONE, SITES, Federation, Trouble, assert_sites_survive_crashes, painted
+from tests.support.small_runs import events
+
+ROUNDS = {"versions": 8, "min_updates": 1, "keep_latest": True}
+SLOW = {"south": 25}
+HALFWAY = "tests.runs.test_latest_models:Halfway"
+GOALS = {"east": 0.0, "north": 30.0, "south": 90.0}
+
+
+class Halfway(Method):
+    """The model is one number, and each owner moves it halfway to a goal of its own."""
+
+    class Params(Frozen):
+        pass
+
+    def build(self, setting, group, generator):
+        model = Cosine(setting.texts, setting.scale)
+        model.register_buffer("x", torch.zeros(1))
+        return model
+
+    def train(self, client):
+        return Update({"x": (GOALS[client.name] - client.incoming["x"]) / 2}, weight=1.0)
+
+
+def joint(rounds=ROUNDS, method="fedclip", **changes):
+    document = {"sites": SITES, "model": BACKBONE, "method": method, "rounds": rounds, "evaluate": {"alone": False}}
+    return read(document | changes, "r", {})
+
+
+def stand_ins(outcome):
+    return [e.facts.get("stand_ins", []) for e in events(outcome.events, "closed")]
+
+
+@pytest.fixture(scope="module")
+def images(tmp_path_factory):
+    return painted(tmp_path_factory.mktemp("images"))
+
+
+@pytest.fixture
+def sites(images, tmp_path, monkeypatch):
+    monkeypatch.setattr(hospitals, "PLUGINS", (BACKBONE, HALFWAY))
+    return Federation(tmp_path, images, seconds=dict(SLOW))
+
+
+def test_each_version_is_the_mean_of_the_owners_latest_models(sites):
+    outcome = sites.run(joint(method=HALFWAY))
+    # South is asked at versions 0 and 4, and its models arrive in versions 4 and 8.
+    x, models = [0.0], {}
+    for version in range(1, 9):
+        models |= {name: (x[-1] + GOALS[name]) / 2 for name in ("east", "north")}
+        if version % 4 == 0:
+            models["south"] = (x[version - 4] + GOALS["south"]) / 2
+        x.append(sum(models.values()) / len(models))
+    assert float(outcome.tensors["all"]["x"]) == pytest.approx(x[-1])
+    assert stand_ins(outcome) == [[]] * 4 + [["south"]] * 3 + [[]]
+    assert [task.base for site, task in sites.done if (site, task.kind) == ("south", "train")] == [0, 4]
+    assert not events(outcome.events, "lost", "rejected")
+
+
+def test_a_dead_sites_model_leaves_the_mean(sites):
+    sites.seconds, sites.troubles = {}, [Trouble("south", "train", 2, inf)]
+    outcome = sites.run(joint(ROUNDS | {"versions": 20}, method=HALFWAY))
+    assert stand_ins(outcome) == [[]] * 2 + [["south"]] * 3 + [[]] * 15
+    assert float(outcome.tensors["all"]["x"]) == pytest.approx((GOALS["east"] + GOALS["north"]) / 2, abs=0.01)
+
+
+def test_without_a_slow_site_the_key_changes_nothing(images, tmp_path):
+    kept, waiting = (
+        Federation(tmp_path / str(keeps), images).run(joint(ROUNDS | {"versions": 2, "keep_latest": keeps})).report
+        for keeps in (True, False)
+    )
+    assert kept.adapter_sha256 == waiting.adapter_sha256
+
+
+@pytest.mark.slow
+def test_a_run_beside_a_slow_site_takes_a_fraction_of_the_time(images, tmp_path):
+    kept, waiting = (
+        Federation(tmp_path / str(keeps), images, seconds=dict(SLOW))
+        .run(joint(ROUNDS | {"versions": 20, "keep_latest": keeps}))
+        .report
+        for keeps in (True, False)
+    )
+    assert (kept.version, kept.ledger["south"].late, waiting.ledger["south"].accepted) == (20, 5, 20)
+    assert kept.virtual_seconds < 0.4 * waiting.virtual_seconds
+
+
+@pytest.mark.slow
+def test_no_crash_loses_a_slow_sites_model(images, tmp_path, sweep):
+    assert_sites_survive_crashes(lambda root: Federation(root, images, seconds=dict(SLOW)), joint(), tmp_path, sweep)
+
+
+def test_older_sites_do_not_get_the_key():
+    old = joint({"versions": 8, "min_updates": 1, "max_staleness": 3, "staleness": "constant"})
+    assert canonical(Setting(experiment=joint())) == canonical(Setting(experiment=old))
+
+
+def said(experiment):
+    made = plan(experiment)
+    return about_slow_sites(experiment, made.method, made.aggregator, made.transforms)
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"secure_aggregation": True}, "masks hide each owner's model"),
+        ({"privacy": {"epsilon": 8}}, "with privacy, each update may count only once"),
+        ({"method": "licfl"}, "method licfl does not simply average the owners' models"),
+        ({"aggregator": "ca2fl"}, "aggregator ca2fl uses earlier updates in its own way"),
+        ({"transforms": ["momentum"]}, "a transform mixes each update with earlier ones"),
+    ],
+)
+def test_a_run_that_cannot_keep_models_waits_as_without_the_key_and_says_why(changes, reason):
+    experiment = joint(**changes)
+    assert canonical(experiment) == canonical(joint({"versions": 8, "min_updates": 1}, **changes))
+    assert said(experiment) == f"Each round waits for the slowest site, because {reason}."
+    forced = experiment.model_copy(update={"rounds": experiment.rounds.model_copy(update={"keep_latest": True})})
+    with pytest.raises(ConfigError, match=reason):
+        plan(forced)
+
+
+def test_check_says_what_a_slow_site_does():
+    assert "once in 4 versions" in said(joint())
+    assert "with rounds.keep_latest: true" in said(joint({"min_updates": 1}))
+    assert said(joint({"min_updates": 3}, method="logistic")) == said(joint({})) == ""
+
+
+def test_the_methods_that_average_can_keep_models():
+    family = FAMILIES["method"]
+    averaging = {name for name in plugins.names(family) if plugins.load(family, Choice(name=name)).averages_models}
+    assert averaging >= {"fedavg", "fedclip", "fedins", "fedlalr", "fedprox", "pfedmac", "promptfl", "tripleplay"}
+    assert averaging.isdisjoint({"logistic", "ridge", "licfl", "feddf", "fedmd", "perada", "user_centric", "zoopfl"})
