@@ -192,6 +192,12 @@ DISCLOSURES = (
         {"ClientResult": "update payload_bytes", "BlobRef": "key sha256 size"},
     ),
     Disclosure(
+        "in these updates, the mean and the deviation of each owner's features",
+        {},
+        when="with FedCLIP's preset `narrow`, and never with `privacy`",
+        is_sent=lambda experiment: experiment.get("method", {}).get("params", {}).get("preset") == "narrow",
+    ),
+    Disclosure(
         "sums for each fifth of the images, test images included, and how many images and folds these are",
         {"Split": "cross_validated empty_folds"},
         when="with `use_all_labels`, and never with `privacy`, a `min_count` or `cross_validation: false`",
@@ -289,6 +295,7 @@ WITHOUT_SCORES = {"ClientResult": "client private failed unreadable", "BlobRef":
 MOST_REVEALING: ExperimentJson = {
     "objective": "multi_label",
     "start_from": True,
+    "method": {"params": {"preset": "narrow"}},
     "use_all_labels": True,
     "evaluate": {"score": "auc", "thresholds": "auto"},
 }

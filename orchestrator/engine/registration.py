@@ -156,6 +156,8 @@ def refusal(message: str) -> str:
             return f"its worker is too old for the backbone's parameters: upgrade it, or {cure}"
     if message.startswith("the setting is not understood: experiment.evaluate.thresholds"):
         return label_rules.OLD_WORKER
+    if message.startswith(("fedclip: preset: Input should be 'default' or 'paper'", "fedclip: unknown key 'hidden'")):
+        return "its worker is too old for preset narrow: upgrade it, or set method.params: {preset: default}"
     if not message.startswith(("the setting is not understood: unknown key", "open_clip: unknown key")):
         return message
     run = f"Quorate {__version__}"

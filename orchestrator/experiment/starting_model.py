@@ -151,8 +151,10 @@ def unchanged_models(state: State, adapter: Adapter, experiment: Experiment) -> 
 
 
 def _has_folds(adapter: Adapter, experiment: Experiment) -> bool:
-    """Whether both runs cross-validate."""
-    return ModelTensors(adapter.tensors).has_folds and experiment.use_all_labels and not experiment.privacy
+    """Whether both runs cross-validate, and the part of the model that this run takes over has models for its folds."""
+    model = ModelTensors(adapter.tensors)
+    taken = model if experiment.model.inner_blocks else ModelTensors(model.on_embedding())
+    return taken.has_folds and experiment.use_all_labels and not experiment.privacy
 
 
 def _left_out(adapter: Adapter, experiment: Experiment) -> Iterator[tuple[str, Adapter]]:
@@ -247,7 +249,7 @@ def _lost_folds(adapter: Adapter, experiment: Experiment) -> Iterator[str]:
     if ModelTensors(adapter.tensors).has_folds and not is_fair:
         yield (
             f"run {adapter.facts.run} has learned from all its folds, so a fair test of this run needs new images "
-            "(with logistic and use_all_labels, the earlier ones can be tested again)"
+            "(with its method and use_all_labels, the earlier ones can be tested again)"
         )
 
 

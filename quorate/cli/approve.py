@@ -148,6 +148,8 @@ def _exposure_of(experiment: Experiment, site: Path, policy: Policy) -> Iterator
         yield from _exposure.of_folds(policy) if experiment.use_all_labels else ()
     else:
         yield "this run has no differential privacy, so its updates can reveal something about the images"
+        if experiment.use_all_labels and policy.allows_folds:
+            yield "with use_all_labels, the updates come from the test images too"
 
 
 def _training_images(site: Path, uses_all_labels: bool) -> list[int]:

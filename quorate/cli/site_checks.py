@@ -55,8 +55,13 @@ def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
         ("reduced_decoding", "reduced_decoding" in params, (0, 11)),
         ("inspect_tower", "inspect_tower" in params, (0, 17)),
         ("logistic with several labels", experiment.is_logistic_on_labels, (0, 19)),
+        ("preset: narrow", _is_narrow_gate(experiment), (0, 23)),
     )
     return [key for key, is_set, since in needs if is_set and known < since]
+
+
+def _is_narrow_gate(experiment: Experiment) -> bool:
+    return experiment.method.name == "fedclip" and experiment.method.params.get("preset") == "narrow"
 
 
 def _compare_classes(experiment: Experiment, sites: SiteClasses, findings: Findings) -> None:

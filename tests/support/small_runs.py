@@ -35,6 +35,11 @@ FROM_INIT = {"versions": 6, "in_flight": 4, "quorum": 3, "floor": 2, "min_update
 """The counts that `init` writes for four owners. The times are short, so that slow owners miss rounds and deadlines."""
 MODES = {
     "init's averaging": {"rounds": {**FROM_INIT, "versions": 3}, "simulate": {**SLOW, "dropout": 0.1}},
+    "init's fedclip": {
+        "rounds": {**FROM_INIT, "min_updates": 1, "keep_latest": True, "max_staleness": 3, "staleness": "constant"},
+        "simulate": {**SLOW, "dropout": 0.1},
+        "method": {"name": "fedclip", "params": {"preset": "narrow", "epochs": 1}},
+    },
     "init's logistic": {
         "rounds": {**FROM_INIT, "tolerance": 0.05},
         "simulate": SLOW,

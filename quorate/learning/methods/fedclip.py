@@ -1,17 +1,20 @@
 """FedCLIP: clients train and send only an attention gate on the image feature."""
 
-from typing import Literal
+from collections.abc import Sequence
+from typing import Literal, Self
 
 import torch
-from pydantic import NonNegativeFloat, PositiveFloat, PositiveInt
+from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt, model_validator
 from torch import nn
 
-from quorate.compute.tensors import Tensors
+from quorate.compute.tensors import Tensors, generator
 from quorate.learning.adapters.gate import AttentionGate, for_gate
 from quorate.learning.local import Fit, LocalMethod
-from quorate.learning.method import Traits
+from quorate.learning.method import Client, State, Traits, Update
+from quorate.learning.methods import _narrow_gate
 from quorate.learning.setting import Setting
-from quorate.learning.training import AutoSteps, Recipe
+from quorate.learning.training import AutoSteps, Recipe, accuracy, make_update
+from quorate.schemas.messages import ALL
 from quorate.schemas.objective import OBJECTIVES
 
 PRESETS = {
@@ -28,7 +31,9 @@ PRESETS = {
         weight="uniform",
     ),
     "default": Recipe(optimiser="adamw", lr=3e-3, weight_decay=0.0, loss="cross_entropy", batch=32, weight="images"),
+    "narrow": Recipe(optimiser="adamw", lr=3e-3, weight_decay=0.0, loss="cross_entropy", batch=32, weight="images"),
 }
+HIDDEN = 8
 
 
 class FedClip(LocalMethod):
@@ -39,6 +44,11 @@ class FedClip(LocalMethod):
     both codes have the same accuracy after each of 20 rounds (`python -m benchmarks.released_fedclip`). Preset
     `default` uses AdamW with cross-entropy over the classes, and weights owners by images. It trains on centred
     features, and lowers the learning rate in proportion for features of more than 256 numbers.
+
+    Preset `narrow` is the most accurate on photographs, and `quorate init` writes it for a published backbone. Its gate
+    has few hidden units, which read the standardised embedding and the statistics of `model.inner_blocks`. With
+    `use_all_labels` it learns from all images, and cross-validation tests it. It takes one class per image. Noise would
+    spoil its means and deviations, so a run with `privacy` takes preset `default` instead.
     """
 
     when = (
@@ -46,7 +56,11 @@ class FedClip(LocalMethod):
         "few images, set `epochs: 5`. Try `quorate run experiments/demo.yaml`."
     )
     costs = "One local training per update, on cached features."
-    sends = "Up and down: the gate, two D x D layers for features of length D; many times a linear head of few classes."
+    sends = (
+        "Up and down: the gate, two D x D layers for features of length D; many times a linear head of few classes. "
+        "With preset `narrow`: smaller gates, and the mean and the deviation of the owner's features. With "
+        "`use_all_labels` also five gates that each learn from three fifths of the images, test images included."
+    )
     paper = (
         "Lu et al., FedCLIP: Fast Generalization and Personalization for CLIP in Federated Learning, arXiv 2302.13485"
     )
@@ -55,17 +69,23 @@ class FedClip(LocalMethod):
         "features are rounded to half precision once; the released code encodes in half precision each time",
         "with a quorum below the number of owners, those that answered are averaged; the released code waits for all",
         "owners have no personal models; in the released code theirs is the global gate too",
+        "preset `narrow` has two gates of 8 hidden units in place of one of D, and takes the mean of their scores",
+        "its hidden layer reads the inner blocks too, and standardises its input by the moments of all owners' images",
+        "its second layer starts at 0, so that version 0 is zero-shot",
+        "it takes at least ten steps of AdamW per round, with cross-entropy, and weights owners by their images",
+        "it trains one more gate on the embedding alone, for owners that took no part",
     )
     traits = Traits(objectives=OBJECTIVES)
 
     class Params(AutoSteps):
         """A preset, and changes to it.
 
-        preset: `default`, or `paper` as in the released code. optimiser, lr, weight_decay, loss, batch, epochs, weight,
-        class_weight: as in `fedavg`; null is the preset's value.
+        preset: `default`, `narrow`, or `paper` as in the released code. optimiser, lr, weight_decay, loss, batch,
+        epochs, weight, class_weight: as in `fedavg`; null is the preset's value.
+        hidden: the hidden units of each of the two gates of preset `narrow`; null is 8.
         """
 
-        preset: Literal["default", "paper"] = "default"
+        preset: Literal["default", "narrow", "paper"] = "default"
         optimiser: Literal["adam", "adamw"] | None = None
         lr: PositiveFloat | None = None
         weight_decay: NonNegativeFloat | None = None
@@ -74,6 +94,13 @@ class FedClip(LocalMethod):
         epochs: PositiveInt | None = None
         weight: Literal["images", "uniform"] | None = None
         class_weight: Literal["none", "balanced"] | None = None
+        hidden: int | None = Field(default=None, ge=1, le=1024)
+
+        @model_validator(mode="after")
+        def _check_hidden(self) -> Self:
+            if self.hidden and self.preset != "narrow":
+                raise ValueError("hidden is only for preset narrow")
+            return self
 
         def names_steps(self) -> bool:
             """Preset `paper` does, too."""
@@ -82,14 +109,55 @@ class FedClip(LocalMethod):
     def __init__(self, params: Params) -> None:
         super().__init__(params)
         self.params: FedClip.Params = params
-        changes = params.model_dump(exclude={"preset"}, exclude_none=True)
+        changes = params.model_dump(exclude={"preset", "hidden"}, exclude_none=True)
         self.recipe = PRESETS[params.preset].model_copy(update=changes)
+        if self._is_narrow:
+            self.traits = Traits(inner_blocks=True, cross_validates=True)
+            self.with_privacy = params.model_dump(exclude={"preset", "hidden"}, exclude_unset=True)
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
-        """The gate, with 2 (D^2 + D) parameters."""
+        """The gate. Unless it is narrow, it has 2 (D^2 + D) parameters."""
+        if self._is_narrow:
+            return self._gates(setting).gate("", generator)
         return AttentionGate(setting.texts, setting.scale, generator)
+
+    def init(self, setting: Setting) -> State:
+        """Version 0. With preset `narrow` it has several gates."""
+        if not self._is_narrow:
+            return super().init(setting)
+        return State(tensors={ALL: self._gates(setting).first_tensors(generator(setting.experiment.seed, "init"))})
+
+    def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
+        """The gate with these tensors."""
+        return self._gates(setting).restore(tensors) if self._is_narrow else super().restore(setting, group, tensors)
+
+    def without(self, model: Tensors, folds: Sequence[int], *, tuned: bool = True) -> Tensors:
+        """The narrow gate that has not learned from these folds. It has no settings that they could have chosen."""
+        return _narrow_gate.without(model, folds) if self._is_narrow else super().without(model, folds)
 
     def local(self, setting: Setting, group: str, incoming: Tensors) -> Fit:
         """Train the incoming gate by the recipe."""
         recipe = for_gate(self.recipe, setting) if self.params.is_automatic(setting.experiment) else self.recipe
         return Fit(self.restore(setting, group, incoming), recipe)
+
+    def train(self, client: Client) -> Update:
+        """Train one owner's gate, or all its narrow ones."""
+        if not self._is_narrow:
+            return super().train(client)
+        trained, loss = self._gates(client.setting).train(client, self.recipe)
+        changed = {name: tensor - client.incoming[name] for name, tensor in trained.items()}
+        validation = accuracy(self.restore(client.setting, client.group, client.incoming), client.val)
+        return make_update(client, self.recipe, changed, loss=loss, validation=validation)
+
+    @property
+    def trains_together(self) -> bool:
+        """As for any `LocalMethod`, but narrow gates train one owner at a time."""
+        is_plain = type(self).train is FedClip.train and self.traits.cached and not self.learns_words
+        return is_plain and not self._is_narrow
+
+    @property
+    def _is_narrow(self) -> bool:
+        return self.params.preset == "narrow"
+
+    def _gates(self, setting: Setting) -> _narrow_gate.NarrowGates:
+        return _narrow_gate.NarrowGates(setting, self.params.hidden or HIDDEN)

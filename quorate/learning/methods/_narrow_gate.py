@@ -1,0 +1,203 @@
+"""The gate of FedCLIP's preset `narrow`: few hidden units, which read the standardised embedding and inner blocks.
+
+A gate is the mean of two *members*, which train separately. With `use_all_labels` five more members each leave out two
+folds (see `learning.linear.folds`). Two of them leave out each fold, and make the gate that this fold tests. So the
+tested gates have the form of the delivered one.
+
+The tensors of a run with inner blocks are:
+
+    inner_blocks.members.*, inner_blocks.mean, inner_blocks.deviation    the gate of the owners
+    solver.inner_blocks.folds.*                                          the members of the folds
+    members.*, mean, deviation                                           a gate on the embedding, for visitors
+
+Without inner blocks, the gate on the embedding serves everybody, and the members of the folds are `solver.folds.*`.
+"""
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+import torch
+from torch import nn
+from torch.nn import functional
+
+from quorate.compute.tensors import Tensors, below
+from quorate.learning.layers import random_linear
+from quorate.learning.linear.folds import FOLDS_BEGUN, NO_FOLD, learns, models_without, next_fold
+from quorate.learning.linear.model_tensors import ModelTensors
+from quorate.learning.method import INNER, SOLVER, Client, Examples
+from quorate.learning.readout import Cosine
+from quorate.learning.setting import Setting
+from quorate.learning.training import Recipe, fit, one_thread
+from quorate.schemas.splits import FOLDS
+
+MEMBERS = 2
+STEPS = 10
+"""An owner with few images makes several epochs, so that it takes at least so many steps."""
+DAMPING = 1e-3
+"""The share of the mean deviation that is added to each, so that a constant number is not stretched without bound."""
+
+
+class Member(nn.Module):
+    """Two layers that turn standardised numbers into a score for each number of the embedding. At first all are 0."""
+
+    def __init__(self, setting: Setting, inputs: int, hidden: int, generator: torch.Generator) -> None:
+        super().__init__()
+        self.hidden, self.gate = random_linear(inputs, hidden, generator), random_linear(hidden, setting.dim, generator)
+        for parameter in self.gate.parameters():
+            nn.init.zeros_(parameter)
+        self.readout = Cosine(setting.texts, setting.scale)
+
+    def scores(self, standardised: torch.Tensor) -> torch.Tensor:
+        """(B, inputs) -> (B, D), before the softmax."""
+        scores: torch.Tensor = self.gate(torch.tanh(self.hidden(standardised)))
+        return scores
+
+    def forward(self, x: torch.Tensor) -> torch.Tensor:
+        """For training: the embedding followed by the standardised numbers, (B, D + inputs) -> logits (B, K)."""
+        dim = self.gate.out_features
+        return self.readout(torch.softmax(self.scores(x[:, dim:]), dim=1) * x[:, :dim])
+
+
+class NarrowGate(nn.Module):
+    """a = softmax(mean of the members' scores), then the cosine of a * embedding. Untrained, it is zero-shot.
+
+    widths: of the parts of a feature that it reads; the first is the embedding.
+    mean, deviation: of each number over the training images of all owners, after each part is scaled to length 1.
+    """
+
+    mean: torch.Tensor
+    deviation: torch.Tensor
+
+    def __init__(self, setting: Setting, widths: Sequence[int], hidden: int, generator: torch.Generator) -> None:
+        super().__init__()
+        self.widths = list(widths)
+        self.members = nn.ModuleList(Member(setting, sum(widths), hidden, generator) for _ in range(MEMBERS))
+        self.register_buffer("mean", torch.zeros(sum(widths)))
+        self.register_buffer("deviation", torch.zeros(sum(widths)))
+        self.readout = Cosine(setting.texts, setting.scale)
+
+    def forward(self, x: torch.Tensor) -> torch.Tensor:
+        """Features (B, at least the sum of the widths) -> logits (B, K)."""
+        inputs = standardised(unit_parts(x, self.widths), self.mean, self.deviation, self.widths)
+        scores = torch.stack([member.scores(inputs) for member in self.members])  # type: ignore[operator]
+        return self.readout(torch.softmax(scores.mean(dim=0), dim=1) * x[:, : self.widths[0]])
+
+
+def unit_parts(x: torch.Tensor, widths: list[int]) -> torch.Tensor:
+    """The first parts of each feature, each scaled to length 1."""
+    return torch.cat([functional.normalize(part, dim=1) for part in x[:, : sum(widths)].split(widths, dim=1)], dim=1)
+
+
+def standardised(x: torch.Tensor, mean: torch.Tensor, deviation: torch.Tensor, widths: list[int]) -> torch.Tensor:
+    """The centred numbers with the variance 1 / parts; 0 as long as no deviation is known."""
+    damped = torch.cat([part + DAMPING * part.mean() for part in deviation.abs().split(widths)])
+    return (x - mean) * torch.where(damped > 0, 1 / (damped * math.sqrt(len(widths))), 0)
+
+
+@dataclass(frozen=True)
+class NarrowGates:
+    """Builds and trains all gates of a run. hidden: the units of each member."""
+
+    setting: Setting
+    hidden: int
+
+    def gate(self, prefix: str, generator: torch.Generator) -> NarrowGate:
+        """An untrained gate: on the embedding, or with the prefix INNER on all parts of a feature."""
+        return NarrowGate(self.setting, self._widths(prefix), self.hidden, generator)
+
+    def first_tensors(self, generator: torch.Generator) -> Tensors:
+        """Version 0. The members of the folds begin as copies of the delivered ones."""
+        tensors: Tensors = {}
+        for prefix in self._prefixes:
+            tensors |= _named(prefix, self.gate(prefix, generator).state_dict())
+        if self.setting.experiment.use_all_labels:
+            own = self._prefixes[-1]
+            for fold in range(FOLDS):
+                tensors |= _named(f"{SOLVER}{own}folds.{fold}.", below(_member(own, fold), tensors))
+            tensors[f"{SOLVER}{own}{FOLDS_BEGUN}"] = torch.zeros(1)
+        return {name: tensor.detach().clone() for name, tensor in tensors.items()}
+
+    def restore(self, model: Tensors) -> NarrowGate:
+        """The gate of the owners. Until that on the inner blocks has trained, that on the embedding answers."""
+        prefix = INNER if self.setting.statistics and model[INNER + "deviation"].any() else ""
+        gate = self.gate(prefix, torch.Generator()).to(self.setting.texts.device)
+        gate.load_state_dict({name: model[prefix + name] for name in gate.state_dict()})
+        return gate
+
+    @one_thread()
+    def train(self, client: Client, recipe: Recipe) -> tuple[Tensors, float]:
+        """Return the owner's model after its steps, and the loss of the last delivered member."""
+        model, trained, loss = client.incoming, dict[str, torch.Tensor](), math.nan
+        for prefix in self._prefixes:
+            moments, examples = self._prepared(client, prefix)
+            trained |= _named(prefix, moments)
+            for name, start, chosen in self._members(client, prefix):
+                member = Member(self.setting, len(moments["mean"]), self.hidden, torch.Generator())
+                member.to(examples.x.device).load_state_dict(start)
+                own = Examples(examples.x[chosen], examples.y[chosen])
+                found = fit(member, own, _long_enough(recipe, len(own)), client.generator(name)) if len(own) else 0.0
+                loss = loss if name.startswith(SOLVER) else found
+                trained |= _named(name, member.state_dict())
+        return trained | {name: torch.ones_like(t) for name, t in model.items() if name.endswith(FOLDS_BEGUN)}, loss
+
+    @property
+    def _prefixes(self) -> tuple[str, ...]:
+        """Of the gates; the last is that of the owners."""
+        return ("", INNER) if self.setting.statistics else ("",)
+
+    def _widths(self, prefix: str) -> list[int]:
+        return [self.setting.dim, *(self.setting.statistics if prefix else ())]
+
+    def _prepared(self, client: Client, prefix: str) -> tuple[Tensors, Examples]:
+        """The owner's share of a gate's mean and deviation, and its examples as a `Member` takes them.
+
+        The deviation is taken around the common mean, so that it includes how far the owners differ. In its first
+        round a gate has neither, and the owner takes its own.
+        """
+        x, widths = client.train.x, self._widths(prefix)
+        parts = unit_parts(x, widths)
+        mean, deviation = client.incoming[prefix + "mean"], client.incoming[prefix + "deviation"]
+        is_known = bool(deviation.any())
+        own = {"mean": parts.mean(dim=0)}
+        own["deviation"] = (parts - (mean if is_known else own["mean"])).square().mean(dim=0).sqrt()
+        inputs = standardised(parts, *((mean, deviation) if is_known else own.values()), widths=widths)
+        return own, Examples(torch.cat([x[:, : widths[0]], inputs], dim=1), client.train.y)
+
+    def _members(self, client: Client, prefix: str) -> Iterator[tuple[str, Tensors, torch.Tensor]]:
+        """For each member of a gate and of its folds: its prefix, its tensors, and which examples it learns from."""
+        model, y = client.incoming, client.train.y
+        chosen = learns(torch.full_like(y, NO_FOLD) if client.folds is None else client.folds)
+        for number in range(MEMBERS):
+            yield _member(prefix, number), below(_member(prefix, number), model), chosen[:, 0]
+        if f"{SOLVER}{prefix}{FOLDS_BEGUN}" in model:
+            for fold in range(FOLDS):
+                start = below(_member(prefix, fold), without(model, (fold, next_fold(fold))))
+                yield f"{SOLVER}{prefix}folds.{fold}.", start, chosen[:, 1 + fold]
+
+
+def without(model: Tensors, folds: Sequence[int]) -> Tensors:
+    """The model whose gate for the owners has learned from none of these folds."""
+    prefix = INNER if f"{SOLVER}{INNER}{FOLDS_BEGUN}" in model else ""
+    if not model[f"{SOLVER}{prefix}{FOLDS_BEGUN}"].any():
+        return ModelTensors(model).at_start(folds)
+    numbers, tensors = models_without(folds), dict(model)
+    for place in range(MEMBERS):
+        fold = numbers[place % len(numbers)] - 1
+        tensors |= _named(_member(prefix, place), below(f"{SOLVER}{prefix}folds.{fold}.", model))
+    return tensors
+
+
+def _long_enough(recipe: Recipe, images: int) -> Recipe:
+    """The recipe with batches of equal size. Unless it names its epochs, it gets enough of them for STEPS steps."""
+    enough = math.ceil(STEPS / math.ceil(images / recipe.batch))
+    return recipe.conditioned(epochs=recipe.epochs if "epochs" in recipe.model_fields_set else enough, cautious=False)
+
+
+def _member(prefix: str, number: int) -> str:
+    """The prefix of a gate's member. Higher numbers go round the members."""
+    return f"{prefix}members.{number % MEMBERS}."
+
+
+def _named(prefix: str, tensors: Tensors) -> Tensors:
+    return {prefix + name: tensor for name, tensor in tensors.items()}
