@@ -34,6 +34,9 @@ from quorate.schemas.splits import FOLDS
 MEMBERS = 2
 STEPS = 10
 """An owner with few images makes several epochs, so that it takes at least so many steps."""
+GAIN = 320
+"""The scores are multiplied by this, divided by the hidden units. Adam moves every weight by about the learning rate.
+The first layer has thousands of inputs and the second only a few, so without a gain the second would hardly move."""
 DAMPING = 1e-3
 """The share of the mean deviation that is added to each, so that a constant number is not stretched without bound."""
 
@@ -51,7 +54,7 @@ class Member(nn.Module):
     def scores(self, standardised: torch.Tensor) -> torch.Tensor:
         """(B, inputs) -> (B, D), before the softmax."""
         scores: torch.Tensor = self.gate(torch.tanh(self.hidden(standardised)))
-        return scores
+        return scores * (GAIN / self.gate.in_features)
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """For training: the embedding followed by the standardised numbers, (B, D + inputs) -> logits (B, K)."""

@@ -31,7 +31,7 @@ PRESETS = {
         weight="uniform",
     ),
     "default": Recipe(optimiser="adamw", lr=3e-3, weight_decay=0.0, loss="cross_entropy", batch=32, weight="images"),
-    "narrow": Recipe(optimiser="adamw", lr=3e-3, weight_decay=0.0, loss="cross_entropy", batch=32, weight="images"),
+    "narrow": Recipe(optimiser="adamw", lr=1e-3, weight_decay=0.0, loss="cross_entropy", batch=32, weight="images"),
 }
 HIDDEN = 8
 
@@ -71,7 +71,7 @@ class FedClip(LocalMethod):
         "owners have no personal models; in the released code theirs is the global gate too",
         "preset `narrow` has two gates of 8 hidden units in place of one of D, and takes the mean of their scores",
         "its hidden layer reads the inner blocks too, and standardises its input by the moments of all owners' images",
-        "its second layer starts at 0, so that version 0 is zero-shot",
+        "its second layer starts at 0, so that version 0 is zero-shot, and takes longer steps than the first",
         "it takes at least ten steps of AdamW per round, with cross-entropy, and weights owners by their images",
         "it trains one more gate on the embedding alone, for owners that took no part",
     )
