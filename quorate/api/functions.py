@@ -66,7 +66,7 @@ def init(
     roles: the [fields](../data.md#choose-the-roles) of `class`, `owner`, `group` and `split`, such as
     `{"class": "folder2", "group": "name:1", "owner": None}`. html: a file for the page with the pictures.
     unknown: what [unknown labels](../labels.md#a-column-for-each-label) mean: "absent", or `{"uncertain": "present"}`.
-    method: such as "fedclip". backbone: "OWNER/NAME" on the Hugging Face hub, or "small" for icons.
+    method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
     verbose: print on stderr what was found and left out. fields: list them too. Raises DataError, ConfigError.
     """
     logs.set_up_library()

@@ -65,11 +65,13 @@ def _why_no_masks(environment: Settings, joined: Mapping[str, Member], sites: in
 
 
 def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterator[str]:
-    if repo := experiment.model.backbone.params.get("repo"):
-        model = str(repo).partition("@")[0]
+    params = experiment.model.backbone.params
+    model = "{model}:{pretrained}".format_map(params) if "pretrained" in params else params.get("repo")
+    if model:
+        model = str(model).partition("@")[0]
         yield f"backbone {model}: each site downloads it, or needs a copy from `quorate weights`"
     yield f"updates are not masked, because {no_masks}" if no_masks else "updates are masked"
-    is_published = bool(repo) and experiment.method.name == "logistic"
+    is_published = bool(model) and experiment.method.name == "logistic"
     if is_published and not experiment.model.inner_blocks:
         yield "inner blocks are off, because the key holder would not take the updates of so many classes"
     has_line = experiment.method.name in PER_IMAGE and experiment.objective == "single_label"

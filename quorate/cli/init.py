@@ -53,7 +53,7 @@ EXAMPLES = """\b
 @click.option("--fields", is_flag=True, help="List the fields that --role can name.")
 @READING
 @click.option("--method", metavar="NAME", help="For example fedclip; `quorate list method` shows all.")
-@click.option("--backbone", metavar="NAME", help="OWNER/NAME on the Hugging Face hub, or small for icons.")
+@click.option("--backbone", metavar="NAME", help="OWNER/NAME on the hub, open_clip's MODEL:TAG, or small for icons.")
 def init(  # noqa: PLR0917
     images: Path | None,
     to: Path | None,

@@ -5,7 +5,11 @@ from pathlib import Path
 import pytest
 
 import quorate
+from quorate.api.functions import read
+from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.infra import plugins
+from quorate.models import open_clip
+from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.schemas.errors import ConfigError
 from tests.support.layouts import found, photos, roles_shown, run_init, table
 
@@ -53,6 +57,44 @@ def test_fedclip_runs_without_an_edit():
 def test_another_backbone_of_the_hub_is_not_quantised():
     params = quorate.init("data", backbone="some/clip@main")["model"]["backbone"]["params"]
     assert (params["repo"], params["precision"]) == ("some/clip@main", "auto")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "model", "tag"),
+    [
+        ("ViT-B-32:openai", "ViT-B-32-quickgelu", "openai"),
+        ("ViT-B-32-quickgelu:openai", "ViT-B-32-quickgelu", "openai"),
+        ("timm/vit_base_patch32_clip_224.openai", "ViT-B-32-quickgelu", "openai"),
+        ("laion/CLIP-ViT-B-32-laion2B-s34B-b79K", "ViT-B-32", "laion2b_s34b_b79k"),
+    ],
+)
+def test_a_model_of_open_clip_is_written_with_the_activation_of_its_weights(name, model, tag, monkeypatch):
+    monkeypatch.setattr(open_clip, "_download", lambda *named: Path("{}:{}".format(*named)))
+    assert f"downloads open_clip's {model}:{tag}" in " ".join(run_init("data", "--backbone", name).split())
+    at_sites = joint_experiment("joint", ["north", "south"], name, masks=False)[1]
+    for experiment in (
+        read_experiment(Path("data.yaml")),
+        at_sites,
+        read(quorate.init("data", backbone=name), None, {}),
+    ):
+        assert plan(experiment).backbone.find().weights == Path(f"{model}:{tag}") and experiment.model.inner_blocks
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "cure"),
+    [
+        ("ViT-B/32", "write ViT-B-32:openai"),
+        ("ViT-B-32", "write ViT-B-32:openai"),
+        ("ViT-B-32:opnai", "did you mean 'openai'"),
+        ("ViT-B-33:openai", "did you mean"),
+        ("timm/vit_base_patch32_clip_224.openai@main", "takes no revision"),
+    ],
+)
+def test_an_incomplete_name_of_open_clip_gets_its_cure(name, cure):
+    with pytest.raises(ConfigError, match=cure):
+        quorate.init("data", backbone=name)
 
 
 @pytest.mark.parametrize(

@@ -58,7 +58,7 @@ def joint_experiment(
     method: str = "logistic",
     objective: Objective = "single_label",
 ) -> tuple[str, Experiment]:
-    """The text and its experiment. backbone: a bundled one or one on the hub; by default that for photographs.
+    """The text and its experiment. backbone: as `Training` takes it; by default that for photographs.
 
     masks: with an invited key holder. classes, objective: as the sites have announced them. Raises ConfigError.
     """

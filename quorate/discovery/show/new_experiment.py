@@ -119,8 +119,8 @@ class Training:
     backbone: str | None = None
 
     def __post_init__(self) -> None:
-        if self.backbone and self.backbone not in BUNDLED and not re.fullmatch(HUB_NAME, self.backbone):
-            hint = "write small for icons, or OWNER/NAME for a model on the Hugging Face hub"
+        if self.backbone and not (self.backbone in BUNDLED or _tag(self.backbone) or _is_on_hub(self.backbone)):
+            hint = "write OWNER/NAME on the Hugging Face hub, MODEL:TAG of open_clip, or small for icons"
             raise ConfigError(f"the backbone {shorten(self.backbone)!r} is unknown", hint=hint)
         if self.method and load("quorate.learning.methods", Choice(name=self.method)).traits.needs_public:
             hint = f"use --method fedavg, then write `method: {self.method}` and a data set for `public` in the file"
@@ -162,7 +162,7 @@ def propose(
     training = training or Training()
     method = training.method or ("fedavg" if found.objective == "captions" else "logistic")
     backbone, reason = (training.backbone, _origin(training.backbone)) if training.backbone else _backbone(owners)
-    fit, why = choose_fit(found.paths, Model.model_validate(backbone).backbone)
+    fit, why = choose_fit(found.paths, _choice(backbone))
     text = TEXT.format(
         name=json.dumps(name),
         data=_data_text(data, source, root),
@@ -227,7 +227,26 @@ def _backbone(owners: Owners) -> tuple[str, str]:
 def _origin(backbone: str) -> str:
     if backbone in BUNDLED:
         return f"bundled, and only for {BUNDLED[backbone]}; for other images write {PHOTOS}"
-    return DOWNLOAD if backbone == PHOTOS else "the first run downloads it"
+    if tag := _tag(backbone):
+        return "the first run downloads open_clip's {}:{}".format(*tag)
+    return DOWNLOAD if _is_siglip(backbone) else "the first run downloads it, if it is a CLIP or SigLIP of transformers"
+
+
+def _is_siglip(backbone: str) -> bool:
+    return backbone.partition("@")[0] == PHOTOS
+
+
+def _is_on_hub(backbone: str) -> bool:
+    return bool(re.fullmatch(HUB_NAME, backbone))
+
+
+def _tag(backbone: str) -> tuple[str, str] | None:
+    """Its model and tag, if it is one of open_clip's. Raises ConfigError."""
+    if backbone in BUNDLED or _is_siglip(backbone) or (_is_on_hub(backbone) and pinned(backbone) != backbone):
+        return None  # the last is on this machine already, in the format of transformers
+    from quorate.models._open_clip_names import model_and_tag  # noqa: PLC0415  it loads torch
+
+    return model_and_tag(backbone)
 
 
 def _counts(method: str, owners: int) -> dict[str, int]:
@@ -313,10 +332,17 @@ def _evaluate_text(objective: str, images: int) -> str:
     return EVALUATE[objective] + ("" if 0 < images <= 4 * TUNING_IMAGES else TUNING)
 
 
+def _choice(backbone: str) -> Choice:
+    written = yaml.safe_load(_backbone_text(backbone))
+    return Model.model_validate(written if backbone in BUNDLED else {"backbone": written}).backbone
+
+
 def _backbone_text(backbone: str) -> str:
     if backbone in BUNDLED:
         return backbone
-    name, params = pinned(backbone), PARAMS if backbone.partition("@")[0] == PHOTOS else OTHER_PARAMS
+    if tag := _tag(backbone):
+        return f"{{name: open_clip, params: {{model: {tag[0]}, pretrained: {tag[1]}, {OTHER_PARAMS[1:]}}}"
+    name, params = pinned(backbone), PARAMS if _is_siglip(backbone) else OTHER_PARAMS
     name = name if re.fullmatch(r"[\w./@-]+", name) else json.dumps(name)
     return f"{{name: {name}, params: {params}}}"
 
