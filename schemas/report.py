@@ -76,6 +76,7 @@ class Best(Frozen):
     score: str = Field("accuracy", exclude_if=lambda score: score == "accuracy", description="`evaluate.score`")
     validation: float = Field(description="that score on the validation splits of the training owners, 0 to 1")
     mean: Accuracy = Field(None, description="mean over the training owners on their test splits, 0 to 1")
+    held_out: dict[Name, float] = Field({}, exclude_if=operator.not_, description="per held-out domain, 0 to 1")
     left_out: tuple[Name, ...] = Field((), exclude_if=operator.not_, description="who is missing from `mean`")
 
 

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from quorate.orchestrator.outcome import absences
+from quorate.orchestrator.outcome import absences, new_owners
 from quorate.orchestrator.outcome._trust import trust_at
 from quorate.orchestrator.outcome.ranking import ranking_at
 from quorate.orchestrator.outcome.reviews import review_at
@@ -105,7 +105,9 @@ def at_version(report: Report, events: Collection[Event], version: int) -> Repor
 def _best(best: dict[str, Any], evaluations: Evaluations) -> Best:
     if evaluations.score != "accuracy":
         best = best | {"score": evaluations.score, "validation": evaluations.validation_score(best["version"]) or 0.0}
-    return Best(**best, mean=evaluations.report(best["version"]).mean, left_out=evaluations.left_out(best["version"]))
+    version = best["version"]
+    held_out, left_out = dict(evaluations.at(version).held_out), evaluations.left_out(version)
+    return Best(**best, mean=evaluations.report(version).mean, held_out=held_out, left_out=left_out)
 
 
 def _warnings(events: Iterable[Event]) -> list[str]:
@@ -144,7 +146,11 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         virtual_seconds=events[-1].at - totals.started_at if started.virtual else None,
         best=_best(finished.best, totals.evaluations) if finished.best else None,
         privacy=privacy(events).get(totals.version),
-        warnings=(*_warnings(events), *totals.final_warnings()),
+        warnings=(
+            *_warnings(events),
+            *totals.final_warnings(),
+            *new_owners.warnings(totals.evaluations, totals.version),
+        ),
         bytes_up=totals.bytes_up,
         bytes_down=totals.bytes_down,
         wasted_share=totals.wasted_share,

@@ -59,6 +59,7 @@ def result(report: Report, method: str = "") -> Iterator[str]:
         yield f"{start} {_score(report)}{reviews.after_review(report.review)}."
         yield from _owners(accuracy, "AUC at" if report.ranking else "Mean of")
     yield from _held_out(accuracy)
+    yield from _chosen(report)
     if after is not None and (said := " ".join(meaning(report))):
         yield said
     answers = (s for section in _sections.sections(report) for s in section.sentences if isinstance(s, Answer))
@@ -168,6 +169,14 @@ def _held_out(accuracy: Accuracies) -> Iterator[str]:
     each = [f"{name} {percent(final)}{_zero_shot(accuracy.held_out[name].zero_shot)}" for final, name in known]
     if each:
         yield f"Held out of the training: {listed(each, MOST_NAMED // 2)}."
+
+
+def _chosen(report: Report) -> Iterator[str]:
+    """The version that validation chose, if owners are held out. Papers report that one for them, and not the last."""
+    best = report.best
+    if best and best.held_out and best.version != report.version and not report.ranking:
+        each = listed([f"{name} {percent(accuracy)}" for name, accuracy in best.held_out.items()], MOST_NAMED // 2)
+        yield f"Validation chose version {best.version} (--best): {percent(best.mean)}, and held out {each}."
 
 
 def _asked(report: Report) -> Iterator[tuple[str, Question]]:
