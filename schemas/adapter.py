@@ -27,6 +27,7 @@ class AdapterFacts(Frozen):
     client of a personal model, whose private state has the prefix PRIVATE. sha256: of the tensors.
     thresholds: for each class, the probability above which an image gets it as a label; without them one half.
     inner_blocks: the model also takes statistics of the backbone's inner blocks.
+    zero_shot_for_visitors: as in the experiment. zero_shot_share: the share of zero-shot in this model's own logits.
     doubt: the temperature of the probabilities, and where the flags begin.
     adaptations: the steps of `quorate adapt` that have changed the model of the run, the first one first.
     """
@@ -46,6 +47,8 @@ class AdapterFacts(Frozen):
     sha256: Sha256
     thresholds: tuple[Share, ...] = Field(default=(), exclude_if=operator.not_)
     inner_blocks: bool = Field(default=False, exclude_if=operator.not_)
+    zero_shot_for_visitors: Share = Field(default=0.0, exclude_if=operator.not_)
+    zero_shot_share: Share = Field(default=0.0, exclude_if=operator.not_)
     doubt: Doubt | None = Field(default=None, exclude_if=operator.not_)
     adaptations: tuple[Adaptation, ...] = Field(default=(), exclude_if=operator.not_)
 
@@ -53,6 +56,12 @@ class AdapterFacts(Frozen):
     def classes_of_run(self) -> tuple[str, ...]:
         """The classes without those that were added by adapting."""
         return self.classes[: len(self.classes) - sum(len(step.new_classes) for step in self.adaptations)]
+
+    @property
+    def has_visitors(self) -> bool:
+        """Whether this is the main model of a run, from which another one for new owners follows."""
+        is_main = not (self.client or self.adaptations or self.zero_shot_share)
+        return is_main and bool(self.inner_blocks or self.zero_shot_for_visitors)
 
     @property
     def fit(self) -> Fit | None:

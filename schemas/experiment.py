@@ -85,6 +85,8 @@ class Model(Frozen):
     backbone: the frozen CLIP: a plugin, or the name of a model on the Hugging Face hub.
     inner_blocks: also encode statistics of three inner blocks of the image tower, which keep the texture that the
     embedding has lost. `logistic` and FedCLIP's preset `narrow` use them; others take only the embedding.
+    zero_shot_for_visitors: the share of zero-shot's logits in the model for visitors, which serves new and held-out
+    owners. Methods that change the image tower, or have variants or personal models, ignore it.
     prompts: texts with `{}` for the class name; their features are averaged.
     classes: the names of the classes, in their order; null takes the classes of all owners, sorted.
     """
@@ -92,6 +94,7 @@ class Model(Frozen):
     fit: Fit | None = Field(default=None, exclude_if=operator.not_)  # first, because `_complete` reads it
     backbone: Choice = Field(default=Choice(name="tiny"), validate_default=True)
     inner_blocks: bool = Field(default=False, exclude_if=operator.not_)
+    zero_shot_for_visitors: Probability = Field(default=0.0, exclude_if=operator.not_)
     prompts: tuple[str, ...] = ("a picture of a {}",)
     classes: tuple[Label, ...] | None = None
 
@@ -285,6 +288,15 @@ class Experiment(Frozen):
     def with_all_labels(self, uses_all: bool) -> Self:
         """The experiment with this value for `use_all_labels`."""
         return self.model_copy(update={"use_all_labels": uses_all})
+
+    @property
+    def may_score_unmixed(self) -> bool:
+        """Whether the run can keep `zero_shot_for_visitors` from its sites, if one is too old for that key."""
+        return bool(self.model.zero_shot_for_visitors) and not self.evaluate.all_images
+
+    def without_zero_shot_for_visitors(self) -> Self:
+        """The experiment without that key of `model`."""
+        return self.model_copy(update={"model": self.model.model_copy(update={"zero_shot_for_visitors": 0.0})})
 
     def with_tuning_images(self, images: int | None) -> Self:
         """The experiment with this value for `evaluate.tuning_images`."""

@@ -12,6 +12,7 @@ from quorate.api.result import Result
 from quorate.cli.site_checks import check_sites
 from quorate.cli.watch import _follow
 from quorate.infra.terminal import formatting
+from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.service import submission
 from quorate.orchestrator.service.follower import Follower
@@ -33,7 +34,7 @@ def ask_sites(
     if wanted.group not in (None, VISITORS):
         raise ConfigError(f"with --at, --variant can only be {VISITORS}")
     experiment = experiment_for(wanted, sites, overrides)
-    if experiment.model.inner_blocks:
+    if wanted.group != VISITORS and starting_model.read(str(experiment.start_from)).facts.has_visitors:
         formatting.print_note("this model is for the owners that trained it; for a new owner, add --variant visitors")
     result = Result(_run(experiment, quiet=as_json))
     if result.details.status != "finished":

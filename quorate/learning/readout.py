@@ -24,3 +24,20 @@ class Cosine(nn.Module):
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """Features (B, D) -> logits (B, K)."""
         return self.scale * functional.normalize(x, dim=1) @ self.texts.T
+
+
+class WithZeroShot(nn.Module):
+    """The weighted mean of a model's logits and zero-shot's, as in WiSE-FT (Wortsman et al., arXiv 2109.01903).
+
+    model: any module from features to logits. share: the weight of zero-shot, which reads only the embedding.
+    """
+
+    def __init__(self, model: nn.Module, zero_shot: Cosine, share: float) -> None:
+        super().__init__()
+        self.model, self.zero_shot, self.share = model, zero_shot, share
+
+    def forward(self, x: torch.Tensor) -> torch.Tensor:
+        """Features that begin with the embedding -> logits (B, K)."""
+        embedding = x[:, : self.zero_shot.texts.shape[1]]
+        trained: torch.Tensor = self.model(x)
+        return (1 - self.share) * trained + self.share * self.zero_shot(embedding)

@@ -22,6 +22,7 @@ LARGEST = 16 * 2**20
 
 def terms_of(experiment: Experiment) -> dict[str, object]:
     """The part of an experiment that a site agrees to. The rest is the schedule, which may change during a run."""
+    experiment = experiment.without_zero_shot_for_visitors()  # a run drops it for an older site
     return experiment.model_dump(mode="json", exclude={"sites", "rounds", "start_s", "pause_s", "simulate"})
 
 

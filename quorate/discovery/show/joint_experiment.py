@@ -39,7 +39,7 @@ TEXT = """\
 name: {name}
 sites: {sites}
 model:
-  backbone: {backbone}{inner_blocks}
+  backbone: {backbone}{inner_blocks}{zero_shot}
   # classes: [CLASS, CLASS]  # then a site with another class cannot take part
 {method}
 secure_aggregation: {masks}  # with masks the coordinator sees only sums over several sites{privacy}

@@ -69,7 +69,7 @@ name: {name}
   {hold_out}
 model:
   backbone: {backbone}
-  # {reason}{fit}{inner_blocks}
+  # {reason}{fit}{inner_blocks}{zero_shot}
 {method}
 rounds:
 {ending}
@@ -91,6 +91,9 @@ ENDINGS = {
     **dict.fromkeys(ONE_SHOT, "  versions: 2  # one is enough, and the second takes in late owners"),
 }
 _INNER_BLOCKS = "\n  inner_blocks: true  # also use texture from inside the image tower"
+MIXED = ("fedclip", "logistic")
+"""The methods with which the share of zero-shot was measured, on published backbones and with one class per image."""
+_ZERO_SHOT = "\n  zero_shot_for_visitors: 0.5  # the model for new owners is half zero-shot"
 PERSONAL = """\
 evaluate:
   personal: true  # each owner adapts the joint model to its own images
@@ -315,12 +318,14 @@ def training_texts(
     """Return the parts of a file that depend on its method and backbone, by their names in the templates."""
     is_logistic = method == "logistic"
     has_inner_blocks = is_logistic and backbone not in BUNDLED
+    is_mixed = method in MIXED and backbone not in BUNDLED and objective == "single_label"
     lines = [] if objective == "single_label" else [f"objective: {objective}"]
     lines.append(f"method: {method}  # others: quorate list method")
     lines += [labels_text(classes, images, owners, has_inner_blocks=has_inner_blocks)] if is_logistic else []
     return {
         "backbone": _backbone_text(backbone),
         "inner_blocks": _INNER_BLOCKS if has_inner_blocks else "",
+        "zero_shot": _ZERO_SHOT if is_mixed else "",
         "method": "\n".join(lines),
         "ending": ENDINGS.get(method, "  versions: 20"),
         "evaluate": _evaluate_text(objective, images) if is_logistic and objective in EVALUATE else "",

@@ -62,14 +62,10 @@ def _facts(fields: Mapping[str, str], path: Path) -> AdapterFacts:
 def of_group(adapter: Adapter, group: str | None) -> Adapter:
     """The model of one group. group None: the only model, or the one for visitors.
 
-    A model that takes statistics of inner blocks has one for visitors too, on the embedding.
     Raises ConfigError if there is no such group, or if there are several and none is for visitors.
     """
-    if group == VISITORS and adapter.facts.inner_blocks and not is_own(adapter.facts):
-        tensors = ModelTensors(adapter.tensors).on_embedding()
-        of_owners = {"inner_blocks": False, "thresholds": (), "doubt": None}
-        changes = of_owners | {"sha256": fingerprint(tensors)}
-        return Adapter(adapter.facts.model_copy(update=changes), tensors)
+    if group == VISITORS and adapter.facts.has_visitors:
+        return _for_visitors(adapter)
     models = by_group(adapter)
     groups = [] if set(models) == {ALL} else sorted(models)
     wanted = group or (VISITORS if VISITORS in groups else None)
@@ -83,6 +79,21 @@ def of_group(adapter: Adapter, group: str | None) -> Adapter:
     return Adapter(
         adapter.facts.model_copy(update={"group": wanted, "groups": {}, "sha256": fingerprint(tensors)}), tensors
     )
+
+
+def _for_visitors(adapter: Adapter) -> Adapter:
+    """As `visitors_model` builds it. The thresholds, the calibration and the flags hold only for the main model."""
+    facts, model = adapter.facts, ModelTensors(adapter.tensors)
+    tensors = model.on_embedding() if model.has_model_on_embedding else model.all
+    changes = {
+        "inner_blocks": facts.inner_blocks and not model.has_model_on_embedding,
+        "zero_shot_for_visitors": 0.0,
+        "zero_shot_share": facts.zero_shot_for_visitors,
+        "sha256": fingerprint(tensors),
+        "thresholds": (),
+        "doubt": None,
+    }
+    return Adapter(facts.model_copy(update=changes), tensors)
 
 
 def by_group(adapter: Adapter) -> dict[str, Tensors]:

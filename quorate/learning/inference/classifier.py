@@ -24,6 +24,7 @@ from quorate.learning.inference._familiar import distance_of
 from quorate.learning.inference._flags import Flags
 from quorate.learning.inference.adapter_file import Adapter, is_own, personal_steps, shared_part
 from quorate.learning.linear.personal_model import PersonalModel, fits
+from quorate.learning.linear.visitors import can_mix, with_zero_shot
 from quorate.learning.method import Method
 from quorate.learning.objectives import log_odds
 from quorate.learning.setting import Setting, agree
@@ -227,6 +228,8 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
         method = method.variant(facts.group or ALL, facts.client or "")
     if facts.inner_blocks and not (method.traits.inner_blocks and setting.statistics):
         raise ConfigError("the adapter takes statistics of inner blocks, but its method or its backbone has none")
+    if facts.zero_shot_share and not can_mix(method):
+        raise ConfigError("the adapter has a share of zero-shot, but its method cannot be mixed with that")
     shared = shared_part(adapter)
     private, personal = below(PRIVATE, adapter.tensors), personal_steps(adapter.tensors)
     widths = (setting.dim, *setting.statistics)
@@ -240,6 +243,7 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
     except Exception as e:  # whatever a method or torch raises here, these are not the method's tensors
         reason = " ".join(str(e).split())[:200]
         raise ConfigError(f"the tensors of the adapter do not fit method {facts.method.name}: {reason}") from e
+    settled = with_zero_shot(settled, setting, facts.zero_shot_share)
     for step in personal:
         settled = PersonalModel(settled, step)
     if setting.statistics:

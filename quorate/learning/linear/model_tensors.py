@@ -41,6 +41,11 @@ class ModelTensors:
         return any(map(needs_statistics, self.all))
 
     @property
+    def has_model_on_embedding(self) -> bool:
+        """Whether it takes statistics, and has a second model that does not (see INNER)."""
+        return self.has_inner_blocks and bool(ModelTensors(self.on_embedding()).learned())
+
+    @property
     def has_outline(self) -> bool:
         """Whether it has room for an outline of the training images."""
         return any(name.startswith(_FAMILIAR) for name in self.all)

@@ -1,4 +1,7 @@
-"""The model for a site that took no part. Inner blocks also learn the camera, so it reads only the embedding."""
+"""The model for an owner that took no part, for any method.
+
+A model also learns its owners' cameras. So this one leaves out the inner blocks if it can, and is mixed with zero-shot.
+"""
 
 from dataclasses import replace
 
@@ -8,6 +11,7 @@ from torch import nn
 from quorate.compute.tensors import Tensors
 from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.learning.method import Method
+from quorate.learning.readout import Cosine, WithZeroShot
 from quorate.learning.setting import Setting
 
 
@@ -26,5 +30,28 @@ class OnEmbedding(nn.Module):
 
 def visitors_model(method: Method, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
     """The model for visitors, as one that takes the features of the run."""
-    of_visitors = ModelTensors(tensors).on_embedding()
-    return OnEmbedding(method.restore(replace(setting, statistics=()), group, of_visitors), setting.dim)
+    if (both := ModelTensors(tensors)).has_model_on_embedding:
+        narrow = method.restore(replace(setting, statistics=()), group, both.on_embedding())
+        model: nn.Module = OnEmbedding(narrow, setting.dim)
+    else:
+        model = method.restore(setting, group, tensors)
+    return with_zero_shot(model, setting, setting.experiment.model.zero_shot_for_visitors)
+
+
+def with_zero_shot(model: nn.Module, setting: Setting, share: float) -> nn.Module:
+    """The model with this share of zero-shot in its logits."""
+    return WithZeroShot(model, Cosine(setting.texts, setting.scale), share) if share else model
+
+
+def can_mix(method: Method) -> bool:
+    """Whether the method has one model for all, which takes the features that zero-shot needs."""
+    traits = method.traits
+    return traits.cached and not (traits.groups or traits.mixed) and type(method).personal is Method.personal
+
+
+def is_scored_as_visitor(setting: Setting, *, is_held_out: bool) -> bool:
+    """Whether an owner is scored with that model. `quorate evaluate --at` asks for it by the share of zero-shot."""
+    experiment = setting.experiment
+    if experiment.model.zero_shot_for_visitors:
+        return is_held_out or experiment.evaluate.all_images
+    return is_held_out and bool(setting.statistics)

@@ -1,21 +1,27 @@
-"""The paragraph of a model card that says whom a model of a run with inner blocks is for."""
+"""The paragraph of a model card that says whom a model is for, if its run has another one for new owners."""
 
 from quorate.schemas.adapter import AdapterFacts
 
+INNER_BLOCKS = " It also reads inner blocks of the image tower, which learn the owners' cameras too."
 FOR_OWNERS = (
-    "**This model is for the owners that trained it.** It also reads inner blocks of the image tower, which learn the "
-    "owners' cameras too. A new owner should label a few images and run `quorate adapt`. Without labels it can "
-    "use the model for visitors (`--variant visitors`)."
+    "**This model is for the owners that trained it.**{inner_blocks} A new owner should label a few images and run "
+    "`quorate adapt`. Without labels it can use the model for visitors (`--variant visitors`)."
 )
 FOR_VISITORS = (
-    "**This model is for new owners without labels.** It reads only the embedding. The figures below for owners "
-    "that trained are those of the main model, which also reads inner blocks. With a few labels, adapt that one."
+    "**This model is for new owners without labels.**{embedding}{zero_shot} The figures below for owners that trained "
+    "are those of the main model. With a few labels, adapt that one."
 )
 
 
 def for_whom(facts: AdapterFacts, *, is_for_visitors: bool, has_held_out: bool = False) -> list[str]:
     """One paragraph, or none if the run has a single model for everybody."""
     held_out = " The figures for held-out owners below are those of the model for visitors." if has_held_out else ""
-    if facts.inner_blocks:
-        return [FOR_OWNERS + held_out]
-    return [FOR_VISITORS + held_out] if is_for_visitors else []
+    if is_for_visitors:
+        embedding = "" if facts.inner_blocks else " It reads only the embedding."
+        zero_shot = (
+            f" Zero-shot has a share of {facts.zero_shot_share:g} in its logits." if facts.zero_shot_share else ""
+        )
+        return [FOR_VISITORS.format(embedding=embedding, zero_shot=zero_shot) + held_out]
+    if facts.inner_blocks or facts.has_visitors:
+        return [FOR_OWNERS.format(inner_blocks=INNER_BLOCKS if facts.inner_blocks else "") + held_out]
+    return []

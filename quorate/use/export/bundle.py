@@ -214,7 +214,7 @@ def _write_all(folder: Path, opened: Opened, clients: dict[str, Adapter], lineag
 def _other_models(adapter: Adapter, clients: dict[str, Adapter]) -> dict[Path, Adapter]:
     """The personal models, and the one for visitors, by their folders in the export."""
     models = {Path(CLIENTS, name): own for name, own in clients.items()}
-    if adapter.facts.inner_blocks and not adapter_file.is_own(adapter.facts):
+    if adapter.facts.has_visitors:
         models[Path(VISITORS)] = adapter_file.of_group(adapter, VISITORS)
     return models
 

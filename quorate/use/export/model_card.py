@@ -87,7 +87,7 @@ class CardData:
     is_personal: whether clients may have personal models. clients: those whose personal models are in the export.
     is_cached: whether the method learns from features and does not change the image tower.
     onnx_difference: between onnxruntime and torch, if the export has an ONNX model. fit: the one in force.
-    is_for_visitors: whether this is the head on the embedding of a run with inner blocks.
+    is_for_visitors: whether this is the model that a run has for new owners, beside its main one.
     onnx_flags: the further outputs of the ONNX model. needs_transformers: for the text tower.
     """
 
@@ -192,7 +192,7 @@ def _use(card: CardData, *, has_held_out: bool) -> list[str]:
     ]
     if (doubt := card.facts.doubt) and (doubt.unfamiliar_from is not None or doubt.error_rate):
         rows.append(("`flags.pt2`", "the input and the output of `adapter.pt2` to the model's flags, by name"))
-    if card.facts.inner_blocks and not card.facts.client:
+    if card.facts.has_visitors:
         rows.append(("`visitors/`", "the same files for the model for new owners without labels"))
     if card.onnx_difference is not None:
         rows.append(("`model.onnx`", onnx_content(card.facts, card.onnx_flags, card.onnx_difference)))

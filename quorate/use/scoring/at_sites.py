@@ -4,6 +4,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from quorate.infra.formats.yaml_files import Document
+from quorate.learning.inference.adapter_file import of_group
 from quorate.orchestrator.experiment import loader, starting_model
 from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
 from quorate.orchestrator.outcome.confidence_intervals import share_interval
@@ -29,7 +30,8 @@ def experiment_for(wanted: Wanted, sites: Sequence[str], overrides: Iterable[str
     overrides: as for `--set`. Raises ConfigError, PluginError.
     """
     file = starting_model.lasting_file(wanted)
-    facts = starting_model.read(file).facts
+    adapter = starting_model.read(file)
+    facts = (of_group(adapter, VISITORS) if wanted.group == VISITORS and adapter.facts.has_visitors else adapter).facts
     for name in (facts.method.name, facts.backbone.name):  # a name in a file must not import code
         if ":" in name and wanted.plugins is not None and name not in wanted.plugins:
             message = f"the adapter needs {shorten(name)}, which is not part of Quorate"
@@ -41,7 +43,8 @@ def experiment_for(wanted: Wanted, sites: Sequence[str], overrides: Iterable[str
         "model": {
             "backbone": facts.backbone.model_dump(mode="json"),
             "classes": list(facts.classes) or None,
-            "inner_blocks": facts.inner_blocks and wanted.group != VISITORS,
+            "inner_blocks": facts.inner_blocks,
+            "zero_shot_for_visitors": facts.zero_shot_share,
         },
         "rounds": dict(ROUNDS),
         "evaluate": {"all_images": True, "alone": False},

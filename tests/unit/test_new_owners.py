@@ -1,0 +1,54 @@
+"""What a result says about held-out owners."""
+
+import pytest
+
+import quorate
+from quorate.orchestrator.outcome import new_owners
+from quorate.reports import short_report
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.report import Accuracies, Best, HeldOut, Report
+from quorate.schemas.run_records import Event
+from tests.support.layouts import photos, table
+
+
+def warned(**scores):
+    facts = [("described", {"clients": {"north": {}}, "held_out": ["sketch"]}), ("evaluated", scores)]
+    events = (Event(event=kind, at=0, wall=0, version=1, client="sketch", facts=own) for kind, own in facts)
+    return list(new_owners.warnings(Evaluations(events), 1))
+
+
+def test_a_held_out_owner_that_is_clearly_below_zero_shot_is_named_with_a_cure():
+    (warning,) = warned(accuracy=0.822, zero_shot=0.855, examples=3929)
+    assert "sketch (82.2 % against 85.5 %)" in warning.replace("\xa0", " ")
+    assert "set model.zero_shot_for_visitors" in warning
+
+
+@pytest.mark.parametrize(
+    "change",
+    [{"accuracy": 0.85}, {"accuracy": 0.9}, {"examples": 100}, {"grouped_pairs": 3929 * 50}, {"examples": 0}],
+    ids=["slightly below", "above", "few images", "few patients", "no images"],
+)
+def test_a_difference_that_may_be_chance_gets_no_warning(change):
+    assert not warned(**{"accuracy": 0.822, "zero_shot": 0.855, "examples": 3929} | change)
+
+
+@pytest.mark.parametrize(("version", "is_shown"), [(10, True), (200, False)])
+def test_the_result_shows_the_held_out_accuracy_of_the_version_that_validation_chose(version, is_shown):
+    accuracy = Accuracies(final={"north": 0.9}, held_out={"sketch": HeldOut(final=0.8)})
+    best = Best(version=version, validation=0.9, mean=0.95, held_out={"sketch": 0.85})
+    report = Report.model_construct(run="pacs", status="finished", version=200, accuracy=accuracy, best=best)
+    said = " ".join(" ".join(short_report.result(report)).split())
+    assert ("Validation chose version 10 (--best): 95.0 %, and held out sketch 85.0 %." in said) == is_shown
+
+
+@pytest.mark.slow
+def test_init_mixes_only_where_that_was_measured(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    photos("data/{o}/{c}/{i}.png", c=("house", "tree"))
+    table("tags.csv", "path,labels", "data/{o}/house/{i}.png,house;tree", "data/{o}/tree/{i}.png,tree")
+
+    def share(images="data", **options):
+        return quorate.init(images, verbose=False, **options)["model"].get("zero_shot_for_visitors")
+
+    assert share() == share(method="fedclip") == 0.5
+    assert share(backbone="tiny") is share(method="ridge") is share("tags.csv") is None
