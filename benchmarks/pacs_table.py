@@ -1,0 +1,68 @@
+"""The table of the FedCLIP paper with its backbone: `python -m benchmarks.pacs_table PACS [ROW...]`.
+
+Each domain is held out in turn. The preset `paper` runs as in `benchmarks.parity`. The rows `fedclip` and `logistic`
+are what `quorate init` writes for OpenAI's ViT-B/32, at the last version.
+"""
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from statistics import fmean
+
+import click
+
+from benchmarks import parity
+from benchmarks.new_owner import METHODS, run_without
+from benchmarks.parity import DOMAINS
+from benchmarks.photos.methods_page import PUBLISHED
+from quorate.cli.app import program
+from quorate.infra import logs, settings
+
+BACKBONE = "ViT-B-32:openai"
+ROWS = ("paper", *METHODS)
+
+
+def line(name: str, held_out: Sequence[float] = (), of_all: Sequence[float] = ()) -> str:
+    """A row from accuracies, 0 to 1, with each domain held out: on that domain, and the mean of all four."""
+    means = [fmean(values) if values else None for values in (held_out, of_all)]
+    cells = ("" if value is None else f"{100 * value:.2f}" for value in (*(held_out or [None] * len(DOMAINS)), *means))
+    return f"| {name} | {' | '.join(cells)} |"
+
+
+def published() -> Iterator[str]:
+    """The head of the table, and the authors' rows."""
+    yield f"| held out | {' | '.join(DOMAINS)} | mean | mean of all four domains |"
+    yield "|---" * (len(DOMAINS) + 3) + "|"
+    yield line("zero-shot, published", [value / 100 for value in PUBLISHED["held_out"][2]])
+    yield line("FedCLIP, published", of_all=[value / 100 for value in parity.PUBLISHED.values()])
+
+
+def of_paper(root: Path, rounds: int) -> Iterator[str]:
+    """The rows of zero-shot and of the preset `paper`."""
+    cache = settings.read().cache
+    folds = [parity.run(domain, parity.planned(root, domain, rounds), rounds, cache)[0] for domain in DOMAINS]
+    yield line("zero-shot", [f.zero_shot[f.target] for f in folds], [fmean(f.zero_shot.values()) for f in folds])
+    yield line("preset `paper`", [f.test[f.target] for f in folds], [f.mean for f in folds])
+
+
+def of_init(root: Path, method: str) -> Iterator[str]:
+    """The row of a method, and that of its model for visitors without zero-shot."""
+    runs = [run_without(domain, root, method, BACKBONE) for domain in DOMAINS]
+    held_out = [own.final or 0.0 for run in runs for own in run.scores.held_out.values()]
+    owners = [[accuracy or 0.0 for accuracy in run.scores.final.values()] for run in runs]
+    of_all = [fmean([new, *others]) for new, others in zip(held_out, owners, strict=True)]
+    yield line(f"`init --method {method}`", held_out, of_all)
+    yield line("the same without zero-shot's share", [float(run.right(0.0).mean()) for run in runs])
+
+
+@click.command("pacs_table", help=__doc__)
+@click.argument("root", type=click.Path(exists=True, file_okay=False, path_type=Path))
+@click.argument("rows", nargs=-1, type=click.Choice(ROWS))
+@click.option("--rounds", default=20, show_default=True, type=click.IntRange(1), help="Of the preset `paper`.")
+def main(root: Path, rows: tuple[str, ...], rounds: int) -> None:
+    logs.setup("error")
+    for part in (published(), *(of_paper(root, rounds) if r == "paper" else of_init(root, r) for r in rows or ROWS)):
+        click.echo("\n".join(part))
+
+
+if __name__ == "__main__":
+    program(main)
