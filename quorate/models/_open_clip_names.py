@@ -1,9 +1,11 @@
 """Finds a published model of open_clip by the names that users know. Asks no server."""
 
 import re
+from difflib import get_close_matches
+from importlib.util import find_spec
+from typing import Any
 
 from quorate.models._build import library
-from quorate.models.open_clip import _architecture, _published, _refuse_without_transformers, _twin
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.validation_errors import shorten
 
@@ -20,10 +22,10 @@ def model_and_tag(name: str) -> tuple[str, str] | None:
     if not tag:
         _refuse_without_tag(model)
         return None
-    architecture = _architecture(model)
-    if bool(_published(library(), model, tag).get("quick_gelu")) != bool(architecture.get("quick_gelu")):
-        model = _twin(model)
-    _refuse_without_transformers(model, architecture)
+    architecture = architecture_of(model)
+    if bool(published_config(library(), model, tag).get("quick_gelu")) != bool(architecture.get("quick_gelu")):
+        model = twin(model)
+    refuse_without_transformers(model, architecture)
     return model, tag
 
 
@@ -51,3 +53,41 @@ def _refuse_without_tag(name: str) -> None:
     if tags := library().list_pretrained_tags_by_model(model):
         others = f", or another tag such as {', '.join(tags[1:MOST_TAGS])}" if tags[1:] else ""
         raise ConfigError(f"the backbone {shorten(name)!r} names no weights", hint=f"write {model}:{tags[0]}{others}")
+
+
+def architecture_of(name: str) -> dict[str, Any]:
+    """The config of a model. Raises ConfigError."""
+    _refuse_unknown("model", name, library().list_models())
+    found: dict[str, Any] = library().get_model_config(name)
+    return found
+
+
+def published_config(open_clip: Any, name: str, tag: str) -> dict[str, Any]:
+    """The config of a tag: where its weights are, and how they were trained. Raises ConfigError."""
+    _refuse_unknown(f"tag of {name}", tag, open_clip.list_pretrained_tags_by_model(name))
+    published = dict(open_clip.get_pretrained_cfg(name, tag))
+    if not twin(name):  # some tags do not say it; then the architecture, which exists only for them, does
+        published["quick_gelu"] = bool(architecture_of(name).get("quick_gelu"))
+    return published
+
+
+def twin(name: str) -> str:
+    """The same architecture with the other activation, if open_clip has it."""
+    other = name.removesuffix("-quickgelu") if name.endswith("-quickgelu") else f"{name}-quickgelu"
+    return other if other in library().list_models() else ""
+
+
+def refuse_without_transformers(name: str, architecture: dict[str, Any]) -> None:
+    """Refuse a model whose tokenizer needs the missing library transformers: a third of them. Raises ConfigError."""
+    text = architecture["text_cfg"]
+    needed = text.get("hf_tokenizer_name") or text.get("hf_model_name") or "siglip" in name.lower()
+    if needed and find_spec("transformers") is None:
+        hint = "pip install transformers sentencepiece"
+        raise ConfigError(f"{name} needs the library transformers for its texts", hint=hint)
+
+
+def _refuse_unknown(kind: str, name: str, known: list[str]) -> None:
+    if name not in known:
+        near = get_close_matches(name, known, n=1)
+        hint = f"did you mean {near[0]!r}?" if near else f"known are: {', '.join(known[:20]) or 'none'}"
+        raise ConfigError(f"open_clip has no {kind} {name!r}", hint=hint)

@@ -8,8 +8,6 @@ import operator
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from difflib import get_close_matches
-from importlib.util import find_spec
 from pathlib import Path
 from textwrap import shorten
 from typing import Any, Literal, Self, cast
@@ -24,6 +22,7 @@ from quorate.models._build import Checkpoint, Precision, library
 from quorate.models._bundled import MEAN, STD
 from quorate.models._clip import Clip
 from quorate.models._fit import FitParameter, with_fit
+from quorate.models._open_clip_names import architecture_of, published_config, refuse_without_transformers, twin
 from quorate.models._siglip import CPU_BATCH
 from quorate.models._tower_shape import needs_inspection
 from quorate.models._unavailable import WeightsUnavailable
@@ -140,7 +139,7 @@ class OpenClip(Clip):
         model = self.params.model or ""
         try:
             if model and not model.startswith(LOCAL):
-                return needs_inspection(_architecture(model)["vision_cfg"])
+                return needs_inspection(architecture_of(model)["vision_cfg"])
             is_local = bool(self.params.weights or model)
             return is_local and needs_inspection(self._locate().architecture["vision_cfg"])
         except (ConfigError, OSError):  # the first use of the weights reports it
@@ -160,7 +159,7 @@ class OpenClip(Clip):
     def _in(self, folder: Path, *, of_transformers: bool) -> Checkpoint:
         found, params = _transformers.find(folder) if of_transformers else _folder.find(folder), self.params
         tag = params.pretrained if params.model and not params.model.startswith(LOCAL) else None
-        published = _published(library(), str(params.model), tag) if tag else {}
+        published = published_config(library(), str(params.model), tag) if tag else {}
         for source, quick in self._quick_gelu(published, "the folder").items():
             _refuse_other_activation(str(folder), found.architecture, quick, source)
         if params.model and not params.model.startswith(LOCAL):
@@ -173,13 +172,13 @@ class OpenClip(Clip):
             missing = "" if where and exists(where) else "it does not exist; "
             raise ConfigError(f"weights {where}: {missing}a file also needs `model`, its open_clip name", hint=HINT)
         open_clip, name = library(), self.params.model
-        architecture = _architecture(name)
-        published = _published(open_clip, name, self.params.pretrained) if self.params.pretrained else {}
+        architecture = architecture_of(name)
+        published = published_config(open_clip, name, self.params.pretrained) if self.params.pretrained else {}
         for source, quick in self._known_quick_gelu(published, where).items():
             _refuse_other_activation(name, architecture, quick, source)
         preprocess = {k: v for k, v in published.items() if k in ("mean", "std", "interpolation", "resize_mode")}
         if where is None:
-            _refuse_without_transformers(name, architecture)
+            refuse_without_transformers(name, architecture)
         found = where or _copy_of_tag(f"{name}:{self.params.pretrained}")
         found = found or _download(name, str(self.params.pretrained), published)
         return Checkpoint(name, found, architecture, preprocess, published=where is None)
@@ -200,46 +199,17 @@ class OpenClip(Clip):
         return found if self.params.quick_gelu is None else {**found, weights: self.params.quick_gelu}
 
 
-def _architecture(name: str) -> dict[str, Any]:
-    _refuse_unknown("model", name, library().list_models())
-    found: dict[str, Any] = library().get_model_config(name)
-    return found
-
-
-def _published(open_clip: Any, name: str, tag: str) -> dict[str, Any]:
-    _refuse_unknown(f"tag of {name}", tag, open_clip.list_pretrained_tags_by_model(name))
-    published = dict(open_clip.get_pretrained_cfg(name, tag))
-    if not _twin(name):  # some tags do not say it; then the architecture, which exists only for them, does
-        published["quick_gelu"] = bool(_architecture(name).get("quick_gelu"))
-    return published
-
-
 def _refuse_other_activation(name: str, architecture: dict[str, Any], quick: bool, weights: str) -> None:
     """Refuse weights with another activation, which would give wrong features and no error. Raises ConfigError."""
     if quick != bool(architecture.get("quick_gelu")):
-        other = _twin(name)
+        other = twin(name)
         hint = f"use model: {other}" if other else "set quick_gelu in an open_clip_config.json beside the weights"
         raise ConfigError(f"the weights {weights} were trained with another activation than {name}", hint=hint)
 
 
-def _twin(name: str) -> str:
-    """The same architecture with the other activation, if open_clip has it."""
-    other = name.removesuffix("-quickgelu") if name.endswith("-quickgelu") else f"{name}-quickgelu"
-    return other if other in library().list_models() else ""
-
-
-def _refuse_without_transformers(name: str, architecture: dict[str, Any]) -> None:
-    """Refuse a model whose tokenizer needs the missing library transformers: a third of them. Raises ConfigError."""
-    text = architecture["text_cfg"]
-    needed = text.get("hf_tokenizer_name") or text.get("hf_model_name") or "siglip" in name.lower()
-    if needed and find_spec("transformers") is None:
-        hint = "pip install transformers sentencepiece"
-        raise ConfigError(f"{name} needs the library transformers for its texts", hint=hint)
-
-
 def _refuse_other_sizes(folder: Path, architecture: dict[str, Any], name: str) -> None:
     """Refuse a `model` beside a folder of another architecture. Raises ConfigError."""
-    here, named = _sizes(architecture), _sizes(_architecture(name))
+    here, named = _sizes(architecture), _sizes(architecture_of(name))
     for size in sorted(here.keys() & named.keys()):
         if here[size] != named[size]:
             raise ConfigError(
@@ -268,8 +238,8 @@ def _published_files(name: str) -> tuple[list[str], list[Path]]:
         revisions = dict.fromkeys([folder.name, name.partition("@")[2] or "main"])
         return list(revisions), _transformers.files_in(folder)
     model, _, tag = name.partition(":")
-    _architecture(model)
-    return [], [_download(model, tag, _published(library(), model, tag))]
+    architecture_of(model)
+    return [], [_download(model, tag, published_config(library(), model, tag))]
 
 
 def _copy_of_tag(name: str) -> Path | None:
@@ -343,10 +313,3 @@ class _RetryMessage(logging.Handler):
         if self.facts is not None and "Retry" in record.getMessage():
             log.error("cannot download the weights yet, trying again for about a minute", **self.facts)
             self.facts = None
-
-
-def _refuse_unknown(kind: str, name: str, known: list[str]) -> None:
-    if name not in known:
-        near = get_close_matches(name, known, n=1)
-        hint = f"did you mean {near[0]!r}?" if near else f"known are: {', '.join(known[:20]) or 'none'}"
-        raise ConfigError(f"open_clip has no {kind} {name!r}", hint=hint)

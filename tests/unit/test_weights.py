@@ -13,7 +13,7 @@ from safetensors.torch import save_file
 
 from quorate.compute.tensors import Tensors
 from quorate.infra.plugins import load
-from quorate.models import open_clip as models
+from quorate.models import _open_clip_names
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 
@@ -194,7 +194,7 @@ def test_the_numbers_are_not_read_to_see_whether_they_fit(tmp_path: Path) -> Non
 
 @pytest.mark.parametrize("model", ["ViT-B-16-SigLIP", "ViT-H-14-CLIPA", "xlm-roberta-base-ViT-B-32"])
 def test_a_library_that_texts_need_is_asked_for_before_a_download(monkeypatch: pytest.MonkeyPatch, model: str) -> None:
-    monkeypatch.setattr(models, "find_spec", lambda name: None)
+    monkeypatch.setattr(_open_clip_names, "find_spec", lambda name: None)
     monkeypatch.setattr(open_clip, "download_pretrained", lambda *_: pytest.fail("downloaded"))
     tag = open_clip.list_pretrained_tags_by_model(model)[0]
     with pytest.raises(
@@ -206,7 +206,7 @@ def test_a_library_that_texts_need_is_asked_for_before_a_download(monkeypatch: p
 def test_a_tag_that_does_not_name_its_activation_has_that_of_its_architecture(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr(models, "find_spec", lambda name: object())
+    monkeypatch.setattr(_open_clip_names, "find_spec", lambda name: object())
     params = {"model": "roberta-ViT-B-32", "pretrained": "laion2b_s12b_b32k", "weights": str(tmp_path / "w.pt")}
     found = load("quorate.models", Choice(name="open_clip", params=params)).find()
     assert found.architecture["quick_gelu"] is True
