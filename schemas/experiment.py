@@ -289,15 +289,6 @@ class Experiment(Frozen):
         """The experiment with this value for `use_all_labels`."""
         return self.model_copy(update={"use_all_labels": uses_all})
 
-    @property
-    def may_score_unmixed(self) -> bool:
-        """Whether the run can keep `zero_shot_for_visitors` from its sites, if one is too old for that key."""
-        return bool(self.model.zero_shot_for_visitors) and not self.evaluate.all_images
-
-    def without_zero_shot_for_visitors(self) -> Self:
-        """The experiment without that key of `model`."""
-        return self.model_copy(update={"model": self.model.model_copy(update={"zero_shot_for_visitors": 0.0})})
-
     def with_tuning_images(self, images: int | None) -> Self:
         """The experiment with this value for `evaluate.tuning_images`."""
         return self.model_copy(update={"evaluate": self.evaluate.model_copy(update={"tuning_images": images})})

@@ -13,6 +13,7 @@ from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.site_records import ApprovalRequest
+from quorate.schemas.zero_shot_share import unmixed
 
 SHOWN = 12
 """Digits of a hash that messages show."""
@@ -22,7 +23,7 @@ LARGEST = 16 * 2**20
 
 def terms_of(experiment: Experiment) -> dict[str, object]:
     """The part of an experiment that a site agrees to. The rest is the schedule, which may change during a run."""
-    experiment = experiment.without_zero_shot_for_visitors()  # a run drops it for an older site
+    experiment = unmixed(experiment)  # a run drops that key for an older site
     return experiment.model_dump(mode="json", exclude={"sites", "rounds", "start_s", "pause_s", "simulate"})
 
 
