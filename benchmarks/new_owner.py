@@ -41,9 +41,9 @@ class HeldOutRun:
         """For each image 1 if the model is right with this share of zero-shot, else 0."""
         facts = self.visitors.facts.model_copy(update={"zero_shot_share": share})
         model = classifier(replace(self.visitors, facts=facts), settings.read().cache)
-        found = model.module(model._image_features.images(self.images.paths).features).argmax(dim=1)
+        found: torch.Tensor = model.module(model._image_features.images(self.images.paths).features)
         labels = [facts.classes.index(self.images.classes[label]) for label in self.images.labels]
-        return (found == torch.tensor(labels)).float()
+        return (found.argmax(dim=1) == torch.tensor(labels)).float()
 
     def balanced_accuracy(self, share: float) -> float:
         """The mean of `right` over the classes."""

@@ -23,9 +23,9 @@ ROWS = ("paper", *METHODS)
 
 def line(name: str, held_out: Sequence[float] = (), of_all: Sequence[float] = ()) -> str:
     """A row from accuracies, 0 to 1, with each domain held out: on that domain, and the mean of all four."""
-    means = [fmean(values) if values else None for values in (held_out, of_all)]
-    cells = ("" if value is None else f"{100 * value:.2f}" for value in (*(held_out or [None] * len(DOMAINS)), *means))
-    return f"| {name} | {' | '.join(cells)} |"
+    each = [f"{100 * value:.2f}" for value in held_out] or [""] * len(DOMAINS)
+    means = [f"{100 * fmean(values):.2f}" if values else "" for values in (held_out, of_all)]
+    return f"| {' | '.join([name, *each, *means])} |"
 
 
 def published() -> Iterator[str]:
