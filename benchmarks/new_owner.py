@@ -59,7 +59,8 @@ def run_without(owner: str, root: Path, method: str, backbone: str | None = None
     (held_out,) = owners_in(read(values, None, {}), settings.read().cache).held_out.values()
     with TemporaryDirectory(prefix="quorate-bench-") as folder, contextlib.chdir(folder):
         result = quorate.run(values, verbose=False)
-        visitors = of_group(read_adapter(result.adapter_file), VISITORS)
+        adapter = read_adapter(result.adapter_file)
+        visitors = of_group(adapter, VISITORS if adapter.facts.has_visitors else None)
         return HeldOutRun(result.details.accuracy, visitors, held_out.images)
 
 
@@ -70,11 +71,11 @@ def _owners(root: Path) -> list[str]:
 @click.command("new_owner", help=__doc__)
 @click.argument("sets", nargs=-1, required=True, type=click.Path(exists=True, file_okay=False, path_type=Path))
 def main(sets: tuple[Path, ...]) -> None:
-    click.echo("| set | method | zero-shot | the model alone | mixed |\n|---|---|---|---|---|")
+    click.echo("| set | method | zero-shot | the model alone | half of each | delivered |\n|---|---|---|---|---|---|")
     for root, method in product(sets, METHODS):
         runs = [run_without(owner, root, method) for owner in _owners(root)]
-        shares = (1.0, 0.0, runs[0].visitors.facts.zero_shot_share)
-        cells = (f"{100 * fmean(run.balanced_accuracy(share) for run in runs):.1f}" for share in shares)
+        each = [map(run.balanced_accuracy, (1.0, 0.0, 0.5, run.visitors.facts.zero_shot_share)) for run in runs]
+        cells = (f"{100 * fmean(column):.1f}" for column in zip(*each, strict=True))
         click.echo(f"| `{root.name}` | `{method}` | {' | '.join(cells)} |")
 
 

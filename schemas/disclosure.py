@@ -207,7 +207,7 @@ DISCLOSURES = (
     TRAINING,
     Disclosure(
         "each owner's exact accuracies, and about how many patients or other groups its test images are of",
-        {"metrics": "accuracy validation zero_shot examples grouped_pairs"},
+        {"metrics": "accuracy unmixed_accuracy validation zero_shot examples grouped_pairs"},
         when=f"{_WITH_SCORES}, which also rules out all matrices and histograms",
         is_sent=_sends_scores,
     ),

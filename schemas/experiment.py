@@ -86,7 +86,7 @@ class Model(Frozen):
     inner_blocks: also encode statistics of three inner blocks of the image tower, which keep the texture that the
     embedding has lost. `logistic` and FedCLIP's preset `narrow` use them; others take only the embedding.
     zero_shot_for_visitors: the share of zero-shot's logits in the model for visitors, which serves new and held-out
-    owners. Methods that change the image tower, or have variants or personal models, ignore it.
+    owners. It is 0 if zero-shot only guesses, and for methods that train the tower, variants or personal models.
     prompts: texts with `{}` for the class name; their features are averaged.
     classes: the names of the classes, in their order; null takes the classes of all owners, sorted.
     """

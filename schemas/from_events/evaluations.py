@@ -27,6 +27,7 @@ from quorate.schemas.scores.class_scores import (
 from quorate.schemas.scores.histograms import ROC_CORNER
 from quorate.schemas.scores.thresholds import Decisions, ThresholdTest, decisions
 from quorate.schemas.scores.untested import SiteTest
+from quorate.schemas.zero_shot_share import UNMIXED, has_skill
 
 T = TypeVar("T")
 
@@ -153,7 +154,20 @@ class Evaluations:
 
     def known_at(self, version: int) -> dict[str, float]:
         """The known accuracies of clients and held-out owners at a version."""
-        return {owner: a for owner, a in self.accuracies.get(version, {}).items() if a is not None}
+        known = {owner: a for owner, a in self.accuracies.get(version, {}).items() if a is not None}
+        facts = self.facts.get(version, {})
+        unmixed = {owner: facts[owner][UNMIXED] for owner in self.held_out if UNMIXED in facts.get(owner, {})}
+        return known | unmixed if unmixed and not self.zero_shot_share() else known
+
+    def zero_shot_share(self) -> float:
+        """That of the model for visitors: as in the experiment, but 0 if zero-shot only guesses at the clients."""
+        share = float(self.experiment.get("model", {}).get("zero_shot_for_visitors", 0.0))
+        has_one_class = self.experiment.get("objective", "single_label") == "single_label"
+        if not (share and has_one_class) or self.spec.get("all_images"):
+            return share
+        counts = [p for owner, p in self.zero_shot_predictions.items() if owner in self.clients]
+        recall = mean_scores(self.classes, counts).recall
+        return share if recall is None or has_skill(recall, len(self.classes)) else 0.0
 
     def site_of(self, owner: str) -> str:
         """The site that an owner is named after; empty for a simulated one."""

@@ -32,6 +32,22 @@ def test_a_difference_that_may_be_chance_gets_no_warning(change):
     assert not warned(**{"accuracy": 0.822, "zero_shot": 0.855, "examples": 3929} | change)
 
 
+@pytest.mark.parametrize(
+    ("cells", "share", "accuracy"),
+    [([(0, 0, 90), (1, 0, 10)], 0, 0.7), ([(0, 0, 60), (0, 1, 30), (1, 1, 7), (1, 0, 3)], 0.5, 0.6), (None, 0.5, 0.6)],
+    ids=["always the common class", "two thirds of each class", "no counts"],
+)
+def test_zero_shot_is_mixed_in_unless_it_only_guesses_at_the_owners_that_train(cells, share, accuracy):
+    facts = [
+        ("started", None, {"experiment": {"model": {"zero_shot_for_visitors": 0.5}}}),
+        ("described", None, {"clients": {"north": {}}, "held_out": ["sketch"], "classes": ["a", "b"]}),
+        ("evaluated", "north", {"zero_shot_predictions": {"cells": cells}} if cells else {}),
+        ("evaluated", "sketch", {"accuracy": 0.6, "unmixed_accuracy": 0.7}),
+    ]
+    found = Evaluations(Event(event=kind, at=0, wall=0, version=1, client=who, facts=own) for kind, who, own in facts)
+    assert (found.zero_shot_share(), found.report(1).held_out["sketch"].final) == (share, accuracy)
+
+
 @pytest.mark.parametrize(("version", "is_shown"), [(10, True), (200, False)])
 def test_the_result_shows_the_held_out_accuracy_of_the_version_that_validation_chose(version, is_shown):
     accuracy = Accuracies(final={"north": 0.9}, held_out={"sketch": HeldOut(final=0.8)})

@@ -13,9 +13,12 @@ from quorate.data.images import Indices
 from quorate.data.splitting.owners import Owner
 from quorate.learning.inference._familiar import Distance, distance_of
 from quorate.learning.linear.folds import OUTSIDE_THE_OUTLINE, next_fold
+from quorate.learning.linear.visitors import visitors_model
 from quorate.learning.method import Examples, Method
+from quorate.learning.readout import WithZeroShot
 from quorate.learning.setting import Setting
 from quorate.learning.training import logits_of, one_thread
+from quorate.schemas.zero_shot_share import UNMIXED, may_unmix
 from quorate.workers.execution.resources import select
 from quorate.workers.scoring._pairing import units_in
 from quorate.workers.scoring.owner_scores import Scored, Turn, joined
@@ -34,6 +37,13 @@ class Scorer:
     def model(self, private: Tensors) -> nn.Module:
         """That of a client with this private state. All clients without one share a model, which is built once."""
         return self.method.personal(self.setting, self.group, self.incoming, private) if private else self._without()
+
+    def for_visitor(self, owner: Owner, examples: Examples) -> tuple[nn.Module, dict[str, float]]:
+        """The model for visitors, and as a metric the owner's accuracy without zero-shot's share, if it has one."""
+        model = visitors_model(self.method, self.setting, self.group, self.incoming)
+        if not (isinstance(model, WithZeroShot) and may_unmix(self.setting.experiment) and len(owner.parts.test)):
+            return model, {}
+        return model, {UNMIXED: float(self.logits(model.model, examples, owner.parts.test).right.mean())}
 
     @one_thread()
     def logits(self, model: nn.Module, examples: Examples, part: Indices) -> Scored:
