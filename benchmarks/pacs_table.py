@@ -38,8 +38,8 @@ def published() -> Iterator[str]:
 
 def of_paper(root: Path, rounds: int) -> Iterator[str]:
     """The rows of zero-shot and of the preset `paper`."""
-    cache = settings.read().cache
-    folds = [parity.run(domain, parity.planned(root, domain, rounds), rounds, cache)[0] for domain in DOMAINS]
+    cache, any_sample = settings.read().cache, ["data.params.expect=null"]
+    folds = [parity.run(d, parity.planned(root, d, rounds, any_sample), rounds, cache)[0] for d in DOMAINS]
     yield line("zero-shot", [f.zero_shot[f.target] for f in folds], [fmean(f.zero_shot.values()) for f in folds])
     yield line("preset `paper`", [f.test[f.target] for f in folds], [f.mean for f in folds])
 

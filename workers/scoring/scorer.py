@@ -23,6 +23,8 @@ from quorate.workers.execution.resources import select
 from quorate.workers.scoring._pairing import units_in
 from quorate.workers.scoring.owner_scores import Scored, Turn, joined
 
+Metrics = dict[str, float]
+
 
 @dataclass(frozen=True)
 class Scorer:
@@ -38,12 +40,12 @@ class Scorer:
         """That of a client with this private state. All clients without one share a model, which is built once."""
         return self.method.personal(self.setting, self.group, self.incoming, private) if private else self._without()
 
-    def for_visitor(self, owner: Owner, examples: Examples) -> tuple[nn.Module, dict[str, float]]:
-        """The model for visitors, and as a metric the owner's accuracy without zero-shot's share, if it has one."""
+    def for_visitor(self, owner: Owner, examples: Examples, metrics: Metrics) -> tuple[nn.Module, Metrics]:
+        """The model for visitors, and the metrics with the owner's accuracy before the mix, if there is one."""
         model = visitors_model(self.method, self.setting, self.group, self.incoming)
         if not (isinstance(model, WithZeroShot) and may_unmix(self.setting.experiment) and len(owner.parts.test)):
-            return model, {}
-        return model, {UNMIXED: float(self.logits(model.model, examples, owner.parts.test).right.mean())}
+            return model, metrics
+        return model, metrics | {UNMIXED: float(self.logits(model.model, examples, owner.parts.test).right.mean())}
 
     @one_thread()
     def logits(self, model: nn.Module, examples: Examples, part: Indices) -> Scored:
