@@ -26,6 +26,7 @@ from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef, Description, Manifest, TaskFailure
 from quorate.schemas.names import alike, difference, reading
 from quorate.schemas.run_records import Commit, Event, OpenTask
+from quorate.schemas.zero_shot_share import may_unmix
 
 PAUSE_S, LONGEST_PAUSE_S = 5.0, 30.0
 """The pause before a site that is not ready is asked again, by which each further one is longer; and the longest."""
@@ -74,10 +75,10 @@ class Registration:
 
     def fail(self, failure: TaskFailure) -> None:
         """Refuse a site that says it cannot take part."""
-        reason = refusal(failure.message)
-        if reason.startswith(OTHER_VERSION) and self._agreed().experiment.evaluate.tuning_images:
+        reason, experiment = refusal(failure.message), self._agreed().experiment
+        if reason.startswith(OTHER_VERSION) and (experiment.evaluate.tuning_images or may_unmix(experiment)):
             reason += "; or start a new run while it is online"
-        elif reason.startswith(OTHER_VERSION) and self._agreed().experiment.use_all_labels:
+        elif reason.startswith(OTHER_VERSION) and experiment.use_all_labels:
             reason += f"; or {fold_rules.WITHOUT_ALL_LABELS}"
         self._join(self.state.open[failure.task_id], None, reason)
 

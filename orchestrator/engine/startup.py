@@ -44,6 +44,7 @@ from quorate.schemas.names import unknown_names
 from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.schemas.run_records import Commit, Event, OpenTask
 from quorate.schemas.splits import EarlierRun
+from quorate.schemas.zero_shot_share import may_unmix, unmixed
 
 LARGEST_STATE = 4 * 1024**3
 """Bytes of the tensors of version 0: adapters, or all of a CLIP."""
@@ -112,7 +113,7 @@ class Startup:
 
         Raises RunFailed if fewer than `floor` clients would train.
         """
-        asked = self._ask_for_descriptions()
+        asked = self._unmixed_for_older(self._ask_for_descriptions())
         found = self._described(asked)
         if found.older and self.plan.experiment.evaluate.tuning_images:  # it only saves time, and needs 0.19
             reason = f"{', '.join(found.older)} must be upgraded for evaluate.tuning_images"
@@ -161,6 +162,15 @@ class Startup:
             awaits_offline=lambda: self._awaits_classes(self._described(asked).fitting),
         )
         return asked
+
+    def _unmixed_for_older(self, asked: list[OpenTask]) -> list[OpenTask]:
+        """The same tasks, or new ones without `model.zero_shot_for_visitors` if a site is older than 0.23."""
+        if not (may_unmix(self.plan.experiment) and (older := self._described(asked).older)):
+            return asked
+        outcome = "the sites' models for visitors and their scores of held-out owners lack zero-shot's share"
+        reason = f"{outcome}: {', '.join(older)} must be upgraded for model.zero_shot_for_visitors"
+        self.journal.record("warned", self.clock.now(), 0, reason=reason)
+        return self._ask_again(unmixed(self.plan.experiment), "describe-unmixed")
 
     def _gives_up_folds(self, found: CheckedDescriptions) -> bool:
         """Whether the run does without `use_all_labels`. Records why."""

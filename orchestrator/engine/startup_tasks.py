@@ -26,6 +26,7 @@ from quorate.schemas.messages import BlobRef, Manifest, TaskFailure
 from quorate.schemas.privacy import Protection
 from quorate.schemas.rounds import stretched
 from quorate.schemas.run_records import OpenTask
+from quorate.schemas.zero_shot_share import may_unmix
 
 ABSENT_S = 30.0
 """How long a run that can do without a site waits for it to take its task. A worker needs about as long to start."""
@@ -204,7 +205,8 @@ class StartupTasks(TaskState):
             if "this worker uses 0.3." in reason and self.plan.experiment.defaults != "0.3":
                 reason = f'{reason.removesuffix(")")}, or add defaults: "0.3" to the experiment)'
             self._answer(task, reason)
-            may_go = self.plan.experiment.use_all_labels or self.plan.experiment.evaluate.tuning_images
+            experiment = self.plan.experiment
+            may_go = experiment.use_all_labels or experiment.evaluate.tuning_images or may_unmix(experiment)
             is_asked_again = reason.startswith(OTHER_VERSION) and may_go
             if task.site and is_refusal(failure, task.site) and not is_asked_again:
                 self.refuse(task.site, reason, self.journal, at)

@@ -11,6 +11,7 @@ from quorate.data.splitting.owners import owners_of, read_images
 from quorate.infra import plugins, settings
 from quorate.infra.formats.yaml_files import DEEPEST, Document
 from quorate.learning.class_texts import REAL_CLIP
+from quorate.learning.linear.visitors import can_mix
 from quorate.learning.orchestrator_plugins import Aggregator, Latency, Presence, Selector
 from quorate.learning.pipeline import Transform
 from quorate.models._base import Backbone
@@ -35,6 +36,7 @@ from quorate.schemas.experiment import MAX_CLIENTS_PER_TASK, Data, Experiment, M
 from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.input_parsing import Location
 from quorate.schemas.validation_errors import parse, shorten
+from quorate.schemas.zero_shot_share import unmixed
 
 GPU_TASKS = 4
 """How many tasks the clients of a round are divided into if they train on GPUs: several GPUs can then share them."""
@@ -215,6 +217,8 @@ def _following_plugins(experiment: Experiment, changed: list[str]) -> Experiment
     codec = fitting_codec(experiment, traits, is_chosen, lossless=lossless)
     if experiment.use_all_labels and not can_use_all_labels(experiment, traits):
         experiment = experiment.with_all_labels(False)
+    if experiment.model.zero_shot_for_visitors and not can_mix(method):
+        experiment = unmixed(experiment)
     return experiment.model_copy(update={"rounds": rounds, "codec": codec})
 
 

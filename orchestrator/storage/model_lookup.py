@@ -162,7 +162,7 @@ def _identity(model: Path | Snapshot, wanted: Wanted) -> object:
     if client and facts.client in (None, client) and not facts.adaptations:
         # A run keeps the client's own tensors elsewhere.
         return facts.run, facts.version, fingerprint(shared_part(adapter))
-    return facts.sha256, facts.backbone_fingerprint, facts.classes, facts.thresholds, facts.doubt
+    return facts.sha256, facts.backbone_fingerprint, facts.classes, facts.thresholds, facts.doubt, facts.zero_shot_share
 
 
 def _of_run(wanted: Wanted, places: Sequence[Place]) -> Path | Snapshot | None:

@@ -145,6 +145,7 @@ def adapter_file(
         sha256=fingerprint(tensors),
         thresholds=tuple(c.threshold.probability for c in classes if c.threshold),
         inner_blocks=bool(experiment["model"].get("inner_blocks")) and ModelTensors(tensors).has_inner_blocks,
+        zero_shot_for_visitors=evaluations.zero_shot_share(),
         doubt=ReportedDoubt(evaluations, version.number).for_model(),
     )
     return facts, serialise(facts, tensors)

@@ -160,6 +160,21 @@ def test_the_service_of_the_coordinator_runs_the_evaluation_if_there_is_one(trai
 
 
 @pytest.mark.slow
+def test_sites_score_the_model_for_visitors_with_its_share_of_zero_shot(mini, connect, monkeypatch):
+    connect()
+    monkeypatch.setattr("quorate.schemas.zero_shot_share.LEAST_SKILL", -1)  # the weights are random
+    backbone = {"name": "open_clip", "params": {"model": "mini", "weights": mini, "quick_gelu": False}}
+    data, model = {"params": {"root": "north/images"}}, {"backbone": backbone, "zero_shot_for_visitors": 0.999}
+    quorate.run({"data": data, "model": model, "method": "ridge", "rounds": ROUNDS}, name="mixed", verbose=False)
+    found = []
+    for group in (None, "visitors"):
+        found.append(quorate.evaluate(quorate.load("mixed", group=group), "south/site.yaml").accuracy)
+        sent = ask("mixed", "--json", *(("--group", group) if group else ()))
+        assert sent["owners"]["south"]["accuracy"]["value"] == pytest.approx(found[-1])
+    assert found[0] != found[1]
+
+
+@pytest.mark.slow
 def test_sites_score_the_model_with_inner_blocks_or_that_for_visitors(mini, connect):
     connect()
     backbone = {"name": "open_clip", "params": {"model": "mini", "weights": mini, "quick_gelu": False}}

@@ -25,7 +25,7 @@ from quorate.data.train_test_split import Parts
 from quorate.infra import activity
 from quorate.infra.plugins import load
 from quorate.learning.linear.folds import fold_numbers
-from quorate.learning.linear.visitors import OnEmbedding, visitors_model
+from quorate.learning.linear.visitors import OnEmbedding, is_scored_as_visitor
 from quorate.learning.method import Client, Examples, Method, Update
 from quorate.learning.pipeline import (
     Codec,
@@ -276,8 +276,8 @@ class ClientTask:
         own = on_device(of_method(private), self.device)
         scorer, tested = self._scorer, owner.parts.tested
         model = scorer.model(own)
-        if self.setting.statistics and slot.client in self._owners.held_out:
-            model = visitors_model(self.method, self.setting, self.task.group, self.incoming)
+        if is_scored_as_visitor(self.setting, is_held_out=slot.client in self._owners.held_out):
+            model, metrics = scorer.for_visitor(owner, examples, metrics)
         first = self._earlier if slot.client in self._owners.clients else None
         boxes: list[Any] = [box for box in (model, first and first.model({})) if hasattr(box, "queries")]  # black boxes
         queries = sum(box.queries for box in boxes)
