@@ -15,7 +15,6 @@ import click
 import quorate
 from benchmarks import markdown
 from benchmarks.photos.experiments import LAST_ONLY, Changes
-from quorate.discovery.show.new_experiment import MIN_UPDATES, TOLERANCE
 from quorate.infra import logs
 from quorate.schemas.report import Report
 
@@ -51,9 +50,9 @@ def main(
     for images in sets:
         found = defaultdict[str, list[float]](list)
         with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
-            experiment = quorate.init(images, verbose=False) | {"evaluate": LAST_ONLY}
+            experiment = quorate.init(images, method=method, verbose=False) | {"evaluate": LAST_ONLY}
             for seed in range(seeds):
-                run = partial(_run, experiment, seed=seed, method=method)
+                run = partial(_run, experiment, seed=seed)
                 for column, value in measure(run):
                     found[column].append(value)
         rows[images.name] = {column: fmean(values) for column, values in found.items()}
@@ -85,13 +84,13 @@ def with_error_rate(run: Run, rate: float) -> Figures:
 
 def with_slow_owners(run: Run, counts: tuple[int, ...]) -> Figures:
     """Each owner's own accuracy after 20 rounds without a straggler, and in the runs in which it is the slow one."""
-    arms: dict[str, Changes] = {f"{n} updates": {"tolerance": 1, "min_updates": n} for n in counts}
-    arms["as written"] = {"tolerance": TOLERANCE, "min_updates": MIN_UPDATES}
+    arms: dict[str, Changes] = {f"{n} updates": {"rounds": {"tolerance": 1, "min_updates": n}} for n in counts}
+    arms["as written"] = {}
     for owner, accuracy in run(rounds=ALL_ROUNDS).accuracy.final.items():
         yield "nobody is slow", 100 * (accuracy or 0.0)
         Path("trace.json").write_text(json.dumps({owner: SLOW_S}), encoding="utf-8")
-        for arm, rounds in arms.items():
-            report = run(rounds=rounds, simulate={"latency": {"name": "trace", "params": {"file": "trace.json"}}})
+        for arm, changes in arms.items():
+            report = run(simulate={"latency": {"name": "trace", "params": {"file": "trace.json"}}}, **changes)
             yield arm, 100 * (report.accuracy.final[owner] or 0.0)
         yield "its updates", report.ledger[owner].accepted + report.ledger[owner].late
         yield "versions", report.version

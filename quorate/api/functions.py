@@ -87,7 +87,8 @@ def _as_dict(text: str) -> dict[str, Any]:
     values = yaml.safe_load(text)
     model = parse_input(Model, {"backbone": values["model"]["backbone"]}, lambda _: None)
     backbone = model.backbone.model_dump(exclude_defaults=True)
-    return dict(values, model={**values["model"], "backbone": backbone}, method={"name": values["method"]})
+    method = {"name": values["method"]} if isinstance(values["method"], str) else values["method"]
+    return dict(values, model={**values["model"], "backbone": backbone}, method=method)
 
 
 @python_hints()
@@ -331,11 +332,18 @@ def _set_keys(experiment: Experiment) -> dict[str, Any]:
 
 
 def _keep_fedclip(document: Document) -> None:
-    """Keep programs working that add parameters of `fedclip` to the dict of `init`, which named it up to 0.3."""
+    """Keep programs working that change the method in the dict of `init`.
+
+    Up to 0.3 it named `fedclip`, so they may add its parameters. Up to 0.22 it named no preset, so they may replace
+    only the name.
+    """
     match document.values.get("method"):
         case {"name": "logistic", "params": {**params}} if params and params.keys() <= FEDCLIP_PARAMS:
             print_warning(f"logistic has no {min(map(str, params))}, so this run uses fedclip (name the method)")
             document.change({"method": {"name": "fedclip", "params": params}})
+        case {"name": str(name), "params": {"preset": "narrow", **params}} if name != "fedclip" and ":" not in name:
+            params.pop("hidden", None)
+            document.values["method"] = {"name": name, "params": params}
 
 
 def _path(experiment: Source) -> Path | None:

@@ -67,7 +67,7 @@ def joint_experiment(
         "sites": json.dumps(list(sites)),
         "masks": json.dumps(masks),
         "privacy": PRIVACY if method in PER_IMAGE and objective == "single_label" else "",
-        "min_updates": "" if method == "logistic" else EACH_COUNTS,
+        "min_updates": "" if method == "logistic" or new_experiment.averages_models(method) else EACH_COUNTS,
         **new_experiment.training_texts(method, backbone or SIGLIP, classes, objective=objective, owners=len(sites)),
     }
     for text in _ever_smaller(parts, classes):

@@ -83,6 +83,11 @@ UNTIL_SETTLED = f"""\
   versions: 20  # at most
   tolerance: {TOLERANCE}  # end when a version changes the model by less than this; 0 makes all versions
   min_updates: {MIN_UPDATES}  # the others go on while an owner is slow, but it must count this often"""
+KEEPING_LATEST = """
+  min_updates: 1  # every owner counts, however slow it is
+  keep_latest: true  # the others go on while it works, and its latest model stays in the mean; not with masks"""
+MANY_CLASSES, WIDER = 20, 32
+"""With more classes, a narrow gate gets so many hidden units."""
 ONE_SHOT = ("gda", "ridge")
 ENDINGS = {
     "logistic": UNTIL_SETTLED,
@@ -253,7 +258,8 @@ def _tag(backbone: str) -> tuple[str, str] | None:
 
 
 def _counts(method: str, owners: int) -> dict[str, int]:
-    counts = counts_for(1 if method == "centralised" else owners, spares_one=method == "logistic")
+    spares_one = method == "logistic" or averages_models(method)
+    counts = counts_for(1 if method == "centralised" else owners, spares_one=spares_one)
     return counts | {"quorum": owners} if method in ONE_SHOT else counts
 
 
@@ -317,19 +323,32 @@ def training_texts(
 ) -> dict[str, str]:
     """Return the parts of a file that depend on its method and backbone, by their names in the templates."""
     is_logistic = method == "logistic"
-    has_inner_blocks = is_logistic and backbone not in BUNDLED
     is_mixed = method in MIXED and backbone not in BUNDLED and objective == "single_label"
+    is_narrow = is_mixed and method == "fedclip"
+    has_inner_blocks = is_narrow or (is_logistic and backbone not in BUNDLED)
     lines = [] if objective == "single_label" else [f"objective: {objective}"]
-    lines.append(f"method: {method}  # others: quorate list method")
+    lines += _narrow_lines(classes, images) if is_narrow else [f"method: {method}  # others: quorate list method"]
     lines += [labels_text(classes, images, owners, has_inner_blocks=has_inner_blocks)] if is_logistic else []
     return {
         "backbone": _backbone_text(backbone),
         "inner_blocks": _INNER_BLOCKS if has_inner_blocks else "",
         "zero_shot": _ZERO_SHOT if is_mixed else "",
         "method": "\n".join(lines),
-        "ending": ENDINGS.get(method, "  versions: 20"),
+        "ending": ENDINGS.get(method, "  versions: 20") + (KEEPING_LATEST if averages_models(method) else ""),
         "evaluate": _evaluate_text(objective, images) if is_logistic and objective in EVALUATE else "",
     }
+
+
+def averages_models(method: str) -> bool:
+    """Whether `rounds.keep_latest` suits the method. Loads torch, unless it is the default."""
+    return method != "logistic" and bool(load("quorate.learning.methods", Choice(name=method)).averages_models)
+
+
+def _narrow_lines(classes: int, images: int) -> list[str]:
+    """The lines of FedCLIP's preset `narrow`. Unlike the sums of `logistic`, its folds do not grow with the classes."""
+    hidden = f", hidden: {WIDER}" if classes > MANY_CLASSES else ""
+    method = f"method: {{name: fedclip, params: {{preset: narrow{hidden}}}}}  # others: quorate list method"
+    return [method, labels_text(0, images).replace("six times", "three times")]
 
 
 def _evaluate_text(objective: str, images: int) -> str:
