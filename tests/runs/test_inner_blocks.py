@@ -40,6 +40,7 @@ def folder(tmp_path_factory):
         patch.chdir(tmp_path_factory.mktemp("inner-blocks"))
         patch.setenv("QUORATE_CACHE", str(Path("cache").absolute()))
         save_with_inner_blocks(Path("vit"))
+        save_with_inner_blocks(Path("vit-for-gates"), embed_dim=16)  # a gate needs texts that differ
         draw, (rows, columns) = np.random.default_rng(0), np.indices((32, 32))
         for owner, (name, (a, b)), number in ((o, c, n) for o in OWNERS for c in CLASSES.items() for n in range(15)):
             pixels = draw.uniform(60, 170, 3) + 20 * ((a * rows + b * columns) % 2)[..., None]
@@ -48,8 +49,8 @@ def folder(tmp_path_factory):
         yield
 
 
-def model(inner_blocks=True):
-    backbone = {"name": "open_clip", "params": {"weights": str(Path("vit").absolute())}}
+def model(inner_blocks=True, weights="vit"):
+    backbone = {"name": "open_clip", "params": {"weights": str(Path(weights).absolute())}}
     return {"backbone": backbone, "inner_blocks": inner_blocks}
 
 
@@ -240,3 +241,58 @@ def test_an_export_that_does_not_predict_the_same_is_not_written(wide, monkeypat
     with pytest.raises(ConfigError, match=error):
         wide.export("broken")
     assert not Path("broken").exists() and (sys.argv, sys.path) == before
+
+
+# --- FedCLIP's preset `narrow`
+
+NARROW_GATE = {"name": "fedclip", "params": {"preset": "narrow"}}
+
+
+def gate_run(versions=4, inner_blocks=True, **changes):
+    rounds = {"versions": versions, "in_flight": 2, "quorum": 2, "floor": 2}
+    settings = {"method": NARROW_GATE, "use_all_labels": True, "rounds": rounds, "evaluate": {"alone": False}}
+    return run(model=model(inner_blocks, "vit-for-gates"), **settings | changes)
+
+
+@pytest.fixture(scope="module")
+def gate():
+    return gate_run()
+
+
+@pytest.mark.slow
+def test_a_narrow_gate_learns_the_textures_from_all_labels_and_is_exported(gate):
+    assert gate.accuracy > 0.9 > gate.zero_shot and share_right(gate, "flat") > 0.9
+    assert gate.details.ledger["flat-0"].weight == 4 * len(files("flat"))
+    visitors = quorate.load(gate.folder, variant="visitors")
+    folder = gate.export("gate", onnx=True)  # it checks that load.py and ONNX answer as the model does
+    assert share_right(quorate.load(folder), "flat") == share_right(gate, "flat")
+    assert quorate.load(folder / "visitors").predict(files("flat")) == visitors.predict(files("flat"))
+
+
+@pytest.mark.slow
+def test_masks_cover_the_moments_of_a_narrow_gate(gate):
+    plain, masked = (read_adapter(run.adapter_file).tensors for run in (gate, gate_run(secure_aggregation=True)))
+    for name in ("inner_blocks.mean", "inner_blocks.deviation"):
+        torch.testing.assert_close(masked[name], plain[name], atol=2e-5, rtol=0)
+
+
+@pytest.mark.slow
+def test_a_run_that_starts_from_a_narrow_gate_tests_its_folds_again(gate):
+    again = gate_run(versions=1, start_from=str(gate.folder))
+    assert again.history[0]["accuracy"] == pytest.approx(gate.accuracy) and again.accuracy > 0.9
+    assert not any("left_out" in name for name in read_adapter(again.adapter_file).tensors)
+
+
+@pytest.mark.slow
+def test_without_inner_blocks_such_a_run_does_not_test_the_images_that_the_gate_has_learned(gate):
+    again = gate_run(versions=1, inner_blocks=False, start_from=str(gate.folder))
+    assert again.accuracy is None
+
+
+def test_init_writes_the_narrow_gate_and_a_program_may_still_replace_the_methods_name():
+    written = quorate.init("images", method="fedclip", backbone="google/siglip-base-patch16-224", verbose=False)
+    experiment = read(written, None, {})
+    assert experiment.method.params == {"preset": "narrow"} and experiment.model.inner_blocks
+    assert experiment.use_all_labels and (experiment.rounds.keep_latest, experiment.rounds.max_staleness) == (True, 3)
+    written["method"]["name"] = "fedavg"
+    assert read(written, None, {}).method.params == {}

@@ -18,13 +18,14 @@ WITH_INNER_BLOCKS = {
 }
 
 
-def save_with_inner_blocks(folder: Path) -> None:
+def save_with_inner_blocks(folder: Path, embed_dim: int = 2) -> None:
     """Write a new folder with a ViT that is deep enough for `model.inner_blocks`."""
     folder.mkdir()
-    (folder / "open_clip_config.json").write_text(json.dumps({"model_cfg": WITH_INNER_BLOCKS}))
+    config = WITH_INNER_BLOCKS | {"embed_dim": embed_dim}
+    (folder / "open_clip_config.json").write_text(json.dumps({"model_cfg": config}))
     with torch.random.fork_rng():
         torch.manual_seed(1)
-        save_file(open_clip.CLIP(**WITH_INNER_BLOCKS).state_dict(), folder / "open_clip_model.safetensors")
+        save_file(open_clip.CLIP(**config).state_dict(), folder / "open_clip_model.safetensors")
 
 
 @pytest.fixture(scope="session")

@@ -123,7 +123,8 @@ class RunData:
 
     def _record_of(self, earlier: EarlierRun) -> SplitRecord:
         if record := self._records.read(earlier.run) if self._records else earlier.split:
-            return record
+            lacks_fold_models = self._splitter.cross_validates and not earlier.has_folds
+            return record.model_copy(update={"folds": ()}) if lacks_fold_models else record  # so they test nothing
         images = self._lists.load(self._key(earlier.run, earlier.seed)) or self._read()
         return self._splitter.as_in(earlier).guess(images)
 

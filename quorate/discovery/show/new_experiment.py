@@ -86,8 +86,7 @@ UNTIL_SETTLED = f"""\
 KEEPING_LATEST = """
   min_updates: 1  # every owner counts, however slow it is
   keep_latest: true  # the others go on while it works, and its latest model stays in the mean; not with masks"""
-MANY_CLASSES, WIDER = 20, 32
-"""With more classes, a narrow gate gets so many hidden units."""
+NARROW_GATE = "method: {name: fedclip, params: {preset: narrow}}  # others: quorate list method"
 ONE_SHOT = ("gda", "ridge")
 ENDINGS = {
     "logistic": UNTIL_SETTLED,
@@ -312,7 +311,7 @@ def _hold_out_text(data: Data) -> str:
 def labels_text(classes: int, images: int = 0, owners: int = 0, *, has_inner_blocks: bool = False) -> str:
     """The line with `use_all_labels`. If the number of images is not known, it is 0, and the run decides."""
     if why := too_large_for_folds(images=images, classes=classes, owners=owners, has_inner_blocks=has_inner_blocks):
-        return f"use_all_labels: false  # {why}; true learns from all images, but sends six times as much"
+        return f"use_all_labels: false  # {why}; true learns from all images, but sends several times as much"
     if not images:
         return "use_all_labels: auto  # learn from all images and test by cross-validation, unless there are very many"
     return "use_all_labels: true  # learn from all images, and test by cross-validation"
@@ -327,8 +326,9 @@ def training_texts(
     is_narrow = is_mixed and method == "fedclip"
     has_inner_blocks = is_narrow or (is_logistic and backbone not in BUNDLED)
     lines = [] if objective == "single_label" else [f"objective: {objective}"]
-    lines += _narrow_lines(classes, images) if is_narrow else [f"method: {method}  # others: quorate list method"]
+    lines.append(NARROW_GATE if is_narrow else f"method: {method}  # others: quorate list method")
     lines += [labels_text(classes, images, owners, has_inner_blocks=has_inner_blocks)] if is_logistic else []
+    lines += [labels_text(0, images)] if is_narrow else []  # the folds of a gate do not grow with the classes
     return {
         "backbone": _backbone_text(backbone),
         "inner_blocks": _INNER_BLOCKS if has_inner_blocks else "",
@@ -342,13 +342,6 @@ def training_texts(
 def averages_models(method: str) -> bool:
     """Whether `rounds.keep_latest` suits the method. Loads torch, unless it is the default."""
     return method != "logistic" and bool(load("quorate.learning.methods", Choice(name=method)).averages_models)
-
-
-def _narrow_lines(classes: int, images: int) -> list[str]:
-    """The lines of FedCLIP's preset `narrow`. Unlike the sums of `logistic`, its folds do not grow with the classes."""
-    hidden = f", hidden: {WIDER}" if classes > MANY_CLASSES else ""
-    method = f"method: {{name: fedclip, params: {{preset: narrow{hidden}}}}}  # others: quorate list method"
-    return [method, labels_text(0, images).replace("six times", "three times")]
 
 
 def _evaluate_text(objective: str, images: int) -> str:
