@@ -39,6 +39,7 @@ CASES = {
         Case("slow", time_share=0.4),
         *(Case(death) for death in DEATHS),
         Case("healthy", "fedclip"),
+        Case("slow", "fedclip", time_share=0.4),
         *(Case(death, "fedclip") for death in DEATHS),
         Case("slow-lines", time_share=0.5),  # last, because its key holder, masks and lines stay
     )

@@ -22,7 +22,7 @@ from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.free_ports import free_port
 
 QUORATE = (sys.executable, "-m", "quorate")
-KEY_HOLDER, EXPERIMENT, HANGS_S = "keys", "joint.yaml", 3600.0
+KEY_HOLDER, HANGS_S = "keys", 3600.0
 WARM_UP = ("rounds.versions=1", f"rounds.quorum={SITES}", f"rounds.floor={SITES}", "rounds.deadline_s=600")
 """One round that cannot do without a site that is still loading."""
 
@@ -55,8 +55,8 @@ class Federation:
     def submit(self, label: str, method: str, *overrides: str) -> str:
         """Submit the experiment; the name of its run."""
         name = f"{label}-{next(self._numbers)}"
-        changes = (*([f"method={method}"] if method else []), *self.overrides, *overrides)
-        self.command("submit", EXPERIMENT, "--name", name, *(f"--set={change}" for change in changes))
+        changes = (f"--set={change}" for change in (*self.overrides, *overrides))
+        self.command("submit", _experiment(method), "--name", name, *changes)
         return name
 
     def watch(self, run: str) -> Child:
@@ -127,7 +127,8 @@ class Federation:
             self._lines[name] = Line(self.port)
             self.cleanup.callback(self._lines[name].shut)
         self._join([*self.sites, KEY_HOLDER])
-        (self.folder / EXPERIMENT).unlink(missing_ok=True)
+        for file in self.folder.glob(_experiment("*")):
+            file.unlink()
 
     def _join(self, names: Sequence[str]) -> None:
         for name in names:
@@ -149,8 +150,8 @@ class Federation:
 
     def _warm_up(self, method: str) -> None:
         self._wait_until_idle()
-        if not (self.folder / EXPERIMENT).exists():
-            self.command("init")
+        if not (self.folder / _experiment(method)).exists():
+            self.command("init", "--to", _experiment(method), *(["--method", method] if method else []))
         self.command("watch", self.submit("warm-up", method, *WARM_UP))
         self._warm_methods.add(method)
 
@@ -170,6 +171,11 @@ class Federation:
     def _send(self, number: signal.Signals) -> None:
         for child in self._children():
             signals.send(signals.processes_of(child), number)
+
+
+def _experiment(method: str) -> str:
+    """The file that `quorate init` writes for a method; an empty one is the default."""
+    return f"joint{method}.yaml"
 
 
 def _wait_for_text(child: Child, text: str) -> None:

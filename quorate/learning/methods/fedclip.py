@@ -52,8 +52,9 @@ class FedClip(LocalMethod):
     """
 
     when = (
-        "Owners have few images per class, and the model must stay as good as zero-shot on unseen domains. With very "
-        "few images, set `epochs: 5`. Try `quorate run experiments/demo.yaml`."
+        "You want an adapter as in the paper, or owners have few images per class. For photographs, take what "
+        "`quorate init --method fedclip` writes (docs/benchmarks.md). With preset `default` and very few images, set "
+        "`epochs: 5`. Try `quorate run experiments/demo.yaml`."
     )
     costs = "One local training per update, on cached features."
     sends = (
