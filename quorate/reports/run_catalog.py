@@ -8,6 +8,7 @@ import json
 import re
 from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
+from itertools import chain
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -124,6 +125,10 @@ class RunCatalog:
         known = aucs or [facts["accuracy"] for facts in latest]
         return mean(known), min(known, default=None), "AUC" if aucs else "accuracy"
 
+    def is_delivered(self, run: RunTimeline) -> bool:
+        """Whether a run without a report has its last version and the scores, and lacks only the verdict."""
+        return bool(Commits(run.run, self.blobs).early_events(run.version))
+
     def events(self, name: str) -> list[Event]:
         """The committed events of a run. Raises ConfigError if there is no run with that name."""
         if self._is_saved(name):
@@ -215,8 +220,10 @@ def _latest_scores(commits: Commits) -> list[Mapping[str, Any]]:
     """What the clients have reported of the latest version that all have evaluated, or as many as any."""
     last, found = commits.last(), dict[int, dict[str | None, Mapping[str, Any]]]()
     tested = {c for d in last.descriptions for c, split in d.clients.items() if split.tested} if last else set()
-    for key in list(commits.blobs.keys(keys.versions(commits.run)))[: -SEARCHED - 1 : -1]:
-        for event in commits.events(commits.journal_of(key)):
+    newest_first = list(commits.blobs.keys(keys.versions(commits.run)))[: -SEARCHED - 1 : -1]
+    journals = (commits.events(commits.journal_of(key)) for key in newest_first)
+    for events in chain([commits.early_events(last.version)] if last else [], journals):
+        for event in events:
             if event.event == "evaluated" and event.client in tested and "accuracy" in event.facts:
                 found.setdefault(event.version, {})[event.client] = event.facts
         if any(len(accuracies) == len(tested) for accuracies in found.values()):

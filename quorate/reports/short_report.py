@@ -91,10 +91,13 @@ def meaning(report: Report) -> Iterator[str]:
         yield _NO_AUC
 
 
-def so_far(run: RunTimeline, mean: float | None, worst: float | None, measure: Measure = "accuracy") -> list[str]:
+def so_far(
+    run: RunTimeline, mean: float | None, worst: float | None, measure: Measure = "accuracy", *, is_ready: bool = False
+) -> list[str]:
     """How far a run without a report is. mean, worst: the scores of its owners at the latest evaluation."""
     state = {"unfinished": "was interrupted", "failed": "has failed"}.get(run.status, f"is {run.status}")
-    said = [f"Result: none yet. Run {run.run} {state} at version {run.version} of {run.versions}."]
+    result = f"{run.run}@{run.version} is ready to use, without a verdict yet" if is_ready else "none yet"
+    said = [f"Result: {result}. Run {run.run} {state} at version {run.version} of {run.versions}."]
     said += [f"reason: {run.reason}"] if run.reason else []
     if mean is not None:
         said.append(f"The latest {measure} is {percent(mean)}, and {percent(worst)} at the weakest owner.")

@@ -1,5 +1,6 @@
 """The last version can be used as soon as it has its scores. The verdict follows, and the report stays the same."""
 
+import re
 from dataclasses import dataclass, field
 from math import inf
 from pathlib import Path
@@ -250,6 +251,9 @@ def test_a_run_in_one_process_can_be_used_while_it_fits_the_own_models(
     assert stopped.exit_code == 130, stopped.exception
     assert "version 1: accuracy mean" in said and "version 1: ready to use as r@1" in said
     assert not Path("runs/r").exists()  # a script may be waiting for that folder
+    so_far = " ".join(command("report", "r").stdout.split())
+    accuracy = re.search(r"version 1: accuracy mean (\S+)", said)[1]
+    assert "r@1 is ready to use" in so_far and f"The latest accuracy is {accuracy}" in so_far
     early = command("predict", "r@1", str(images / "east"), "--json")
     assert command("export", "r", "--to", "exported").exit_code == early.exit_code == 0
 
