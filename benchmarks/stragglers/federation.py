@@ -22,7 +22,7 @@ from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.free_ports import free_port
 
 QUORATE = (sys.executable, "-m", "quorate")
-KEY_HOLDER, HANGS_S = "keys", 3600.0
+KEY_HOLDER, EXPERIMENT, HANGS_S = "keys", "joint.yaml", 3600.0
 WARM_UP = ("rounds.versions=1", f"rounds.quorum={SITES}", f"rounds.floor={SITES}", "rounds.deadline_s=600")
 """One round that cannot do without a site that is still loading."""
 
@@ -127,7 +127,7 @@ class Federation:
             self._lines[name] = Line(self.port)
             self.cleanup.callback(self._lines[name].shut)
         self._join([*self.sites, KEY_HOLDER])
-        for file in self.folder.glob(_experiment("*")):
+        for file in self.folder.glob("*.yaml"):
             file.unlink()
 
     def _join(self, names: Sequence[str]) -> None:
@@ -175,7 +175,7 @@ class Federation:
 
 def _experiment(method: str) -> str:
     """The file that `quorate init` writes for a method; an empty one is the default."""
-    return f"joint{method}.yaml"
+    return f"{method}.yaml" if method else EXPERIMENT
 
 
 def _wait_for_text(child: Child, text: str) -> None:

@@ -89,12 +89,13 @@ class NarrowGate(nn.Module):
 
 def unit_parts(x: torch.Tensor, widths: list[int]) -> torch.Tensor:
     """The first parts of each feature, each scaled to length 1."""
-    return torch.cat([functional.normalize(part, dim=1) for part in x[:, : sum(widths)].split(widths, dim=1)], dim=1)
+    parts = torch.split(x[:, : sum(widths)], widths, dim=1)
+    return torch.cat([functional.normalize(part, dim=1) for part in parts], dim=1)
 
 
 def standardised(x: torch.Tensor, mean: torch.Tensor, deviation: torch.Tensor, widths: list[int]) -> torch.Tensor:
     """The centred numbers with the variance 1 / parts; 0 as long as no deviation is known."""
-    damped = torch.cat([part + DAMPING * part.mean() for part in deviation.abs().split(widths)])
+    damped = torch.cat([part + DAMPING * part.mean() for part in torch.split(deviation.abs(), widths)])
     return (x - mean) * torch.where(damped > 0, 1 / (damped * math.sqrt(len(widths))), 0)
 
 
@@ -162,9 +163,9 @@ class NarrowGates:
         parts = unit_parts(x, widths)
         mean, deviation = client.incoming[prefix + "mean"], client.incoming[prefix + "deviation"]
         is_known = bool(deviation.any())
-        own = {"mean": parts.mean(dim=0)}
-        own["deviation"] = (parts - (mean if is_known else own["mean"])).square().mean(dim=0).sqrt()
-        inputs = standardised(parts, *((mean, deviation) if is_known else own.values()), widths=widths)
+        mean = mean if is_known else parts.mean(dim=0)
+        own = {"mean": parts.mean(dim=0), "deviation": (parts - mean).square().mean(dim=0).sqrt()}
+        inputs = standardised(parts, mean, deviation if is_known else own["deviation"], widths)
         return own, Examples(torch.cat([x[:, : widths[0]], inputs], dim=1), client.train.y)
 
     def _members(self, client: Client, prefix: str) -> Iterator[tuple[str, Tensors, torch.Tensor]]:
