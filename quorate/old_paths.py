@@ -41,7 +41,8 @@ class OldPaths(MetaPathFinder, Loader):
             return None
         if found is None:
             return None
-        spec = ModuleSpec(name, self)
+        spec = ModuleSpec(name, self, origin=found.origin)
+        spec.has_location = found.has_location
         if found.submodule_search_locations is not None:
             spec.submodule_search_locations = [*found.submodule_search_locations, *old_folders(name)]
         return spec
@@ -60,6 +61,16 @@ class OldPaths(MetaPathFinder, Loader):
         if name.startswith("quorate.") and name not in MOVED and not hasattr(module, "__path__"):
             sys.modules[name] = importlib.import_module(relocated(name))
 
+    def get_resource_reader(self, name: str) -> Any:
+        """For `importlib.resources`: the files of a package at its new place."""
+        successor = importlib.import_module(new_paths(name)[0])
+        return successor.__loader__.get_resource_reader(successor.__name__)  # type: ignore[union-attr]
+
+    def get_data(self, path: str) -> bytes:
+        """For `pkgutil.get_data`."""
+        with open(path, "rb") as file:
+            return file.read()
+
     def get_code(self, name: str) -> CodeType | None:
         """The program behind `python -m name`."""
         print(f"warning: {_told(name)}", file=sys.stderr)
@@ -71,10 +82,7 @@ class OldModule(ModuleType):
     """An old name of one or several modules. Reading, setting and deleting a name happens where that name is now."""
 
     def __getattr__(self, name: str) -> Any:
-        inner = f"{self.__name__}.{name}"
-        if relocated(inner) != inner and relocated(inner) in sys.modules:  # a package has its loaded modules
-            return importlib.import_module(inner)
-        return getattr(*_home(self.__name__, name))
+        return _loaded_module(self.__name__, name) or getattr(*_home(self.__name__, name))
 
     def __setattr__(self, name: str, value: Any) -> None:
         if not isinstance(value, ModuleType):  # the import system sets the modules of a package
@@ -99,7 +107,7 @@ class OldModule(ModuleType):
 
 
 def keep_released_names(module: str) -> None:
-    """Let a module still offer the names that RENAMED lists for it, also to `import *`.
+    """Let a module still offer the names that RENAMED lists for it, and a package its moved modules.
 
     A `__getattr__` in the module itself would make mypy accept any name from it.
     """
@@ -109,6 +117,8 @@ def keep_released_names(module: str) -> None:
     def find(name: str) -> Any:
         if name == "__all__":
             return [own for own in (*present, *lost) if not own.startswith("_")]
+        if moved := _loaded_module(module, name):
+            return moved
         if name not in lost:
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
         return getattr(OldModule(module), name)
@@ -133,6 +143,12 @@ def old_folders(package: str) -> list[str]:
     """The folders that still exist under the old name of a package. Users may have files of their own there."""
     parts = package.removeprefix("quorate.").split(".")
     return [folder for root in quorate.__path__ if os.path.isdir(folder := os.path.join(root, *parts))]
+
+
+def _loaded_module(package: str, name: str) -> ModuleType | None:
+    """A module that has left the package. As in any package, it is an attribute once somebody has imported it."""
+    old = f"{package}.{name}"
+    return importlib.import_module(old) if relocated(old) != old and relocated(old) in sys.modules else None
 
 
 @functools.cache  # `mock.patch` deletes a name before it restores it

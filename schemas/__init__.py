@@ -6,3 +6,7 @@ from a journal. `errors` has all exceptions.
 
 It may import no other package of Quorate.
 """
+
+from quorate.old_paths import keep_released_names
+
+keep_released_names(__name__)

@@ -1,4 +1,4 @@
-"""What only a worker runs. `celery_worker` is its program.
+"""What a worker runs. `celery_worker` is its program. The commands of a site also read its files through this package.
 
 execution   a task from its arrival to its answer; `worker` is the place to start reading
 scoring     answers an evaluation task
@@ -9,5 +9,7 @@ It may import `learning` and the layers below that (docs/architecture.md).
 """
 
 from quorate.infra import telemetry
+from quorate.old_paths import keep_released_names
 
 telemetry.turn_off()
+keep_released_names(__name__)

@@ -5,6 +5,7 @@ import pickle
 import pkgutil
 import subprocess
 import sys
+from importlib import resources
 from pathlib import Path
 from unittest import mock
 
@@ -43,6 +44,17 @@ def test_an_old_package_lists_its_modules_and_has_those_that_are_loaded(old_work
     methods = importlib.import_module("quorate.workers.methods")
     assert methods.fedclip.FedClip is FedClip
     assert "fedclip" in [module.name for module in pkgutil.iter_modules(methods.__path__)]
+
+
+def test_an_old_package_has_its_files():
+    old = "quorate.workers.models"
+    assert (resources.files(old) / "weights/tiny.json").read_bytes() == pkgutil.get_data(old, "weights/tiny.json")
+    assert (Path(importlib.import_module(old).__file__).parent / "weights").is_dir()
+
+
+def test_a_package_that_stayed_has_the_loaded_modules_that_left_it(tmp_path):
+    program = "import quorate.infra.runtime, quorate; quorate.infra.blobs.FileBlobs"
+    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True)
 
 
 @pytest.mark.parametrize(

@@ -30,7 +30,8 @@ def test_a_gpu_that_fails_for_good_in_one_of_two_workers_costs_no_client(stage: 
 
 CARD = """
 import torch
-from quorate.workers import celery_worker, device
+from quorate.compute import device
+from quorate.workers import celery_worker
 
 device.best = lambda: torch.device("meta")  # of which nothing can be fetched: as good as a broken card
 celery_worker.visible_gpus = lambda: ("0",)

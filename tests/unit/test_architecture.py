@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
+import quorate
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from tests.support.sources import product_files
 
@@ -110,10 +111,32 @@ def _imports(source: str) -> Iterator[tuple[str, bool]]:
 
 
 def leftwards(module: str, source: str) -> list[str]:
-    """Imports of a package further to the right, and relative ones, which hide where they lead."""
+    """Imports of a package further to the right or of what lies above all, and relative ones, which hide their aim."""
     own = ORDER.index(module.partition(".")[0])
+    above = {*ORDER[own + 1 :], "compat", "plugin"}
     names = {name for name, _ in _imports(source)}
-    return [n for n in sorted(names) if n.startswith(".") or n.split(".")[0] in ORDER[own + 1 :]]
+    found = [n for n in sorted(names) if n.startswith(".") or n.split(".")[0] in above]
+    return found + [name for name in _of_the_api(source) if name != "__version__"]
+
+
+def _of_the_api(source: str) -> list[str]:
+    """The names that a module takes from `quorate` itself and that are not its modules."""
+    found = []
+    for node in ast.walk(ast.parse(source)) if re.search(r"import quorate\b(?!\.)|from quorate ", source) else ():
+        match node:
+            case ast.ImportFrom(module="quorate"):
+                found += [alias.name for alias in node.names]
+            case ast.Attribute(value=ast.Name(id="quorate")):
+                found.append(node.attr)
+    return [name for name in found if name in quorate.__all__]
+
+
+def without_servers(module: str, source: str) -> list[str]:
+    """Imports of the queue or of a store below the workers."""
+    if module.partition(".")[0] not in ORDER[ORDER.index("compute") : ORDER.index("workers")]:
+        return []
+    servers = ("infra.queues", "infra.object_store", "infra.state_store")
+    return sorted({name for name, _ in _imports(source) if _within(name, servers)})
 
 
 def between_folders(module: str, source: str) -> list[str]:
@@ -207,6 +230,7 @@ RULES: tuple[Rule, ...] = (
     leftwards,
     between_folders,
     engine_inside,
+    without_servers,
     step_by_step,
     at_home,
     lazily,
@@ -237,6 +261,10 @@ def test_every_module_keeps_the_rule(rule: Rule) -> None:
         (leftwards, "pixels.decoding", "from quorate import models"),
         (leftwards, "learning.method", "from quorate.workers.execution import worker"),
         (leftwards, "orchestrator.run", "def f():\n    from quorate.reports import plain_text"),
+        (leftwards, "learning.method", "from quorate import run"),
+        (leftwards, "schemas.base", "import quorate\nquorate.run()"),
+        (leftwards, "infra.runtime", "from quorate.plugin import Method"),
+        (without_servers, "learning.method", "from quorate.infra.queues.celery_bus import CeleryBus"),
         (engine_inside, "cli.run", "from quorate.orchestrator.engine import loop"),
         (engine_inside, "status.snapshot", "from quorate.orchestrator import engine"),
         (step_by_step, "discovery.propose.search", "import quorate.discovery.check.doubts"),

@@ -388,7 +388,7 @@ ENCODE = """
 import sys
 from pathlib import Path
 from tests.support.toys import ToyBackbone
-from quorate.data import features
+from quorate.data.encoding import features
 features.MAX_CHUNK = 2
 paths = sorted(Path(sys.argv[2]).rglob("*.png"))
 print("ready", flush=True)

@@ -53,8 +53,8 @@ class FedClip(LocalMethod):
 
     when = (
         "You want an adapter as in the paper, or owners have few images per class. For photographs, take what "
-        "`quorate init --method fedclip` writes (docs/measured-training.md). With preset `default` and very few images, set "
-        "`epochs: 5`. Try `quorate run experiments/demo.yaml`."
+        "`quorate init --method fedclip` writes (docs/measured-training.md). With preset `default` and very few "
+        "images, set `epochs: 5`. Try `quorate run experiments/demo.yaml`."
     )
     costs = "One local training per update, on cached features."
     sends = (
