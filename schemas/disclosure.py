@@ -53,6 +53,10 @@ def _has_labels(experiment: ExperimentJson) -> bool:
     return experiment.get("objective") == "multi_label"
 
 
+def _sends_moments(experiment: ExperimentJson) -> bool:
+    return experiment.get("method", {}).get("params", {}).get("preset") == "narrow" and not experiment.get("privacy")
+
+
 def _is_unprotected(experiment: ExperimentJson) -> bool:
     return not (experiment.get("privacy") or experiment.get("secure_aggregation"))
 
@@ -194,8 +198,9 @@ DISCLOSURES = (
     Disclosure(
         "in these updates, the mean and the deviation of each owner's features",
         {},
-        when="with FedCLIP's preset `narrow`, and never with `privacy`",
-        is_sent=lambda experiment: experiment.get("method", {}).get("params", {}).get("preset") == "narrow",
+        when="with FedCLIP's preset `narrow`, and never with `privacy` or the policy `inner_blocks: false`",
+        is_sent=_sends_moments,
+        is_allowed=lambda policy: policy.inner_blocks,
     ),
     Disclosure(
         "sums for each fifth of the images, test images included, and how many images and folds these are",

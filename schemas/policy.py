@@ -19,7 +19,7 @@ class Policy(Frozen):
     per_class: whether scores per class may leave. min_count: the smallest number of images that may be reported.
     approve: each experiment waits for `quorate approve`.
     share_own_model: a model of this site's images alone may go to other sites, and theirs are scored here.
-    inner_blocks: whether runs may have `model.inner_blocks`, whose sums show more of the images.
+    inner_blocks: whether runs may have `model.inner_blocks`, whose sums show more of the images, or preset `narrow`.
     cross_validation: whether runs may get sums for each fold. If not, or with a `min_count`, the site keeps its
     validation and test images out of the training, and the other sites cross-validate without it.
     share_lone_labels: a run with masks may learn a label that fewer than `rounds.floor` owners record. The masks then

@@ -58,8 +58,8 @@ class Rounds(Frozen):
     min_updates: how often each live owner must count before the run ends. If set, a slow owner has ten deadlines for a
     task, and unset `in_flight`, `quorum` and `floor` follow the number of sites, so that the others go on without it.
     keep_latest: while a slow owner works, its latest model stays in the mean of every version. Late updates then count
-    in full, and the default of `max_staleness` is 3. Runs with masks or privacy ignore the key, and so do methods that
-    do not simply average models.
+    in full, and the default of `max_staleness` is 3. Runs with masks, privacy, `at_arrival` or `mix` ignore the key,
+    and so do methods that do not simply average models.
     """
 
     versions: int = Field(default=20, ge=0, le=99_999_999)

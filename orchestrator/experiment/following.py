@@ -34,19 +34,11 @@ IsChosen = Callable[[str], bool]
 
 
 def following_unit(experiment: Experiment) -> Experiment:
-    """With privacy: a method that bears noise. Raises ConfigError.
-
-    With privacy per image or group, that is one that clips each, and the budget is for all versions.
-    """
+    """With privacy per image or group: a method that clips each, and a budget for all versions. Raises ConfigError."""
     privacy, method = experiment.privacy, experiment.method
-    if privacy is None:
+    if privacy is None or not privacy.is_per_unit:
         return experiment
-    loaded = plugins.load(FAMILIES["method"], method)
-    if loaded.with_privacy is not None:
-        method = Choice(name=method.name, params=dict(loaded.with_privacy))
-    if not privacy.is_per_unit:
-        return experiment.model_copy(update={"method": method})
-    if other := loaded.per_unit:
+    if other := plugins.load(FAMILIES["method"], method).per_unit:
         if method.params:
             message = f"with privacy per {privacy.unit}, method {other} takes the place of {method.name}"
             raise ConfigError(message, hint="leave out method.params")

@@ -15,7 +15,7 @@ from quorate.learning.linear.visitors import can_mix
 from quorate.learning.orchestrator_plugins import Aggregator, Latency, Presence, Selector
 from quorate.learning.pipeline import Transform
 from quorate.models._base import Backbone
-from quorate.orchestrator.experiment import starting_model
+from quorate.orchestrator.experiment import presets, starting_model
 from quorate.orchestrator.experiment.compatibility import incompatibility
 from quorate.orchestrator.experiment.following import (
     can_use_all_labels,
@@ -80,7 +80,9 @@ def parse_experiment(document: Document, folder: Path) -> Experiment:
         data = experiment.data.with_corrections_from(Path.cwd() if _is_within("data.corrections", changed) else folder)
         experiment = experiment.model_copy(update={"data": data})
     start = Path.cwd() if "start_from" in changed else folder
-    experiment = _with_private_counts(_with_inspection(_with_start(with_params(experiment, parsed), start)))
+    experiment = presets.for_its_method(experiment, _class(FAMILIES["method"], experiment.method).Params.model_fields)
+    experiment = presets.for_its_settings(_with_start(with_params(experiment, parsed), start))
+    experiment = _with_private_counts(_with_inspection(experiment))
     experiment = with_thresholds(following_unit(_with_owner_ids(experiment)))
     return _with_shared_tasks(_following_plugins(experiment, changed))
 

@@ -12,11 +12,13 @@ def against_latest_models(
     experiment: Experiment, method: Method, aggregator: Aggregator, transforms: Sequence[Transform]
 ) -> str:
     """Return why an owner's latest model cannot stand in for it; empty if it can."""
+    rounds = experiment.rounds
     reasons = {
         "masks hide each owner's model": experiment.secure_aggregation,
         "with privacy, each update may count only once": experiment.privacy,
         f"method {experiment.method.name} does not simply average the owners' models": not method.averages_models,
         f"aggregator {experiment.aggregator.name} uses earlier updates in its own way": aggregator.recalls,
+        "FedBuff and FedAsync have their own rules": rounds.refill == "at_arrival" or rounds.apply == "mix",
         "a transform mixes each update with earlier ones": any(transform.remembers for transform in transforms),
     }
     return next((reason for reason, holds in reasons.items() if holds), "")

@@ -235,7 +235,13 @@ def _drops_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method
 
 
 def _lost_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method) -> Iterator[str]:
-    """A warning if version 0 is only the earlier run's head for visitors."""
+    """A warning if version 0 is only the earlier run's head for visitors, or if only the visitors' gate goes on."""
+    gains_blocks = method.traits.inner_blocks and experiment.model.inner_blocks and not adapter.facts.inner_blocks
+    if gains_blocks and method.averages_models:
+        yield (
+            f"run {adapter.facts.run} had no inner blocks, so the owners' gate begins anew, and only the visitors' "
+            "goes on (set model.inner_blocks: false to go on with the earlier gate)"
+        )
     if _drops_inner_blocks(adapter, experiment, method):
         yield (
             f"run {adapter.facts.run} used inner blocks and this run does not, so it starts from the head for "

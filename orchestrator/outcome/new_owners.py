@@ -13,13 +13,15 @@ def warnings(evaluations: Evaluations, version: int) -> Iterator[str]:
     """One warning that names them, if there are any. Several labels are judged by their AUC, and get none."""
     if evaluations.experiment.get("objective") == "multi_label":
         return
+    share = evaluations.experiment.get("model", {}).get("zero_shot_for_visitors")
+    if share and evaluations.held_out and not evaluations.zero_shot_share():
+        yield "zero-shot only guesses on these classes, so the model for visitors is not mixed with it"
     harmed = [
         f"{owner} ({percent(accuracy)} against {percent(evaluations.zero_shot[owner])})"
         for owner, accuracy in evaluations.at(version).held_out.items()
         if _is_below_zero_shot(evaluations, version, owner, accuracy)
     ]
     if harmed:
-        share = evaluations.experiment.get("model", {}).get("zero_shot_for_visitors")
         cure = "raise model.zero_shot_for_visitors" if share else "set model.zero_shot_for_visitors: 0.5"
         yield (
             f"the model is clearly worse than no training for the held-out {listed(harmed, MOST_NAMED)}; "

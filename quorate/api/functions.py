@@ -332,18 +332,13 @@ def _set_keys(experiment: Experiment) -> dict[str, Any]:
 
 
 def _keep_fedclip(document: Document) -> None:
-    """Keep programs working that change the method in the dict of `init`.
-
-    Up to 0.3 it named `fedclip`, so they may add its parameters. Up to 0.22 it named no preset, so they may replace
-    only the name.
-    """
+    """Keep programs working that add parameters of `fedclip` to the dict of `init`, which named it up to 0.3."""
     match document.values.get("method"):
+        case {"params": {"preset": "narrow"}}:  # `init` wrote this for fedclip, so the program has chosen the name
+            pass
         case {"name": "logistic", "params": {**params}} if params and params.keys() <= FEDCLIP_PARAMS:
             print_warning(f"logistic has no {min(map(str, params))}, so this run uses fedclip (name the method)")
             document.change({"method": {"name": "fedclip", "params": params}})
-        case {"name": str(name), "params": {"preset": "narrow", **params}} if name != "fedclip" and ":" not in name:
-            params.pop("hidden", None)
-            document.values["method"] = {"name": name, "params": params}
 
 
 def _path(experiment: Source) -> Path | None:

@@ -241,7 +241,6 @@ class Method(Plugin, ABC):
     method, what it costs, what travels. All are literals, and plugins of other families may have them too.
     traits: see Traits. Params: the parameters, which an experiment sets under `method.params`.
     needs_consent: the URLs and the code from outside of Quorate that its parameters name; a site must list them.
-    with_privacy: the parameters that take the place of its own in a run with `privacy`, if these bear no noise.
     other_backbone: of a method from `variant()` that does not work on the run's backbone.
     per_unit: the name of the method that takes its place in a run with privacy per image or group.
     """
@@ -256,7 +255,6 @@ class Method(Plugin, ABC):
     named: frozenset[str] = frozenset()
     """The owners and sites that its parameters name: a name that nobody has is reported."""
     needs_consent: tuple[str, ...] = ()
-    with_privacy: Mapping[str, object] | None = None
     other_backbone: Choice | None = None
     _has_outline: ClassVar[bool] = False
     """Whether its model can have an outline of the training images (see `learning.inference._familiar`)."""

@@ -15,7 +15,11 @@ from quorate.learning.setting import Setting
 from quorate.orchestrator.engine.registration import refusal
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.messages import ALL
+from quorate.schemas.policy import Policy
+from quorate.workers.governance import refusals
+from tests.support.messages import TASK
 
 DIM, INNER_WIDTHS, CLASSES = 16, (12, 12), 3
 NARROW = {"name": "fedclip", "params": {"preset": "narrow"}}
@@ -107,6 +111,8 @@ def test_the_labels_of_a_fold_reach_the_delivered_gate_and_not_the_one_that_it_t
 def test_the_model_for_visitors_has_no_folds(method, setting):
     model = ModelTensors(method.init(setting).tensors[ALL])
     assert model.has_folds and not ModelTensors(model.on_embedding()).has_folds
+    with pytest.raises(ConfigError, match="no models for its folds"):
+        method.without(model.on_embedding(), [0])
 
 
 def test_an_owner_with_one_image_sends_finite_numbers(method, setting):
@@ -120,6 +126,29 @@ def test_with_privacy_the_run_takes_the_default_gate_and_no_moments_leave():
     private = joint(privacy={"epsilon": 8}, method=NARROW | {"params": {"preset": "narrow", "hidden": 4, "lr": 0.1}})
     assert private.method.params == {"lr": 0.1} and not private.use_all_labels
     assert says_moments(joint()) and not says_moments(private)
+
+
+@pytest.mark.parametrize(
+    ("changes", "cause"),
+    [
+        ({"transforms": ["momentum"]}, "transforms would change them"),
+        ({"codec": "cvlc"}, "codec cvlc would change them"),
+        ({"rounds": {"server_lr": 2}}, "rounds.server_lr would change them"),
+        ({"objective": "multi_label"}, "cannot learn from several labels"),
+        ({"method": NARROW | {"name": "fedavg"}}, "method fedavg has no preset narrow"),
+        ({"method": NARROW | {"name": "logistic"}}, "method logistic has no preset narrow"),
+    ],
+)
+def test_a_change_that_the_preset_cannot_bear_drops_it_with_a_warning(changes, cause, capsys):
+    assert joint(**changes).method.params == {}
+    assert cause in " ".join(capsys.readouterr().err.split())
+
+
+def test_a_site_that_refuses_inner_blocks_sends_no_moments():
+    policy, plain = Policy(inner_blocks=False), joint(model={"inner_blocks": False})
+    assert not any("deviation" in item.what for item in disclosures(plain.model_dump(mode="json"), policy))
+    (refused,) = refusals.of_task(SiteData(data=Data(), policy=policy), TASK, plain)
+    assert "preset narrow" in str(refused)
 
 
 def test_hidden_is_refused_where_it_would_do_nothing():

@@ -289,6 +289,14 @@ def test_without_inner_blocks_such_a_run_does_not_test_the_images_that_the_gate_
     assert again.accuracy is None
 
 
+@pytest.mark.slow
+def test_a_model_of_preset_default_goes_on_with_that_preset(capsys):
+    earlier = gate_run(versions=1, method="fedclip")
+    again = gate_run(versions=1, start_from=str(earlier.folder))
+    assert again.history[0]["accuracy"] == pytest.approx(earlier.accuracy)
+    assert "takes FedCLIP's preset default" in capsys.readouterr().err
+
+
 def test_init_writes_the_narrow_gate_and_a_program_may_still_replace_the_methods_name():
     written = quorate.init("images", method="fedclip", backbone="google/siglip-base-patch16-224", verbose=False)
     experiment = read(written, None, {})

@@ -147,3 +147,8 @@ def test_the_methods_that_average_can_keep_models():
     averaging = {name for name in plugins.names(family) if plugins.load(family, Choice(name=name)).averages_models}
     assert averaging >= {"fedavg", "fedclip", "fedins", "fedlalr", "fedprox", "pfedmac", "promptfl", "tripleplay"}
     assert averaging.isdisjoint({"logistic", "ridge", "licfl", "feddf", "fedmd", "perada", "user_centric", "zoopfl"})
+
+
+@pytest.mark.parametrize("mode", [{"refill": "at_arrival"}, {"apply": "mix"}])
+def test_fedbuff_and_fedasync_stay_what_they_are(mode):
+    assert canonical(joint(ROUNDS | mode)) == canonical(joint({"versions": 8, "min_updates": 1} | mode))

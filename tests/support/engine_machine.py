@@ -62,7 +62,7 @@ def rounds(draw: st.DrawFn) -> dict[str, Any]:
         "retries": draw(st.integers(0, 3)),
         "clients_per_task": draw(st.sampled_from([1, 1, 2, 3])),
         "min_updates": draw(st.sampled_from([0, 0, 1, 3])),
-        "keep_latest": draw(st.booleans()),
+        "keep_latest": draw(st.sampled_from([False, False, False, True])),
     }  # fmt: skip
 
 
@@ -118,7 +118,8 @@ class Engine(RuleBasedStateMachine):
         self.ended = False
         self.owner = 0
         rounds = rounds if simulate is None else {**rounds, "clients_per_task": 1}  # else they are refused together
-        rounds = rounds if method == FEDAVG else {**rounds, "keep_latest": False}  # the others do not simply average
+        if rounds.get("keep_latest"):  # which needs these
+            rounds, method = {**rounds, "refill": "at_close", "apply": "delta"}, FEDAVG
         self.version = 0
         self.torn = -1
         self.experiment = Experiment.model_validate({

@@ -29,6 +29,7 @@ from quorate.learning.method import INNER, SOLVER, Client, Examples
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe, fit, one_thread
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.splits import FOLDS
 
 MEMBERS = 2
@@ -143,7 +144,7 @@ class NarrowGates:
                 found = fit(member, own, _long_enough(recipe, len(own)), client.generator(name)) if len(own) else 0.0
                 loss = loss if name.startswith(SOLVER) else found
                 trained |= _named(name, member.state_dict())
-        return trained | {name: torch.ones_like(t) for name, t in model.items() if name.endswith(FOLDS_BEGUN)}, loss
+        return trained | {name: t + 1 for name, t in model.items() if name.endswith(FOLDS_BEGUN)}, loss
 
     @property
     def _prefixes(self) -> tuple[str, ...]:
@@ -181,7 +182,9 @@ class NarrowGates:
 
 
 def without(model: Tensors, folds: Sequence[int]) -> Tensors:
-    """The model whose gate for the owners has learned from none of these folds."""
+    """The model whose gate for the owners has learned from none of these folds. Raises ConfigError."""
+    if not ModelTensors(model).has_folds:
+        raise ConfigError("the gate for visitors has no models for its folds", hint="use the main model")
     prefix = INNER if f"{SOLVER}{INNER}{FOLDS_BEGUN}" in model else ""
     if not model[f"{SOLVER}{prefix}{FOLDS_BEGUN}"].any():
         return ModelTensors(model).at_start(folds)

@@ -47,8 +47,9 @@ class FedClip(LocalMethod):
 
     Preset `narrow` is the most accurate on photographs, and `quorate init` writes it for a published backbone. Its gate
     has few hidden units, which read the standardised embedding and the statistics of `model.inner_blocks`. With
-    `use_all_labels` it learns from all images, and cross-validation tests it. It takes one class per image. Noise would
-    spoil its means and deviations, so a run with `privacy` takes preset `default` instead.
+    `use_all_labels` it learns from all images, and cross-validation tests it. It takes one class per image. Its means
+    and deviations must arrive exactly. So a run with privacy, transforms, a lossy codec or another `server_lr` takes
+    preset `default` instead, and says so.
     """
 
     when = (
@@ -114,7 +115,6 @@ class FedClip(LocalMethod):
         self.recipe = PRESETS[params.preset].model_copy(update=changes)
         if self._is_narrow:
             self.traits = Traits(inner_blocks=True, cross_validates=True)
-            self.with_privacy = params.model_dump(exclude={"preset", "hidden"}, exclude_unset=True)
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The gate. Unless it is narrow, it has 2 (D^2 + D) parameters."""

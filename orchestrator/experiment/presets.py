@@ -1,0 +1,55 @@
+"""Takes the preset `narrow` out of an experiment that cannot use it, and says so.
+
+`init` writes that preset for FedCLIP. Users then change the file, and such changes work with the preset `default`.
+"""
+
+from collections.abc import Collection
+
+from quorate.infra import plugins
+from quorate.infra.terminal.formatting import print_warning
+from quorate.orchestrator.experiment import starting_model
+from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from quorate.schemas.base import Choice
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.objective import IN_WORDS
+
+
+def for_its_method(experiment: Experiment, known: Collection[str]) -> Experiment:
+    """The experiment without the preset if its method has been replaced by one without presets. known: its params."""
+    if experiment.method.params.get("preset") != "narrow" or "preset" in known:
+        return experiment
+    print_warning(f"method {experiment.method.name} has no preset narrow, so this run does without it")
+    return _without_preset(experiment)
+
+
+def for_its_settings(experiment: Experiment) -> Experiment:
+    """The experiment with the preset `default` if `narrow` would fail in it. Raises ConfigError, PluginError."""
+    if not (is_narrow(experiment.method) and (reason := _against_narrow(experiment))):
+        return experiment
+    print_warning(f"this run takes FedCLIP's preset default, because preset narrow {reason}")
+    return _without_preset(experiment)
+
+
+def is_narrow(method: Choice) -> bool:
+    """Whether it is FedCLIP with that preset."""
+    return method.name == "fedclip" and method.params.get("preset") == "narrow"
+
+
+def _against_narrow(experiment: Experiment) -> str:
+    """Its updates hold means and deviations, which must reach the model as they are."""
+    exact = "needs exact means and deviations, and {} would change them".format
+    earlier = starting_model.read(experiment.start_from).facts if experiment.start_from else None
+    reasons = {
+        exact("privacy"): experiment.privacy,
+        exact("transforms"): experiment.transforms,
+        exact(f"codec {experiment.codec.name}"): not plugins.load(FAMILIES["codec"], experiment.codec).lossless,
+        exact("rounds.server_lr"): experiment.rounds.server_lr != 1,
+        f"cannot learn from {IN_WORDS[experiment.objective]}": experiment.objective != "single_label",
+        "cannot start from a model of another kind": earlier and not is_narrow(earlier.method),
+    }
+    return next((reason for reason, holds in reasons.items() if holds), "")
+
+
+def _without_preset(experiment: Experiment) -> Experiment:
+    params = {name: value for name, value in experiment.method.params.items() if name not in ("preset", "hidden")}
+    return experiment.model_copy(update={"method": Choice(name=experiment.method.name, params=params)})
