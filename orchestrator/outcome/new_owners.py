@@ -33,4 +33,4 @@ def _is_below_zero_shot(evaluations: Evaluations, version: int, owner: str, accu
     """Whether zero-shot lies above the whole interval of the owner's accuracy, which counts patients and not images."""
     images = evaluations.examples.get(owner, 0.0)
     interval = share_interval(accuracy * images, images, evaluations.grouped_pairs(version, owner))
-    return interval is not None and evaluations.zero_shot.get(owner, 0.0) > interval.high
+    return interval is not None and evaluations.zero_shot.get(owner, 0.0) > max(accuracy, interval.high)

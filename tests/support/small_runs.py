@@ -41,7 +41,7 @@ MODES = {
         "method": {"name": "fedclip", "params": {"preset": "narrow", "epochs": 1}},
     },
     "init's logistic": {
-        "rounds": {**FROM_INIT, "tolerance": 0.05},
+        "rounds": {**FROM_INIT, "tolerance": 0.05, "max_staleness": 20, "staleness": "constant"},
         "simulate": SLOW,
         "method": {"name": "logistic"},
         "codec": {"name": "raw"},
