@@ -63,6 +63,7 @@ class Continuation:
         adapter, experiment, method = self._adapter, self.agreed.experiment, self.method
         yield from starting_model.warnings(adapter, experiment.seed, method, experiment.model.prompts)
         yield from starting_model._lost_inner_blocks(adapter, experiment, method)
+        yield from starting_model.lost_gate(self.initial, adapter, method)
         yield from starting_model._lost_folds(adapter, experiment)
         yield from _earlier_classes.warnings(adapter.facts.run, self._renames, method, lacks_sums=self._stored is None)
 

@@ -10,13 +10,14 @@ from quorate.infra.terminal.formatting import print_warning
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import IN_WORDS
 
 
 def for_its_method(experiment: Experiment, known: Collection[str]) -> Experiment:
     """The experiment without the preset if its method has been replaced by one without presets. known: its params."""
-    if experiment.method.params.get("preset") != "narrow" or "preset" in known:
+    if not is_narrow(experiment.method) or "preset" in known:
         return experiment
     print_warning(f"method {experiment.method.name} has no preset narrow, so this run does without it")
     return _without_preset(experiment)
@@ -26,13 +27,17 @@ def for_its_settings(experiment: Experiment) -> Experiment:
     """The experiment with the preset `default` if `narrow` would fail in it. Raises ConfigError, PluginError."""
     if not (is_narrow(experiment.method) and (reason := _against_narrow(experiment))):
         return experiment
-    print_warning(f"this run takes FedCLIP's preset default, because preset narrow {reason}")
+    if experiment.start_from and is_narrow(starting_model.read(experiment.start_from).facts.method):
+        hint = "leave out that setting, or start_from"
+        raise ConfigError(f"start_from: the model has preset narrow, which {reason}", hint=hint)
+    split = " and a plain split" if experiment.use_all_labels else ""
+    print_warning(f"this run takes FedCLIP's preset default{split}, because preset narrow {reason}")
     return _without_preset(experiment)
 
 
 def is_narrow(method: Choice) -> bool:
-    """Whether it is FedCLIP with that preset."""
-    return method.name == "fedclip" and method.params.get("preset") == "narrow"
+    """Whether a method has that preset. It may be a subclass of FedCLIP."""
+    return method.params.get("preset") == "narrow"
 
 
 def _against_narrow(experiment: Experiment) -> str:

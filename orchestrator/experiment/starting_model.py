@@ -235,17 +235,21 @@ def _drops_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method
 
 
 def _lost_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method) -> Iterator[str]:
-    """A warning if version 0 is only the earlier run's head for visitors, or if only the visitors' gate goes on."""
-    gains_blocks = method.traits.inner_blocks and experiment.model.inner_blocks and not adapter.facts.inner_blocks
-    if gains_blocks and method.averages_models:
-        yield (
-            f"run {adapter.facts.run} had no inner blocks, so the owners' gate begins anew, and only the visitors' "
-            "goes on (set model.inner_blocks: false to go on with the earlier gate)"
-        )
+    """A warning if version 0 is only the earlier run's head for visitors."""
     if _drops_inner_blocks(adapter, experiment, method):
         yield (
             f"run {adapter.facts.run} used inner blocks and this run does not, so it starts from the head for "
             f"visitors, which may be weaker (keep model.inner_blocks and method {adapter.facts.method.name})"
+        )
+
+
+def lost_gate(state: State, adapter: Adapter, method: Method) -> Iterator[str]:
+    """A warning if `state`, which is version 0, has a gate on inner blocks that the earlier model lacks."""
+    has_blocks = any(ModelTensors(tensors).has_inner_blocks for tensors in state.tensors.values())
+    if has_blocks and method.averages_models and not adapter.facts.inner_blocks:
+        yield (
+            f"run {adapter.facts.run} had no inner blocks, so the owners' gate begins anew, and only the visitors' "
+            "goes on (set model.inner_blocks: false to go on with the earlier gate)"
         )
 
 

@@ -297,6 +297,15 @@ def test_a_model_of_preset_default_goes_on_with_that_preset(capsys):
     assert "takes FedCLIP's preset default" in capsys.readouterr().err
 
 
+@pytest.mark.slow
+def test_a_run_says_when_it_cannot_go_on_with_a_narrow_gate(gate):
+    with pytest.raises(ConfigError, match="has preset narrow, which needs exact means"):
+        gate_run(start_from=str(gate.folder), codec="int8")
+    earlier = gate_run(versions=1, inner_blocks=False)
+    again = gate_run(versions=1, start_from=str(earlier.folder))
+    assert any("the owners' gate begins anew" in warning for warning in again.details.warnings)
+
+
 def test_init_writes_the_narrow_gate_and_a_program_may_still_replace_the_methods_name():
     written = quorate.init("images", method="fedclip", backbone="google/siglip-base-patch16-224", verbose=False)
     experiment = read(written, None, {})

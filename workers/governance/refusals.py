@@ -47,7 +47,7 @@ def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refu
         yield Refused(f"this site's policy does not allow method {shorten(method)!r}", hint=_allowed(policy.methods))
     for backbone in _backbones(experiment):
         yield from of_backbone(policy, backbone)
-    if (method, experiment.method.params.get("preset")) == ("fedclip", "narrow") and not policy.inner_blocks:
+    if experiment.method.params.get("preset") == "narrow" and not policy.inner_blocks:
         hint = "set method.params.preset: default and model.inner_blocks: false"
         yield Refused("this site's policy does not allow the means and deviations of preset narrow", hint=hint)
     if experiment.model.inner_blocks and not policy.inner_blocks:
