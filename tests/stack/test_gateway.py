@@ -138,8 +138,9 @@ def after_a_run(coordinator: Coordinator) -> Coordinator:
     write_site_images(coordinator.root / "old/images", seed=1)
     (coordinator.root / "old/site.yaml").write_text("data: {name: folder, params: {root: images}}\n")
     env = f"export PYTHONPATH={source} SSL_CERT_FILE={coordinator.keys / 'gateway/ca.pem'}"
-    assert coordinator.type(f"{env}; quorate version", "old").startswith("0.3.0")
-    ready(coordinator.keep_running(f"{env}; . ./old.env && quorate worker --site old --data site.yaml", "old"))
+    program = f"{sys.executable} -m quorate.orchestrator.cli"  # the installed command knows only today's folders
+    assert coordinator.type(f"{env}; {program} version", "old").startswith("0.3.0")
+    ready(coordinator.keep_running(f"{env}; . ./old.env && {program} worker --site old --data site.yaml", "old"))
     (coordinator.root / "coordinator/joint.yaml").write_text(EXPERIMENT)
     coordinator.type("quorate submit joint.yaml")
     coordinator.type("quorate watch joint")
