@@ -48,7 +48,7 @@ CHOICES = {
 WITHOUT_STUDY = {
     "logistic": ["Quorate's own method; [measured](photos.md)", ""],
     "clipped_logistic": ["[measured](photos-methods.md#differential-privacy)", ""],
-    "fedclip": ["tested only with [another backbone](photos-methods.md)", "abstract, authors' code"],
+    "fedclip": ["[reproduced](data-sets.md#the-papers-table-with-its-backbone) on PACS", "abstract, authors' code"],
     "promptfl": ["no study; [weak on photographs](photos-methods.md)", ""],
 }
 """The last two cells of methods that were measured elsewhere."""
