@@ -8,7 +8,6 @@ from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced
 from quorate.infra.sites.status import site_statuses
 from quorate.infra.terminal.formatting import listed
-from quorate.orchestrator.experiment.presets import is_narrow
 from quorate.orchestrator.monitoring.actions import actions, release_of
 from quorate.schemas._site_classes import SiteClasses, lone_class_warnings, overview, unknown_class
 from quorate.schemas.errors import ConfigError
@@ -56,7 +55,7 @@ def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
         ("reduced_decoding", "reduced_decoding" in params, (0, 11)),
         ("inspect_tower", "inspect_tower" in params, (0, 17)),
         ("logistic with several labels", experiment.is_logistic_on_labels, (0, 19)),
-        ("preset: narrow", is_narrow(experiment.method), (0, 23)),
+        ("preset: narrow", experiment.method.params.get("preset") == "narrow", (0, 23)),
     )
     return [key for key, is_set, since in needs if is_set and known < since]
 
