@@ -140,7 +140,7 @@ def after_a_run(coordinator: Coordinator) -> Coordinator:
     env = f"export PYTHONPATH={source} SSL_CERT_FILE={coordinator.keys / 'gateway/ca.pem'}"
     program = f"{sys.executable} -m quorate.orchestrator.cli"  # the installed command knows only today's folders
     assert coordinator.type(f"{env}; {program} version", "old").startswith("0.3.0")
-    ready(coordinator.keep_running(f"{env}; . ./old.env && {program} worker --site old --data site.yaml", "old"))
+    ready(coordinator.keep_running(f"{env}; . ./old.env && exec {program} worker --site old --data site.yaml", "old"))
     (coordinator.root / "coordinator/joint.yaml").write_text(EXPERIMENT)
     coordinator.type("quorate submit joint.yaml")
     coordinator.type("quorate watch joint")
