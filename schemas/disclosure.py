@@ -12,6 +12,7 @@ from pydantic import BaseModel
 
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
+from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import keeps_scores
 
 Model = TypeVar("Model", bound=BaseModel)
@@ -54,7 +55,7 @@ def _has_labels(experiment: ExperimentJson) -> bool:
 
 
 def _sends_moments(experiment: ExperimentJson) -> bool:
-    return experiment.get("method", {}).get("params", {}).get("preset") == "narrow" and not experiment.get("privacy")
+    return has_narrow_preset(experiment.get("method", {}).get("params", {})) and not experiment.get("privacy")
 
 
 def _is_unprotected(experiment: ExperimentJson) -> bool:

@@ -13,6 +13,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import IN_WORDS
+from quorate.schemas.presets import has_narrow_preset
 
 
 def for_its_method(experiment: Experiment, known: Collection[str]) -> Experiment:
@@ -37,7 +38,7 @@ def for_its_settings(experiment: Experiment) -> Experiment:
 
 def is_narrow(method: Choice) -> bool:
     """Whether a method has that preset. It may be a subclass of FedCLIP."""
-    return method.params.get("preset") == "narrow"
+    return has_narrow_preset(method.params)
 
 
 def _against_narrow(experiment: Experiment) -> str:

@@ -12,6 +12,7 @@ from quorate.orchestrator.monitoring.actions import actions, release_of
 from quorate.schemas._site_classes import SiteClasses, lone_class_warnings, overview, unknown_class
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.presets import has_narrow_preset
 
 _MAIN_LINES = 3
 """Lines on who has which classes, in the summary."""
@@ -55,7 +56,7 @@ def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
         ("reduced_decoding", "reduced_decoding" in params, (0, 11)),
         ("inspect_tower", "inspect_tower" in params, (0, 17)),
         ("logistic with several labels", experiment.is_logistic_on_labels, (0, 19)),
-        ("preset: narrow", experiment.method.params.get("preset") == "narrow", (0, 23)),
+        ("preset: narrow", has_narrow_preset(experiment.method.params), (0, 23)),
     )
     return [key for key, is_set, since in needs if is_set and known < since]
 

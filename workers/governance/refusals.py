@@ -18,6 +18,7 @@ from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.messages import Task
 from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.schemas.policy import Policy
+from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.validation_errors import shorten
 from quorate.workers.governance.ledger import Charges
@@ -47,7 +48,7 @@ def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refu
         yield Refused(f"this site's policy does not allow method {shorten(method)!r}", hint=_allowed(policy.methods))
     for backbone in _backbones(experiment):
         yield from of_backbone(policy, backbone)
-    if experiment.method.params.get("preset") == "narrow" and not policy.inner_blocks:
+    if has_narrow_preset(experiment.method.params) and not policy.inner_blocks:
         hint = "set method.params.preset: default and model.inner_blocks: false"
         yield Refused("this site's policy does not allow the means and deviations of preset narrow", hint=hint)
     if experiment.model.inner_blocks and not policy.inner_blocks:
