@@ -74,7 +74,8 @@ def row(case: Case, measured: Measured) -> list[str]:
 
 def duration(trial: Trial) -> str:
     before = "over " if trial.is_over else "" if trial.has_result else f"{trial.status} after "
-    return f"{before}{trial.seconds:.0f} s"
+    model = f", the model after {trial.model_seconds:.0f} s" if trial.model_seconds else ""
+    return f"{before}{trial.seconds:.0f} s{model}"
 
 
 def _cells(case: Case, trial: Trial) -> list[str]:

@@ -28,7 +28,7 @@ def measure(federation: Federation, case: Case, limit_s: float | None) -> Trial:
     with federation.ready_for(case):
         logs = {child.log: child.log.stat().st_size for child in federation.members.values()}
         with signals.slowed(federation.members[site], SLOWER_BY) if case.trouble == "slow" else nullcontext():
-            began = time.monotonic()
+            began, began_wall = time.monotonic(), time.time()
             run = federation.submit(case.name, case.method)
             watch = federation.watch(run)
             has_ended = _follow(federation, case, run, watch, began + limit_s)
@@ -42,7 +42,8 @@ def measure(federation: Federation, case: Case, limit_s: float | None) -> Trial:
         summary = federation.command("watch", run) if facts.get("status") == "finished" else ""
         return Trial(
             run=run, seconds=round(seconds, 1), is_over=not has_ended, load=round(load, 1),
-            naming=lines_naming(site, summary), flaws=_flaws(federation, case, run, logs), **facts,
+            naming=lines_naming(site, summary), flaws=_flaws(federation, case, run, logs),
+            model_seconds=_delivered_after(federation, run, began_wall), **facts,
         )  # fmt: skip
 
 
@@ -70,6 +71,13 @@ def _follow(federation: Federation, case: Case, run: str, watch: Child, until: f
             federation.kill(federation.troubled)
         time.sleep(POLL_S)
     return True
+
+
+def _delivered_after(federation: Federation, run: str, began_wall: float) -> float | None:
+    """The seconds until the loop announced the model. It does so only if the verdict is still missing."""
+    lines = spool.Spool(federation.folder / spool.FOLDER).job(run).events.read_bytes().splitlines()
+    walls = [event["wall"] for event in map(json.loads, filter(None, lines)) if event["event"] == "delivered"]
+    return round(walls[0] - began_wall, 1) if walls else None
 
 
 def _has_yet_to_die(federation: Federation, case: Case) -> bool:
