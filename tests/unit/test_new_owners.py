@@ -66,5 +66,5 @@ def test_init_mixes_only_where_that_was_measured(tmp_path, monkeypatch):
     def share(images="data", **options):
         return quorate.init(images, verbose=False, **options)["model"].get("zero_shot_for_visitors")
 
-    assert share() == share(method="fedclip") == 0.5
+    assert (share(), share(method="fedclip")) == (0.5, 0.75)
     assert share(backbone="tiny") is share(method="ridge") is share("tags.csv") is None

@@ -95,9 +95,9 @@ ENDINGS = {
     **dict.fromkeys(ONE_SHOT, "  versions: 2  # one is enough, and the second takes in late owners"),
 }
 _INNER_BLOCKS = "\n  inner_blocks: true  # also use texture from inside the image tower"
-MIXED = ("fedclip", "logistic")
-"""The methods with which the share of zero-shot was measured, on published backbones and with one class per image."""
-_ZERO_SHOT = "\n  zero_shot_for_visitors: 0.5  # the model for new owners is half zero-shot"
+MIXED = {"fedclip": 0.75, "logistic": 0.5}
+"""Zero-shot's share for each method with which it was measured, on published backbones with one class per image."""
+_ZERO_SHOT = "\n  zero_shot_for_visitors: {}  # zero-shot's share in the model for new owners"
 PERSONAL = """\
 evaluate:
   personal: true  # each owner adapts the joint model to its own images
@@ -332,7 +332,7 @@ def training_texts(
     return {
         "backbone": _backbone_text(backbone),
         "inner_blocks": _INNER_BLOCKS if has_inner_blocks else "",
-        "zero_shot": _ZERO_SHOT if is_mixed else "",
+        "zero_shot": _ZERO_SHOT.format(MIXED[method]) if is_mixed else "",
         "method": "\n".join(lines),
         "ending": ENDINGS.get(method, "  versions: 20") + (KEEPING_LATEST if averages_models(method) else ""),
         "evaluate": _evaluate_text(objective, images) if is_logistic and objective in EVALUATE else "",
