@@ -368,7 +368,7 @@ class Setting(Frozen):
         `use_all_labels: auto` is `true` for them, until the run decides otherwise.
         """
         experiment = experiment.with_all_labels(bool(experiment.use_all_labels))
-        rounds = experiment.rounds.model_copy(update={"tolerance": None, "min_updates": 0, "keep_latest": False})
+        rounds = experiment.rounds.for_workers()
         if experiment.method.name == "logistic":  # releases before 0.16 refuse any other value with it
             rounds = rounds.model_copy(update={"server_lr": 1.0})
         values = serialise(experiment.model_copy(update={"rounds": rounds})).items()

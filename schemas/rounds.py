@@ -60,6 +60,8 @@ class Rounds(Frozen):
     keep_latest: while a slow owner works, its latest model stays in the mean of every version. Late updates then count
     in full, and the default of `max_staleness` is 3. Runs with masks, privacy, `at_arrival` or `mix` ignore the key,
     and so do methods that do not simply average models.
+    grace_factor: extends the grace period by so many times the time that the quorum took, so that it suits short and
+    long tasks. An owner that has already missed a round gets only `grace_s`.
     """
 
     versions: int = Field(default=20, ge=0, le=99_999_999)
@@ -79,6 +81,7 @@ class Rounds(Frozen):
     tolerance: float | None = Field(default=None, ge=0, le=1, exclude_if=operator.not_)
     min_updates: int = Field(default=0, ge=0, le=1_000_000, exclude_if=operator.not_)
     keep_latest: bool = Field(default=False, exclude_if=operator.not_)
+    grace_factor: float = Field(default=0.0, ge=0, le=1000, exclude_if=operator.not_)
 
     @model_validator(mode="before")
     @classmethod
@@ -116,6 +119,14 @@ class Rounds(Frozen):
     def slow_task_s(self) -> float:
         """How long a task may take if its owner is known to be working on it."""
         return stretched(self.deadline_s) if self.waits_for_slow_sites else self.deadline_s
+
+    def grace_after(self, quorum_s: float) -> float:
+        """The grace period of a round whose quorum took so long."""
+        return self.grace_s + self.grace_factor * quorum_s
+
+    def for_workers(self) -> Self:
+        """Without the keys on how the run waits and ends. No worker needs them, and older ones do not know them."""
+        return self.model_copy(update={"tolerance": None, "min_updates": 0, "keep_latest": False, "grace_factor": 0.0})
 
     def working_s(self, images: int) -> float:
         """`slow_task_s` for a task that goes through so many images."""

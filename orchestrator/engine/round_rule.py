@@ -16,7 +16,7 @@ class Progress:
     opened_at: when this version opened, or was last retried. next_expiry: when the next task in flight expires.
     next_return: when the next absent client that could be asked comes back; infinity if there is none.
     clients_needed: how many more clients the aggregator needs, however many updates there are.
-    offline: those of the clients in flight whose sites are offline.
+    offline: those of the clients in flight whose sites are offline. overdue: the others that have missed a round.
     awaited_until: until when slow clients keep the round open (see `stragglers`); None if none does.
     """
 
@@ -29,6 +29,7 @@ class Progress:
     clients_needed: int = 0
     offline: int = 0
     awaited_until: float | None = None
+    overdue: int = 0
 
     @property
     def accepted(self) -> int:
@@ -69,12 +70,20 @@ def quorum_at(spec: Rounds, progress: Progress) -> float | None:
     return max(progress.opened_at, progress.accepted_at[enough - 1])
 
 
+def grace_end_at(spec: Rounds, progress: Progress, reached: float) -> float:
+    """When the grace period is over. reached: when the quorum was."""
+    if progress.in_flight <= progress.offline + progress.overdue:
+        return reached + spec.grace_s
+    return reached + spec.grace_after(reached - progress.opened_at)
+
+
 def decide(spec: Rounds, progress: Progress, now: float) -> Verdict:
     """What to do now: the first line of the table in docs/rounds.md that applies."""
     if progress.awaited_until is not None:
         return Wait(min(progress.awaited_until, progress.next_expiry))
     reached, all_answered = quorum_at(spec, progress), progress.in_flight <= progress.offline
-    deadline, grace_end = progress.opened_at + spec.deadline_s, inf if reached is None else reached + spec.grace_s
+    deadline = progress.opened_at + spec.deadline_s
+    grace_end = inf if reached is None else grace_end_at(spec, progress, reached)
     if reached is not None and (all_answered or spec.refill == "at_arrival" or now >= grace_end):
         return Close()
     if all_answered or now >= deadline:

@@ -172,7 +172,13 @@ class RunState(TaskState):
             next_expiry=self.open.next_due(),
             clients_needed=max(0, self.fewest_clients(group) - len({a.client for a in accepted})),
             offline=sum(len(task.clients) for task in offline if task.group == group),
+            overdue=self._overdue_clients(group) if self.spec.grace_factor else 0,
         )
+
+    def _overdue_clients(self, group: str) -> int:
+        """How many clients of online sites are in flight since an earlier round."""
+        online = (task for task in self.training_tasks() if task.group == group and task.site not in self.offline)
+        return sum(len(task.clients) for task in online if 0 < self.lag(task) <= self.spec.max_staleness)
 
     def judged(self) -> Validation:
         """The search for the best version, with all versions judged whose evaluation has ended."""

@@ -74,7 +74,7 @@ def slow_sites(state: RunState) -> set[str]:
     """Sites that still owe an update, or whose last one took a grace period longer than the median."""
     counted = state.commit.counted
     usual_s = median_low([accepted.seconds for accepted in counted] or [0.0])
-    slow = [accepted.client for accepted in counted if accepted.seconds > usual_s + state.spec.grace_s]
+    slow = [accepted.client for accepted in counted if accepted.seconds > usual_s + state.spec.grace_after(usual_s)]
     sites = (state.roster.sites[client] for client in (*slow, *state.training_clients()))
     return {site for site in sites if site}
 

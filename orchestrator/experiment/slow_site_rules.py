@@ -30,8 +30,8 @@ def about_slow_sites(
     """Return what a slow site does to a run that makes all its sites count; empty if there is nothing to say."""
     rounds = experiment.rounds
     if rounds.keep_latest and rounds.max_staleness:
-        versions = rounds.max_staleness + 1
-        return f"The others go on beside a slow site: it answers once in {versions} versions, and counts in all."
+        how_often = f"at least once in {rounds.max_staleness + 1} versions"
+        return f"The others go on beside a slow site: it answers {how_often}, and counts in all."
     if rounds.max_staleness or not (rounds.waits_for_slow_sites and method.traits.trains):
         return ""
     if reason := against_latest_models(experiment, method, aggregator, transforms):

@@ -4,8 +4,10 @@ from math import inf
 
 import pytest
 import torch
+import yaml
 
 from quorate.api.functions import read
+from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.infra import plugins
 from quorate.learning.method import Method, Update
 from quorate.learning.readout import Cosine
@@ -102,6 +104,27 @@ def test_a_run_beside_a_slow_site_takes_a_fraction_of_the_time(images, tmp_path)
     assert kept.virtual_seconds < 0.4 * waiting.virtual_seconds
 
 
+def from_init():
+    text, _ = joint_experiment("r", SITES, "tiny", masks=False, method="fedclip")
+    return yaml.safe_load(text)["rounds"] | {"versions": 8}
+
+
+@pytest.mark.parametrize("usual_s", [0.25, 10])
+def test_what_init_writes_goes_on_beside_a_slow_site_however_long_a_task_takes(sites, usual_s):
+    sites.seconds = {"east": usual_s, "north": usual_s, "south": 6 * usual_s}
+    outcome = sites.run(joint(from_init(), method=HALFWAY))
+    first, second = (e.facts for e in events(outcome.events, "closed")[:2])
+    assert first["grace_s"] == pytest.approx(0.1 + first["quorum_s"]) and first["without"] == ["south"]
+    assert second["grace_s"] == pytest.approx(0.1)  # south has missed a round
+    assert outcome.report.ledger["south"].accepted == 0 < outcome.report.ledger["south"].late
+
+
+@pytest.mark.parametrize("usual_s", [0.25, 10])
+def test_what_init_writes_waits_for_a_site_that_is_a_little_slower(sites, usual_s):
+    sites.seconds = {"east": usual_s, "north": usual_s, "south": 1.4 * usual_s}
+    assert sites.run(joint(from_init(), method=HALFWAY)).report.ledger["south"].accepted == 8
+
+
 @pytest.mark.slow
 def test_no_crash_loses_a_slow_sites_model(images, tmp_path, sweep):
     assert_sites_survive_crashes(lambda root: Federation(root, images, seconds=dict(SLOW)), joint(), tmp_path, sweep)
@@ -109,7 +132,7 @@ def test_no_crash_loses_a_slow_sites_model(images, tmp_path, sweep):
 
 def test_older_sites_do_not_get_the_key():
     old = joint({"versions": 8, "min_updates": 1, "max_staleness": 3, "staleness": "constant"})
-    assert canonical(Setting(experiment=joint())) == canonical(Setting(experiment=old))
+    assert canonical(Setting(experiment=joint(ROUNDS | {"grace_factor": 1}))) == canonical(Setting(experiment=old))
 
 
 def said(experiment):

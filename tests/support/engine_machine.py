@@ -63,6 +63,7 @@ def rounds(draw: st.DrawFn) -> dict[str, Any]:
         "clients_per_task": draw(st.sampled_from([1, 1, 2, 3])),
         "min_updates": draw(st.sampled_from([0, 0, 1, 3])),
         "keep_latest": draw(st.sampled_from([False, False, False, True])),
+        "grace_factor": draw(st.sampled_from([0, 0, 1])),
     }  # fmt: skip
 
 

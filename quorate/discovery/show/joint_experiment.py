@@ -29,6 +29,9 @@ PER_IMAGE = ("logistic", "clipped_logistic")
 """The methods that allow privacy per image."""
 PRIVACY = "\n# privacy: {epsilon: 3, unit: image}  # limits what the sums show of one image, at a cost in accuracy"
 EACH_COUNTS = "\n  min_updates: 1  # wait for a slow site"
+SHORT_GRACE = """
+  grace_s: 0.1  # after the quorum, a round waits so many seconds for the last sites,
+  grace_factor: 1  # and as long again as the quorum took"""
 
 TOO_LARGE = "with {} classes, masked updates would be too large for the key holder"
 FEWER_CANDIDATES = ("{priors: [0.5]}", "{priors: [0.5], penalties: [0.03], whitened_penalties: []}")
@@ -44,7 +47,7 @@ model:
 {method}
 secure_aggregation: {masks}  # with masks the coordinator sees only sums over several sites{privacy}
 rounds:  # each round asks all sites, and quorum and floor follow their number
-{ending}{min_updates}
+{ending}{waiting}
 {evaluate}"""
 
 
@@ -67,7 +70,7 @@ def joint_experiment(
         "sites": json.dumps(list(sites)),
         "masks": json.dumps(masks),
         "privacy": PRIVACY if method in PER_IMAGE and objective == "single_label" else "",
-        "min_updates": "" if method == "logistic" or new_experiment.averages_models(method) else EACH_COUNTS,
+        "waiting": _waiting_text(method),
         **new_experiment.training_texts(method, backbone or SIGLIP, classes, objective=objective, owners=len(sites)),
     }
     for text in _ever_smaller(parts, classes):
@@ -75,6 +78,12 @@ def joint_experiment(
         if not (masks and method == "logistic") or _fits_key_holder(experiment, classes):
             return text, experiment
     raise ConfigError(TOO_LARGE.format(f"{classes:,}"), hint="let it serve a port with `quorate key-holder serve`")
+
+
+def _waiting_text(method: str) -> str:
+    if method == "logistic":
+        return ""
+    return SHORT_GRACE if new_experiment.averages_models(method) else EACH_COUNTS
 
 
 def _ever_smaller(parts: dict[str, str], classes: int) -> Iterator[str]:
