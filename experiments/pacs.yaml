@@ -1,7 +1,7 @@
 # PACS as in the FedCLIP paper: three domains train, one is held out and only evaluated; all its settings are the paper's.
 # The archive's folder goes to data/PACS, or: --set data.params.root=/where/it/is. Then `quorate check experiments/pacs.yaml`.
-# Generalisation: `sketch` in the result's line "Validation chose version N", because the paper reports that version and not
-# the last; the other folds by --set 'data.hold_out=[photo]' and so on. Personalisation: each
+# Generalisation: `sketch` in the result's line "Version N did best on the validation images", because the paper reports that
+# version and not the last; the other folds by --set 'data.hold_out=[photo]' and so on. Personalisation: each
 # owner's accuracy on its own 20 %, in the same run; with all four domains by --set 'data.hold_out=[]'.
 name: pacs
 seed: 0

@@ -30,7 +30,7 @@ from quorate.orchestrator.storage.cleanup import sweep
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits, put_once
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
 from quorate.orchestrator.storage.migration import migrated
-from quorate.orchestrator.storage.outages import TRANSIENT, Backoff, with_retries
+from quorate.orchestrator.storage.outages import TRANSIENT, Backoff, OutageLog, with_retries
 from quorate.orchestrator.storage.run_folder import Outcome, Version
 from quorate.orchestrator.storage.waiting import save_waiting
 from quorate.schemas.base import canonical
@@ -80,16 +80,18 @@ def execute(
     backoff, broadcast = Backoff(lease, patience_s), Broadcast(watch, partial(save_waiting, runtime.state, run))
     stream = CheckedStore(runtime.stream, lease.touch, "append", "trim", "delete")
     owned = replace(runtime, blobs=LeasedBlobs(runtime.blobs, lease), stream=stream)
+    outages = OutageLog()
     try:
         while True:
             try:
                 lease.acquire(wait_s=wait_s)
                 wait_s = 0.0
-                return _run(plan, owned, lease, broadcast, reopen=reopen)
+                return _run(plan, owned, lease, broadcast, outages, reopen=reopen)
             except TRANSIENT as e:
                 now = runtime.bus.clock.now()
                 facts = {"reason": e.message}
                 broadcast.watch(Event(event="away", at=now, wall=time.time(), version=lease.version, facts=facts))
+                outages.note(e)
                 backoff.wait(e)
                 runtime.bus.clock.restart()
     finally:
@@ -97,7 +99,9 @@ def execute(
             lease.release()
 
 
-def _run(plan: Plan, runtime: Runtime, lease: Lease, broadcast: Broadcast, *, reopen: bool) -> Outcome:
+def _run(
+    plan: Plan, runtime: Runtime, lease: Lease, broadcast: Broadcast, outages: OutageLog, *, reopen: bool
+) -> Outcome:
     commits = Commits(lease.run, runtime.blobs)
     plan = replace(plan, experiment=continued(plan.experiment, runtime, lease.run))
     store_experiment(plan.experiment, runtime, lease.run)
@@ -106,7 +110,7 @@ def _run(plan: Plan, runtime: Runtime, lease: Lease, broadcast: Broadcast, *, re
     if commits.final() is None:
         require_write_once(runtime, lease.run)
         broadcast.catch_up(_events_so_far(commits))
-        _run_to_end(plan, runtime, commits, lease, broadcast.watch, reopened=reopen)
+        _run_to_end(plan, runtime, commits, lease, broadcast.watch, outages=outages, reopened=reopen)
     _clean(commits, runtime)
     found = outcome(commits)
     runtime.state.forget(lease.run)  # last of all, because long reads renew the lease, which stores a value
@@ -233,8 +237,9 @@ def _best(commits: Commits) -> Version | None:
 
 
 def _run_to_end(
-    plan: Plan, runtime: Runtime, commits: Commits, lease: Lease, watch: Callable[[Event], None], *, reopened: bool
-) -> None:
+    plan: Plan, runtime: Runtime, commits: Commits, lease: Lease, watch: Callable[[Event], None], *,
+    outages: OutageLog, reopened: bool,
+) -> None:  # fmt: skip
     """Start the run or go on with it until it ends, and record how it has ended."""
     start = Startup(plan, runtime, commits, lease, watch)
     journal, reason, code, loop = start.journal, "", "", None
@@ -248,6 +253,7 @@ def _run_to_end(
         loop.load(extended, invite_again=last is not None and (reopened or extended is not commit))
         if extended is not commit:
             journal.record("extended", commit.at, commit.version, **_grown(plan.experiment))
+        outages.record(journal, commit)
         loop.run_to_end()
         reason = loop.state.stopped
     except RunFailed as e:

@@ -221,12 +221,13 @@ EARLY = "early"
 class DeliveredEvent(Facts):
     """The last version has its scores and can be used, and the verdict follows. The journal does not keep this event.
 
-    mean, worst: over the owners; None if they keep their scores or have no test images.
+    mean, worst: over the owners; None if they keep their scores or have no test images. left_out: whom they lack.
     """
 
     measure: str = "accuracy"
     mean: float | None = None
     worst: float | None = None
+    left_out: tuple[str, ...] = ()
 
 
 class UnevaluatedEvent(Problem):
@@ -308,6 +309,16 @@ class NotedEvent(Facts):
 
 class AwayEvent(Problem):
     """A store does not answer. The journal does not keep this event."""
+
+
+class RecoveredEvent(Facts):
+    """The loop goes on from this version, after a store has not answered for so many seconds.
+
+    store: `redis`, or `objects` for the object store.
+    """
+
+    store: str = ""
+    seconds: float = 0.0
 
 
 class Trouble(Facts):

@@ -92,4 +92,5 @@ class Delivery:
         measure, evaluations = measured(Evaluations([*owners, *events]), version)
         scores = evaluations.at(version).clients.values()
         facts = {"measure": measure, "mean": mean(scores), "worst": min(scores, default=None)}
-        return Event(event="delivered", at=now, wall=time.time(), version=version, facts=facts)
+        lacking = {"left_out": names} if (names := evaluations.left_out(version)) else {}
+        return Event(event="delivered", at=now, wall=time.time(), version=version, facts=facts | lacking)

@@ -16,14 +16,13 @@ from rich.text import Text
 
 from quorate.data.encoding.encoding_progress import REPORT_EVERY_S, EncodingRate, Step
 from quorate.infra import activity
-from quorate.infra.terminal.formatting import counted, duration, percent, plain, print_lines
+from quorate.infra.terminal.formatting import counted, duration, plain, print_lines
 from quorate.infra.terminal.status_line import LiveDisplay
 from quorate.orchestrator.monitoring.encoding_line import TASK, EncodingLine
+from quorate.orchestrator.monitoring.score_lines import ScoreLines
 from quorate.schemas import events
 from quorate.schemas._site_classes import overview
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.from_events.evaluations import Evaluations, mean
-from quorate.schemas.from_events.measure import measured
 from quorate.schemas.from_events.short_names import short_names, shortened
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.messages import ALL, OVERDUE, Split
@@ -61,11 +60,6 @@ def backbone_name(experiment: Experiment) -> str:
     return repo or f"{backbone.name} {backbone.params.get('model') or ''}".strip()
 
 
-def _mean_and_worst(evaluations: Evaluations, version: int) -> str:
-    known = evaluations.at(version).clients.values()
-    return f"mean {percent(mean(known))}, worst {percent(min(known))}" if known else "not yet known"
-
-
 class ProgressDisplay(LiveDisplay):
     """The progress of one run. Call `watch` with every event. verbose: print a line for every version and problem."""
 
@@ -74,7 +68,7 @@ class ProgressDisplay(LiveDisplay):
     ) -> None:
         self.experiment, self.run, self.versions, self.verbose = experiment, run, versions, verbose
         self.totals, self.arrived, self.spent = Totals(), 0, ""
-        self.shown_accuracies, self.routine = set[int](), set(ROUTINE)
+        self.scores, self.routine = ScoreLines(self.totals.evaluations), set(ROUTINE)
         self.shown_reasons: dict[str, set[str]] = defaultdict(set)
         self.excuses: dict[str, str] = {}  # what sites last gave as their reason not to work
         self.at, self.is_store_away = 0.0, False
@@ -159,7 +153,8 @@ class ProgressDisplay(LiveDisplay):
             case events.ClosedEvent():
                 self._closed(facts)
             case events.EvaluatedEvent():
-                self._evaluated(event.version)
+                for line in self.scores.complete(event.version):
+                    self._tell(f"{self._label(event.version)} {line}")
             case events.DeliveredEvent():
                 self._delivered(event.version, facts)
             case events.RejectedEvent() | events.LostEvent() | events.UnevaluatedEvent() | events.ResentEvent():
@@ -261,6 +256,8 @@ class ProgressDisplay(LiveDisplay):
         self.arrived, self.spent = 0, f"  epsilon {facts.privacy.rounded:g}" if facts.privacy else ""
         is_due = not self.version % ceil(max(self.versions, 1) / STEPS) or time.monotonic() > self.printed_at + STEP_S
         self.restart_silence()  # a run that makes versions needs no reminder
+        for version, scores in self.scores.overdue(self.version):
+            self._tell(f"{self._label(version)} {scores}")
         if self.verbose:
             group = "" if facts.group == ALL else f" of {facts.group}"
             without = f"  without {self._names(facts.without)}" if facts.without else ""
@@ -277,25 +274,10 @@ class ProgressDisplay(LiveDisplay):
         for warning in self.totals.final_warnings():
             self._tell(f"warning: {warning}")
 
-    def _evaluated(self, version: int) -> None:
-        """Print the score of a version once all owners with test images have evaluated it."""
-        evaluations = self.totals.evaluations
-        accuracies = evaluations.accuracies[version]
-        tested = {client for client, split in evaluations.clients.items() if Split.model_validate(split).tested}
-        if version in self.shown_accuracies or not tested or any(accuracies.get(client) is None for client in tested):
-            return
-        # Version 0 is a new adapter, which may be a little less accurate than CLIP without it.
-        measure, shown = measured(evaluations, version)
-        zero_shot = [a for client, a in shown.zero_shot.items() if client in tested]
-        compared = f"; zero-shot {percent(mean(zero_shot))}" if zero_shot and not self.shown_accuracies else ""
-        self.shown_accuracies.add(version)
-        self._tell(f"{self._label(version)} {measure} {_mean_and_worst(shown, version)}{compared}")
-
     def _delivered(self, version: int, facts: events.DeliveredEvent) -> None:
         label = self._label(version)
-        if facts.mean is not None and version not in self.shown_accuracies:
-            self.shown_accuracies.add(version)
-            self._tell(f"{label} {facts.measure} mean {percent(facts.mean)}, worst {percent(facts.worst)}")
+        for line in self.scores.delivered(version, facts):
+            self._tell(f"{label} {line}")
         self._tell(f"{label} ready to use as {self.run}@{version}, while the owners fit their own models to compare")
 
     def _problem(self, event: Event, facts: events.Problem) -> None:
@@ -390,9 +372,7 @@ class ProgressDisplay(LiveDisplay):
         for name, done, wanted in (("versions", self.version, self.versions), ("updates", self.arrived, quorum)):
             bars.add_row(name, ProgressBar(wanted or 1, min(done, wanted), width=40), f"{done}/{wanted}")
         passed = 0.0 if self.totals.started.virtual else time.monotonic() - self.last_event  # also between events
-        version = max(self.totals.evaluations.accuracies, default=0)
-        measure, shown = measured(self.totals.evaluations, version)
-        status = self._activity() or f"{measure} of version {version}: {_mean_and_worst(shown, version)}"
+        status = self._activity() or self.scores.status()
         warnings = [line for line in self.passing[:-_MOST_PASSING] if line.startswith("warning: ")]
         above = [*warnings[:SHOWN_REPEATS], *self.passing[-_MOST_PASSING:]] or [f"run {self.run}"]
         below = filter(None, ((self._counts() + self._used(passed)).strip(), self._shown(status)))

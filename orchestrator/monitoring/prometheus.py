@@ -27,6 +27,7 @@ from quorate.schemas.errors import SettingsError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.evaluations import Evaluation
 from quorate.schemas.from_events.totals import Totals
+from quorate.schemas.from_events.version_scores import ScoreFeed, newest_scores
 from quorate.schemas.messages import OVERDUE
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_scores import macro
@@ -95,6 +96,7 @@ GAUGES = {
     "privacy_epsilon": "The epsilon that is spent so far, with differential privacy.",
     "privacy_epsilon_limit": "The epsilon that the run may spend.",
     "evaluated_version": "The version to which the accuracies belong.",
+    "unscored_clients": "Owners that are missing from the accuracies. Means of different owners cannot be compared.",
     "last_commit_timestamp_seconds": "When the last version was committed, Unix seconds.",
 }
 LABELS = {
@@ -132,7 +134,7 @@ class Metrics:
         self.admitted: dict[tuple[str, str], int] = {}
         self.version: int | None = None
         self.closed: events.ClosedEvent | None = None
-        self.is_store_away = False
+        self.is_store_away, self.scores = False, ScoreFeed(self.totals.evaluations)
         rounds = experiment.rounds
         self._set("versions_wanted", versions)
         self._set("quorum", rounds.quorum)
@@ -164,7 +166,9 @@ class Metrics:
                 self.troubles = facts.troubles
             case events.IgnoredEvent():
                 self._add("messages_ignored", reason=facts.reason)
-        if self.totals.evaluation:
+        if newest := self.scores.after(event, is_complete=bool(self.totals.evaluation)):
+            self._evaluated(self.totals.evaluations.at(newest.version))
+        elif self.totals.evaluation and not newest_scores(self.totals.evaluations):  # no training owner tells its own
             self._evaluated(self.totals.evaluation)
         self._set("in_flight", len(self.in_flight))
         self._set("waiting_updates", len(self.admitted))
@@ -230,6 +234,9 @@ class Metrics:
     def _evaluated(self, evaluation: Evaluation) -> None:
         self.totals.evaluations.forget_before(evaluation.version)
         self._set("evaluated_version", evaluation.version)
+        self._set("unscored_clients", len(self.totals.evaluations.left_out(evaluation.version)))
+        for name in ("domain_accuracy_ratio", "client_accuracy_ratio", "class_score_ratio", "confusion_images"):
+            self.gauges[name].clear()  # or values of earlier versions would stay where this one has none
         if evaluation.clients:
             self._set("accuracy_mean_ratio", fmean(evaluation.clients.values()))
             self._set("accuracy_worst_ratio", min(evaluation.clients.values()))
@@ -243,8 +250,6 @@ class Metrics:
     def _scores(self, version: int) -> None:
         evaluations = self.totals.evaluations
         classes = evaluations.class_scores(version)
-        for name in ("class_score_ratio", "confusion_images"):
-            self.gauges[name].clear()  # or values of earlier versions would stay where this one has none
         self._set("accuracy_validation_ratio", evaluations.validation(version))
         for score, value in evaluations.scores(version).retrieval or ():
             self._set("score_ratio", value, score)

@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from quorate.infra.terminal.formatting import counted, listed
+from quorate.orchestrator.outcome import pace
 from quorate.orchestrator.outcome.reviews import with_review
 from quorate.orchestrator.storage.journal import read_ends, read_journal
 from quorate.orchestrator.storage.run_folder import REPORT, read_report
@@ -85,14 +86,17 @@ def find(events: Iterable[Event], evaluations: Evaluations, version: int) -> tup
 
 
 def saved_report(folder: Path) -> Report:
-    """The report in a run's folder, with `missing` and `review` even for earlier releases. Raises ConfigError."""
+    """The report in a run's folder, with `missing`, `pace` and `review` even for old releases. Raises ConfigError."""
     report = with_review(read_report(folder / REPORT), folder)
     with suppress(ConfigError):  # the report stands without its journal
         has_sites = kinds.first(read_ends(folder), kinds.StartedEvent).experiment.get("sites")
         has_unheard = any(not (entry.accepted or entry.late) for entry in report.ledger.values())
-        if not report.missing and (has_sites or has_unheard or None in report.accuracy.final.values()):
-            events = read_journal(folder)  # slow, so only where somebody may be missing
-            return report.model_copy(update={"missing": find(events, Evaluations(events), report.version)})
+        may_lack_owners = has_sites or has_unheard or None in report.accuracy.final.values()
+        if (may_lack_owners and not report.missing) or (has_sites and not report.pace):
+            events = read_journal(folder)  # slow, so only where somebody may be missing or slow
+            known = Evaluations(events)
+            missing = report.missing or find(events, known, report.version)
+            return report.model_copy(update={"missing": missing, "pace": report.pace or pace.find(events, known)})
     return report
 
 

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from quorate.orchestrator.outcome import absences, new_owners
+from quorate.orchestrator.outcome import absences, new_owners, pace
 from quorate.orchestrator.outcome._trust import trust_at
 from quorate.orchestrator.outcome.ranking import ranking_at
 from quorate.orchestrator.outcome.reviews import review_at
@@ -142,6 +142,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         objective=started.experiment.get("objective", "single_label"),
         **scores_at(totals.evaluations, totals.version),
         missing=absences.find(events, totals.evaluations, totals.version),
+        pace=pace.find(events, totals.evaluations),
         seconds=max(0.0, events[-1].wall - events[0].wall),
         virtual_seconds=events[-1].at - totals.started_at if started.virtual else None,
         best=_best(finished.best, totals.evaluations) if finished.best else None,

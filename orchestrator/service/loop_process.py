@@ -20,7 +20,8 @@ from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConfigError, DataError, QuorateError, SettingsError
 from quorate.schemas.events import DeliveredEvent, WaitingEvent, first
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.from_events.evaluations import Evaluations, mean
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.version_scores import ScoreFeed
 from quorate.schemas.run_records import Event
 from quorate.schemas.validation_errors import parse
 
@@ -38,6 +39,7 @@ class Feed:
 
     def __init__(self, job: Job, file: BinaryIO, plan: "Plan") -> None:
         self.job, self.file, self.evaluations = job, file, Evaluations()
+        self.scores = ScoreFeed(self.evaluations)
         now = {"experiment": plan.experiment, "versions": plan.versions, "waiting": None, "troubles": {}}
         before = job.progress()
         self.progress = before.model_copy(update=now) if before else Progress.model_validate(now)
@@ -48,7 +50,7 @@ class Feed:
         """Take in the next event."""
         if event.event != "waiting":
             self.file.write(canonical(event) + b"\n")
-        self.progress = self.progress.model_copy(update=self._changes(event))
+        self.progress = self.progress.model_copy(update=self._scores(event) | self._changes(event))
         if self.progress != self.written and event.event != "away":  # the store may yet refuse the experiment
             self.job.set_progress(self.progress)
             self.written = self.progress
@@ -60,12 +62,16 @@ class Feed:
             return {"version": event.version, "last": event.wall, "waiting": None, "is_delivered": False}
         if event.event == "delivered":
             facts = first([event], DeliveredEvent)
-            scores = facts.model_dump(include={"mean", "worst"}) if facts.measure == "accuracy" else {}
+            scores = {**dict(facts), "scored_version": event.version} if facts.mean is not None else {}
             return {"is_delivered": True, **scores}
-        if (evaluation := self.evaluations.add(event)) and (known := evaluation.clients.values()):
-            self.evaluations.forget_before(evaluation.version)
-            return {"mean": mean(known), "worst": min(known)}
         return {}
+
+    def _scores(self, event: Event) -> dict[str, object]:
+        found = self.scores.after(event, is_complete=bool(self.evaluations.add(event)))
+        if found is None or found.version < (self.progress.scored_version or 0):
+            return {}
+        whose = {"measure": found.measure, "scored_version": found.version, "left_out": found.left_out}
+        return {"mean": found.mean, "worst": found.worst, **whose}
 
 
 def run(job: Job) -> int:

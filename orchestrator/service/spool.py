@@ -31,6 +31,7 @@ from quorate.schemas.base import Frozen, canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.measure import Measure
 from quorate.schemas.run_records import Event
 
 FOLDER = Path(".quorate/service")
@@ -56,7 +57,7 @@ class Submission(Frozen):
 class Progress(Frozen):
     """How far a run is. last: Unix seconds of its last version. waiting: the event that says for whom it waits.
 
-    mean, worst: the accuracies of the clients at the last version that was evaluated.
+    mean, worst: the newest scores of the clients, in `measure`. They are of `scored_version`, and lack `left_out`.
     troubles: of the last `waiting` event; a new version does not end them.
     is_delivered: the version is the last one and can be used, and the verdict follows.
     """
@@ -67,6 +68,9 @@ class Progress(Frozen):
     last: float | None = None
     mean: float | None = None
     worst: float | None = None
+    measure: Measure = "accuracy"
+    scored_version: int | None = None
+    left_out: tuple[str, ...] = ()
     waiting: Event | None = None
     troubles: dict[str, Trouble] = {}
     is_delivered: bool = Field(default=False, exclude_if=lambda is_delivered: not is_delivered)

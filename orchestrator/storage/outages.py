@@ -2,6 +2,7 @@
 
 import functools
 import time
+from collections import defaultdict
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -10,9 +11,11 @@ import structlog
 
 from quorate.infra.object_store.blobs import BlobStore
 from quorate.orchestrator.storage import keys
+from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.errors import BlobUnavailable, BusError, QuorateError, StoreUnavailable
 from quorate.schemas.messages import TaskFailure
+from quorate.schemas.run_records import Commit
 
 TRANSIENT = (BlobUnavailable, StoreUnavailable, BusError)
 """Errors after which a loop may go on, because a server does not answer. Any other error of a store ends the loop."""
@@ -58,6 +61,37 @@ def with_retries(call: Callable[[], T], limit_s: float) -> T:
                 announced = True
             time.sleep(wait_s)
             wait_s = min(2 * wait_s, LONGEST_S)
+
+
+class OutageLog:
+    """Keeps for how long each store was away, until a commit has that in its journal.
+
+    waited: seconds by store since the loop last went on. unsaved: what was recorded at `version`, whose events the loop
+    drops if it has to load that version again.
+    """
+
+    def __init__(self) -> None:
+        self.waited, self.unsaved = defaultdict[str, float](float), defaultdict[str, float](float)
+        self.away, self.since, self.version = "", 0.0, -1
+
+    def note(self, error: QuorateError | None) -> None:
+        """Note which store does not answer from now on, or with None that all do."""
+        now = time.monotonic()
+        if self.away:
+            self.waited[self.away] += now - self.since
+        self.away = "" if error is None else "objects" if isinstance(error, BlobUnavailable) else "redis"
+        self.since = now
+
+    def record(self, journal: Journal, commit: Commit) -> None:
+        """Record the outages in the journal of a loop that has just loaded a commit."""
+        self.note(None)
+        if commit.version != self.version:
+            self.version = commit.version
+            self.unsaved.clear()
+        for store in list(self.waited):
+            self.unsaved[store] += self.waited.pop(store)
+        for store, seconds in self.unsaved.items():
+            journal.record("recovered", commit.at, commit.version, store=store, seconds=round(seconds, 1))
 
 
 class Backoff:

@@ -95,7 +95,8 @@ def _print_run(catalog: RunCatalog, run: RunTimeline, *, verbose: bool) -> None:
         plain_text.print_summary(run.report, FOLDER / run.run, console, started=started)
         return
     answer = short_report.opening(run.report, run.method) if run.report else None
-    said = answer or short_report.so_far(run, *catalog.scores(run), is_ready=catalog.is_delivered(run))
+    scores = (run.scores[-1].mean, run.scores[-1].worst, run.scores[-1].measure) if run.scores else (None, None)
+    said = answer or short_report.so_far(run, *scores, is_ready=catalog.is_delivered(run))
     formatting.print_lines(console, "\n".join(said), wrap=True)
     if verbose:
         console.print()

@@ -7,8 +7,8 @@ them, write a function that returns a `Section`, and name it in `sections`.
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
-from quorate.infra.terminal.formatting import listed
-from quorate.orchestrator.outcome import _sentences, _trust, absences, reviews, untested
+from quorate.infra.terminal.formatting import duration, listed
+from quorate.orchestrator.outcome import _sentences, _trust, absences, pace, reviews, untested
 from quorate.reports import _doubt, _labels, _tables
 from quorate.reports._tables import Rows
 from quorate.schemas.from_events.measure import measure_of
@@ -54,8 +54,8 @@ CROSS_VALIDATION = (
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
-    makers = (_review, _missing, _untested, _folds, _distrust, _failures, _each_label, _joining, _earlier, _reliability)
-    made = (make(report, room) for make in makers)
+    of_scores = (_review, _missing, _untested, _folds, _distrust, _failures, _each_label, _joining, _earlier)
+    made = (make(report, room) for make in (*of_scores, _reliability, _pace))
     return [section for section in made if section.sentences or section.table or section.details]
 
 
@@ -91,6 +91,16 @@ def _untested(report: Report, room: Room) -> Section:
 
 def _missing(report: Report, room: Room) -> Section:
     return Section("missing", "Who was missing", list(absences.sentences(report.missing, report.warnings)))
+
+
+def _pace(report: Report, room: Room) -> Section:
+    head = ("site", "usual time per task", "rounds held up", "time lost")
+    rows = [
+        (p.name, pace.task_time(p.task_s), f"{len(p.held_up):,} of {p.rounds:,}", duration(p.held_up_s))
+        for p in report.pace[: room.rows]
+    ]
+    details = [Rows("time per task, and rounds held up", head, rows, by="site")] if rows else []
+    return Section("pace", "Who held the run up", list(pace.sentences(report.pace)), details=details)
 
 
 def _folds(report: Report, room: Room) -> Section:

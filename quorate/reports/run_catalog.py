@@ -6,9 +6,8 @@ Never imports torch.
 import contextlib
 import json
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from functools import cached_property
-from itertools import chain
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -41,13 +40,13 @@ from quorate.schemas.errors import (
     SettingsError,
     StoreError,
 )
-from quorate.schemas.from_events.evaluations import mean
+from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
 from quorate.schemas.from_events.short_names import short_names_in
 from quorate.schemas.from_events.timeline import RunOwner, RunTimeline, TimelineRound
+from quorate.schemas.from_events.version_scores import VersionScores, newest_scores, scores_of
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event
-from quorate.schemas.scores.ranking import AUC
 from quorate.schemas.validation_errors import error_text
 
 SEARCHED = 50
@@ -62,7 +61,7 @@ class RunCatalog:
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self.problem = ""
-        self._journals = JournalReader()
+        self._journals, self._builder, self._built = JournalReader(), TimelineBuilder(), 0
 
     @cached_property
     def blobs(self) -> BlobStore:
@@ -120,10 +119,17 @@ class RunCatalog:
         if run.report:
             scores = owner_scores(run.report)
             return scores.mean, scores.worst, measure_of(run.report)
-        latest = _latest_scores(Commits(run.run, self.blobs))
-        aucs = [facts[AUC] for facts in latest if AUC in facts]
-        known = aucs or [facts["accuracy"] for facts in latest]
-        return mean(known), min(known, default=None), "AUC" if aucs else "accuracy"
+        latest = self.latest_scores(run)
+        return (latest.mean, latest.worst, latest.measure) if latest else (None, None, "accuracy")
+
+    def latest_scores(self, run: RunTimeline) -> VersionScores | None:
+        """The newest scores of a run in the store, also if they lack some owners."""
+        commits = Commits(run.run, self.blobs)
+        if (last := commits.last()) is None:
+            return None
+        known = Evaluations([*commits.beginning(), *_newest_events(commits, last)])
+        known.clients |= {name: split.model_dump() for d in last.descriptions for name, split in d.clients.items()}
+        return newest_scores(known)
 
     def is_delivered(self, run: RunTimeline) -> bool:
         """Whether a run without a report has its last version and the scores, and lacks only the verdict."""
@@ -171,9 +177,18 @@ class RunCatalog:
     def _committed(self, commits: Commits) -> tuple[Commit | None, TimelineBuilder]:
         """The last commit and the rounds up to it. A running loop may commit in between: then read again."""
         while True:
-            last, builder = commits.last(), TimelineBuilder(self._journals.journal(commits))
+            last, builder = commits.last(), self._build(self._journals.journal(commits))
             if last is None or last.version == max(builder.closed, default=0):
                 return last, builder
+
+    def _build(self, events: list[Event]) -> TimelineBuilder:
+        """The rounds of these events. The live page asks again and again, so only the new ones are sorted in."""
+        if not (0 < self._built <= len(events) and events[self._built - 1] is self._builder.last):
+            self._builder, self._built = TimelineBuilder(), 0
+        for event in events[self._built :]:
+            self._builder.add(event)
+        self._built = len(events)
+        return self._builder
 
     def _last_version(self, name: str) -> int:
         """The version with which the run should end, or 0 if the experiment cannot be read."""
@@ -216,19 +231,16 @@ class RunCatalog:
             return None
 
 
-def _latest_scores(commits: Commits) -> list[Mapping[str, Any]]:
-    """What the clients have reported of the latest version that all have evaluated, or as many as any."""
-    last, found = commits.last(), dict[int, dict[str | None, Mapping[str, Any]]]()
-    tested = {c for d in last.descriptions for c, split in d.clients.items() if split.tested} if last else set()
-    newest_first = list(commits.blobs.keys(keys.versions(commits.run)))[: -SEARCHED - 1 : -1]
-    journals = (commits.events(commits.journal_of(key)) for key in newest_first)
-    for events in chain([commits.early_events(last.version)] if last else [], journals):
-        for event in events:
-            if event.event == "evaluated" and event.client in tested and "accuracy" in event.facts:
-                found.setdefault(event.version, {})[event.client] = event.facts
-        if any(len(accuracies) == len(tested) for accuracies in found.values()):
+def _newest_events(commits: Commits, last: Commit) -> list[Event]:
+    """The evaluations in the last commits, back to the newest version that has scores."""
+    final = commits.final()
+    events = commits.events(final.journal) if final else commits.early_events(last.version)
+    found = [event for event in events if event.event == "evaluated"]
+    for key in list(commits.blobs.keys(keys.versions(commits.run)))[: -SEARCHED - 1 : -1]:
+        if any("accuracy" in event.facts and event.version >= keys.commit_version(key) for event in found):
             break
-    return list(found[max(found, key=lambda version: (len(found[version]), version))].values()) if found else []
+        found = [event for event in commits.events(commits.journal_of(key)) if event.event == "evaluated"] + found
+    return found
 
 
 def saved_timeline(folder: Path) -> RunTimeline:
@@ -243,6 +255,7 @@ def _timeline(
     experiment, end, known = builder.start.experiment, report or builder.end, builder.evaluations
     try:
         rounds, opened = builder.rounds(), open or builder.failed_round()
+        paces, scores = builder.pacing.paces(), [scores_of(known, version) for version in sorted(known.accuracies)]
     except ValidationError as e:
         message = f"the journal of {name} is inconsistent: {error_text(e, TimelineRound)}"
         raise ConfigError(message, hint=f"quorate audit {name}") from None
@@ -262,5 +275,8 @@ def _timeline(
         report=report,
         participants={owner: known.site_of(owner) for owner in known.clients},
         silent=tuple(sorted(known.silent_sites())),
+        scores=tuple(filter(None, scores)),
+        pace=paces,
+        incidents=tuple(builder.incidents.lines(paces)),
         **{"versions": builder.versions or experiment.get("rounds", {}).get("versions", version), **more},
     )

@@ -100,10 +100,16 @@ def so_far(
     said = [f"Result: {result}. Run {run.run} {state} at version {run.version} of {run.versions}."]
     said += [f"reason: {run.reason}"] if run.reason else []
     if mean is not None:
-        said.append(f"The latest {measure} is {percent(mean)}, and {percent(worst)} at the weakest owner.")
+        whose = "".join(f" in {scored_version(of.version)}{not_counting(of.left_out)}" for of in run.scores[-1:])
+        said.append(f"The latest {measure} is {percent(mean)}{whose}, and {percent(worst)} at the weakest owner.")
     if run.waiting and run.waiting.who:
         said.append(f"It is {waiting_for(run.waiting)}.")
     return said + ([f"Its last event was {ago(run.last)}."] if run.last else [])
+
+
+def scored_version(version: int) -> str:
+    """The version to which scores belong, in words."""
+    return f"version {version}" if version else "version 0, before the training"
 
 
 def waiting_for(waiting: WaitingEvent) -> str:
@@ -179,7 +185,8 @@ def _chosen(report: Report) -> Iterator[str]:
     best = report.best
     if best and best.held_out and best.version != report.version and not report.ranking:
         each = listed([f"{name} {percent(accuracy)}" for name, accuracy in best.held_out.items()], MOST_NAMED // 2)
-        yield f"Validation chose version {best.version} (--best): {percent(best.mean)}, and held out {each}."
+        chosen = f"Version {best.version} did best on the validation images, and --best uses it"
+        yield f"These scores are of the last version. {chosen}: {percent(best.mean)}, and held out {each}."
 
 
 def _asked(report: Report) -> Iterator[tuple[str, Question]]:

@@ -13,6 +13,8 @@ from typing import Any
 from pydantic import ValidationError
 
 from quorate.infra.state_store.stream import Entry
+from quorate.orchestrator.outcome.pace import Pacing
+from quorate.reports.incidents import Incidents
 from quorate.schemas import events as kinds
 from quorate.schemas.decisions import Asked, Decision, Expired, Postponed, Resent, Retried, Started, read_entry
 from quorate.schemas.errors import ConfigError
@@ -41,6 +43,7 @@ class TimelineBuilder:
         self.last: Event | None = None
         self.finished: Event | None = None
         self.evaluations = Evaluations()
+        self.pacing, self.incidents = Pacing(self.evaluations), Incidents(self.evaluations)
         self.closed: dict[int, dict[str, Any]] = {}
         self.open: dict[str, Any] = {}
         self.ignored: Counter[str] = Counter()
@@ -105,6 +108,8 @@ class TimelineBuilder:
                 self._finish(event, facts)
             case _:
                 self._add_to_round(event, facts)
+        self.pacing.add(event, facts)
+        self.incidents.add(event, facts)
 
     def _add_to_round(self, event: Event, facts: kinds.Facts) -> None:
         match facts:

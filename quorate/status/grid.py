@@ -7,6 +7,7 @@ from quorate.infra.terminal.formatting import percent
 from quorate.reports.html.data import outcomes
 from quorate.schemas.from_events.measure import Measure
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
+from quorate.schemas.report import Pace
 
 VERSIONS = 30
 """How many of the last versions are shown."""
@@ -40,12 +41,17 @@ class Cell:
 
 @dataclass(frozen=True)
 class OwnerRow:
-    """An owner, or a site that has none yet. site: empty if it is simulated. note: its latest score, or its trouble."""
+    """An owner, or a site that has none yet. site: empty if it is simulated. note: its latest score, or its trouble.
+
+    scored: the version of that score. pace: that of its site.
+    """
 
     name: str
     site: str
     note: str
     cells: list[Cell]
+    scored: int | None = None
+    pace: Pace | None = None
 
     @property
     def urgency(self) -> tuple[int, int]:
@@ -75,10 +81,11 @@ def grid_of(run: RunTimeline) -> Grid:
     rounds = [*run.rounds, run.open] if run.open and is_open else list(run.rounds)
     cells = dict(_cells(rounds, run.open if run.status == "running" else None))
     shown, notes = rounds[-VERSIONS:], _notes(run)
-    rows = [
-        OwnerRow(name, site, notes.get(name, ""), [cells.get((name, r.version), Cell(r.version)) for r in shown])
-        for name, site in sorted((run.participants | {site: site for site in run.silent}).items())
-    ]
+    scored = {owner: r.version for r in run.rounds for owner in r.auc or r.accuracy}
+    paces, rows = {pace.name: pace for pace in run.pace}, []
+    for name, site in sorted((run.participants | {site: site for site in run.silent}).items()):
+        own = [cells.get((name, r.version), Cell(r.version)) for r in shown]
+        rows.append(OwnerRow(name, site, notes.get(name, ""), own, scored.get(name), paces.get(site or name)))
     return Grid(shown, rows, rounds[-1].version if is_open else None)
 
 
@@ -98,7 +105,7 @@ def _cells(rounds: list[TimelineRound], open_round: TimelineRound | None) -> Ite
         states |= {owner: state for (owner, _), state in outcomes([round_]).items()}
         reasons = {owner: again.reason for again in round_.resent for owner in again.clients}
         reasons |= {gone.client: gone.reason for gone in (*round_.lost, *round_.rejected)}
-        for owner, state in states.items():
+        for owner, state in states.items() if round_.version > rounds[-1].version - VERSIONS else ():
             shown = _unanswered(owner, round_ is open_round, round_, owner in reasons) if state == "without" else state
             yield (owner, round_.version), Cell(round_.version, shown, reasons.get(owner, ""))
         owing = {owner: group for owner, group in owing.items() if states.get(owner, "without") == "without"}

@@ -15,6 +15,8 @@ from markupsafe import Markup, escape
 
 from quorate.infra.settings import Settings
 from quorate.infra.terminal import formatting
+from quorate.orchestrator.outcome.absences import not_counting
+from quorate.orchestrator.outcome.pace import task_time
 from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.reports import short_report
 from quorate.reports.html import templates
@@ -22,6 +24,7 @@ from quorate.reports.html.file import page_text
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.errors import ConfigError, QuorateError, SettingsError
 from quorate.status import grid, run_rows, site_rows
+from quorate.status.curve import curve_of
 from quorate.status.snapshot import Snapshot, Snapshots
 
 STALE_S = 10.0
@@ -74,6 +77,10 @@ def render(snapshot: Snapshot, now: float) -> str:
         is_stale=snapshot.at is not None and now - snapshot.at > STALE_S,
         waits={d.run.run: d.run.waiting for d in snapshot.details if d.run.waiting and d.run.waiting.who},
         waiting_for=short_report.waiting_for,
+        scored_version=short_report.scored_version,
+        not_counting=not_counting,
+        task_time=task_time,
+        curve_of=curve_of,
         run_head=run_rows.HEAD,
         run_cells=run_rows.cells,
         footnotes=list(run_rows.footnotes(snapshot.rows)),

@@ -11,6 +11,7 @@ from quorate.orchestrator.service.spool import Job, Spool
 from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.reports.run_catalog import RunCatalog
+from quorate.reports.short_report import scored_version
 from quorate.schemas.events import WaitingEvent, first
 from quorate.schemas.from_events.measure import Measure, measure_of
 from quorate.schemas.from_events.short_names import shortened
@@ -21,23 +22,22 @@ HEAD = ("run", "status", "version", "last", "mean", "worst", "")
 
 @dataclass(frozen=True)
 class Row:
-    """A run, with the mean and the worst score of its clients at the last version that was evaluated.
+    """A run, with the mean and the worst of its clients' newest scores.
 
-    lacks_owners: it has no report yet, and its timeline says that these scores are of fewer owners.
-    scored_version: it has no report yet, and these scores are of this version.
+    scored_version: the version of these scores, if the run has no report yet. left_out: whom they lack.
     """
 
     run: RunTimeline
     scores: tuple[float | None, float | None]
     remark: str
     measure: Measure = "accuracy"
-    lacks_owners: bool = False
+    left_out: tuple[str, ...] = ()
     scored_version: int | None = None
 
     @property
     def is_partial(self) -> bool:
         """Whether it has a mean that lacks some owners."""
-        return (self.lacks_owners or bool(self.run.report and self.run.report.left_out)) and self.scores[0] is not None
+        return bool(self.left_out) and self.scores[0] is not None
 
 
 def row_of(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *, is_stored: bool) -> Row:
@@ -47,8 +47,15 @@ def row_of(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *,
         return _submitted(spool, job, to_do)
     summary = catalog.summary(name)
     names = read_short_names(FOLDER / name) if summary.status == "failed" else {}
-    mean, worst, measure = catalog.scores(summary)
-    return Row(summary, (mean, worst), shortened(_remark(summary), names), measure)
+    remark = shortened(_remark(summary), names)
+    if summary.status == "unfinished" and catalog.problem:
+        remark = "it may be running: a store does not answer"
+    if summary.report:
+        mean, worst, measure = catalog.scores(summary)
+        return Row(summary, (mean, worst), remark, measure, tuple(summary.report.left_out))
+    if found := catalog.latest_scores(summary):
+        return Row(summary, (found.mean, found.worst), remark, found.measure, found.left_out, found.version)
+    return Row(summary, (None, None), remark)
 
 
 def cells(row: Row) -> tuple[str, ...]:
@@ -57,7 +64,15 @@ def cells(row: Row) -> tuple[str, ...]:
     version = str(run.version) if run.status == "finished" else f"{run.version}/{run.versions}"
     mean, worst = (("*" if row.is_partial else "") + formatting.percent(score) for score in row.scores)
     mean = f"AUC {mean}" if row.measure == "AUC" else mean
+    mean = mean if row.scored_version is None else f"v{row.scored_version}: {mean}"
     return run.run, run.status, version, formatting.ago(run.last), mean, worst, row.remark
+
+
+def scores_as_json(row: Row) -> dict[str, object]:
+    """The key `scores` of `runs --json`, if the run has any."""
+    (mean, worst), version = row.scores, row.run.version if row.scored_version is None else row.scored_version
+    scores = {"version": version, "measure": row.measure, "mean": mean, "worst": worst, "left_out": row.left_out}
+    return {} if mean is None else {"scores": scores}
 
 
 def actions_of(rows: Iterable[Row]) -> list[Action]:
@@ -71,7 +86,11 @@ def footnotes(rows: list[Row]) -> Iterator[str]:
         yield "* of fewer owners"
     if any(row.measure == "AUC" for row in rows):
         yield "AUC: within each owner, in place of the accuracy"
-    for run in (row.run for row in rows):
+    for row in rows:
+        run = row.run
+        if row.scored_version is not None and (row.left_out or not row.scored_version):
+            whose = scored_version(row.scored_version) + absences.not_counting(row.left_out)
+            yield f"{run.run}: the scores are of {whose}"
         if run.report and run.report.missing:
             missing = shortened(run.report.missing, read_short_names(FOLDER / run.run))
             yield f"{run.run}: {'; '.join(absences.sentences(missing))}"
@@ -103,8 +122,11 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
         elif without := [action.who for action in to_do if action.run == job.name]:
             reason = remark = f"no work from {', '.join(without)}"
     facts = {"run": job.name, "status": status, "reason": reason, "began": job.submission().at}
-    scores = (progress.mean, progress.worst) if progress else (None, None)
-    return Row(RunTimeline.model_validate(facts | known), scores, remark)
+    run = RunTimeline.model_validate(facts | known)
+    if progress is None:
+        return Row(run, (None, None), remark)
+    scores = progress.mean, progress.worst
+    return Row(run, scores, remark, progress.measure, progress.left_out, progress.scored_version)
 
 
 def _remark(s: RunTimeline) -> str:

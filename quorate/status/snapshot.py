@@ -5,7 +5,6 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
-from math import isclose
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -132,6 +131,9 @@ class Snapshots:
         for name in sorted(stored | {job.name for job in self._spool.jobs()}):
             with _noting(name, problems):
                 rows.append(self._row(name, to_do, is_stored=name in stored))
+        if self._catalog.problem and _has_lost_sight(found, rows, stored):
+            problems.append(self._catalog.problem)
+            return found
         rows.sort(key=lambda row: (row.run.status != "running", -(row.run.began or time.time())))
         for row in _with_grids([row for row in rows if row.run.run in stored]):
             with _noting(row.run.run, problems):
@@ -158,11 +160,16 @@ class Snapshots:
         catalog = self._catalogs.setdefault(name, RunCatalog(self._settings))
         catalog.problem = ""
         run = shortened(catalog.timeline(name), catalog.short_names(name))
-        if row.run.report is None and (mean := row.scores[0]) is not None:
-            scored = (r for r in reversed(run.rounds) if isclose(mean, r.mean or 0) or isclose(mean, r.score or 0))
-            if round_ := next(scored, None):
-                row = replace(row, lacks_owners=bool(round_.left_out), scored_version=round_.version)
+        if row.run.report is None and run.scores and run.scores[-1].version >= (row.scored_version or 0):
+            new = run.scores[-1]  # the table and the curve must agree, although they were read one after the other
+            row = Row(row.run, (new.mean, new.worst), row.remark, new.measure, new.left_out, new.version)
         return Detail(row, run, grid_of(run))
+
+
+def _has_lost_sight(before: Snapshot, now: list[Row], stored: frozenset[str]) -> bool:
+    """Whether a run that was running is gone or has no loop. That is how it looks while a store does not answer."""
+    visible = {row.run.run for row in now if row.run.status != "unfinished"} & stored
+    return any(row.run.status == "running" and row.run.run in before.stored - visible for row in before.rows)
 
 
 def _with_grids(rows: list[Row]) -> list[Row]:

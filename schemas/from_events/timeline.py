@@ -7,8 +7,9 @@ from pydantic import Field, NonNegativeInt
 
 from quorate.schemas.base import Frozen, Name
 from quorate.schemas.events import WaitingEvent
+from quorate.schemas.from_events.version_scores import VersionScores
 from quorate.schemas.messages import ALL
-from quorate.schemas.report import Report
+from quorate.schemas.report import Pace, Report
 from quorate.schemas.scores.class_scores import OptionalShare
 
 Status = Literal["running", "unfinished", "finished", "failed", "cancelled"]
@@ -119,6 +120,9 @@ class RunTimeline(Frozen):
     )
     silent: tuple[Name, ...] = Field(default=(), exclude=True, description="the sites that have no owner yet")
     waiting: WaitingEvent | None = Field(default=None, exclude=True, description="for whom its loop waits now")
+    scores: tuple[VersionScores, ...] = Field(default=(), exclude=True, description="of the versions that have any")
+    pace: tuple[Pace, ...] = Field(default=(), exclude=True, description="of each site, or of each simulated owner")
+    incidents: tuple[str, ...] = Field(default=(), exclude=True, description="what has gone wrong, in words")
 
     @property
     def has_ended(self) -> bool:

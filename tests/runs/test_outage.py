@@ -62,7 +62,7 @@ def through(made: Experiment, root: Path, fuse: Fuse, **named: Any) -> tuple[run
 def counts(events: list[Event]) -> Counter[tuple[str, int, str | None]]:
     """How often what happened; a store that is away leaves duplicates of manifests, which are ignored."""
     only_told = ("away", "loaded", "waiting", "committed", "delivered")  # no journal keeps these
-    seen = [e for e in events if e.event not in (*only_told, "ignored", "answered")]
+    seen = [e for e in events if e.event not in (*only_told, "ignored", "answered", "recovered")]
     return Counter((e.event, e.version, e.client) for e in seen)
 
 

@@ -156,6 +156,7 @@ def test_a_site_awaits_its_owner_is_slow_dies_and_returns(federation: Federation
     expect(page.locator("#runs tbody tr")).to_contain_text("finished")
     expect(cells(page, "south", "counted")).to_have_count(3)
     expect(page.locator("#sites tr", has_text="south")).to_contain_text("online")
+    expect(page.locator("#run-jan .incidents")).to_contain_text("south lost a task in version 2 (worker gone)")
     assert federation.tasks("STARTED") == {}
     page.click("#run-jan >> text=report")
     expect(page.locator(".standing")).to_contain_text("finished, version 3")

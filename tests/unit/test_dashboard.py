@@ -46,7 +46,7 @@ def test_every_metric_is_shown() -> None:
     shown = {name for query in queries() for name in metrics(query)}
     counters, gauges = {f"quorate_{n}_total" for n in COUNTERS}, {f"quorate_{n}" for n in GAUGES}
     histograms = {f"quorate_{n}" for n in HISTOGRAMS if not {f"quorate_{n}_sum", f"quorate_{n}_bucket"} & shown}
-    assert (counters | gauges | histograms) - shown == {"quorate_evaluated_version"}  # for alerts and ad hoc questions
+    assert (counters | gauges | histograms) - shown == set()
 
 
 @pytest.mark.parametrize(

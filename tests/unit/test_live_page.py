@@ -15,7 +15,9 @@ from quorate.orchestrator.storage import keys
 from quorate.reports.timeline import without_delayed
 from quorate.schemas.events import Trouble, WaitingEvent
 from quorate.schemas.from_events.timeline import LateUpdate, MissingUpdate, Resending, RunTimeline, TimelineRound
+from quorate.schemas.from_events.version_scores import VersionScores
 from quorate.status import grid
+from quorate.status.curve import POINTS, curve_of
 from quorate.status.grid import grid_of
 from quorate.status.live_page import STALE_S, render
 from quorate.status.run_rows import Row
@@ -123,18 +125,58 @@ def test_of_a_hundred_owners_those_that_hold_the_run_up_come_first_and_the_other
 def test_what_sites_say_stays_text() -> None:
     markup = '"><img src=x>`<img>`'
     lost = [MissingUpdate(client="b", task="t", reason=markup)]
-    run = run_of({"lost": lost}, waiting=WaitingEvent(who=(markup,)))
+    run = run_of({"lost": lost}, waiting=WaitingEvent(who=(markup,)), incidents=(markup,))
     sites = [SiteStatus("b", "site", 1, version=markup, device=markup)]
     page = render(snapshot_of(run, sites=sites, to_do=[markup], problems=[markup]), NOW)
-    assert "<img" not in page and page.count("&lt;img src=x&gt;") == 7
+    assert "<img" not in page and page.count("&lt;img src=x&gt;") == 8
 
 
-@pytest.mark.parametrize(("scored", "is_named"), [(1, True), (2, False), (None, False)])
-def test_an_accuracy_of_an_earlier_version_names_that_version(scored: int | None, is_named: bool) -> None:
+@pytest.mark.parametrize(
+    ("scored", "left_out", "said", "is_grey"),
+    [
+        (0, (), "in version 0, before the training<", True),
+        (1, ("b",), "in version 1, not counting b<", True),
+        (2, (), "in version 2<", False),
+    ],
+)
+def test_an_accuracy_names_its_version_and_whom_it_lacks(
+    scored: int, left_out: tuple, said: str, is_grey: bool
+) -> None:
     run = run_of({"counted": ["a"]}, {"counted": ["a"]}, {})
-    row = Row(run, (0.5, 0.25), "", scored_version=scored)
-    page = render(replace(snapshot_of(run), details=[Detail(row, run, grid_of(run))]), NOW)
-    assert ("accuracy, mean in version 1" in page, "accuracy, mean in" in page) == (is_named, is_named)
+    row = Row(run, (0.5, 0.25), "", left_out=left_out, scored_version=scored)
+    page = render(replace(snapshot_of(run), rows=[row], details=[Detail(row, run, grid_of(run))]), NOW)
+    assert f"50.0 % <small>{said}" in page and f"<td>v{scored}: " in page
+    assert ('class="doubtful"' in page) == is_grey
+
+
+def scores_by_version(*owners: dict[str, float]) -> tuple[VersionScores, ...]:
+    return tuple(
+        VersionScores(version=version, measure="accuracy", owners=own, left_out=tuple({"a", "b"} - own.keys()))
+        for version, own in enumerate(owners)
+    )
+
+
+def test_the_curve_joins_only_means_of_the_same_owners() -> None:
+    scores = scores_by_version({"a": 0.5, "b": 0.0}, {"a": 0.5, "b": 0.2}, {"a": 0.5}, {"a": 1.0}, {"a": 1.0, "b": 0.2})
+    curve = curve_of(scores, 5)
+    assert [(a.scores.version, b.scores.version) for a, b in curve.steps] == [(0, 1), (2, 3)]
+    assert [(point.x, point.y) for point in curve.points] == [(0, 75), (20, 65), (40, 50), (60, 0), (80, 40)]
+    assert curve.owners["b"] == [(0, 100), (20, 80), (80, 80)]
+    page = render(snapshot_of(run_of({}, {"counted": ["a"]}, scores=scores)), NOW)
+    assert page.count('<circle class="partial"') == 2 and "version 2: 50.0 %, not counting b" in page
+
+
+@pytest.mark.parametrize("score", [0.0, 0.5, 1.0])
+def test_a_long_flat_curve_has_few_points_in_its_frame_and_ends_with_the_newest(score: float) -> None:
+    curve = curve_of(scores_by_version(*[{"a": score, "b": score}] * 1001), 1000)
+    assert len(curve.points) <= POINTS + 1 and (curve.points[0].x, curve.points[-1].x) == (0, 100)
+    assert 0 <= curve.points[0].y <= 100 and max(curve.y_ticks) <= 100
+    assert curve_of(scores_by_version({"a": score}), 9) is None
+
+
+def test_the_page_says_how_flower_names_the_tasks_of_a_column() -> None:
+    page = render(snapshot_of(run_of(*[{"counted": ["a"]}] * 18)), NOW)
+    assert "make version 18 start from version 17, so Celery Flower calls them <code>v17</code>" in page
 
 
 def test_old_or_partial_data_are_called_that_and_give_no_all_clear() -> None:

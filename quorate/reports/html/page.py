@@ -38,7 +38,7 @@ HELD_OUT = 4
 _WARNINGS = 20
 NOTE_LENGTH = 120
 """The most characters of a note. Longer lists of names become a count."""
-_WORRIES = ("review", "missing", "untested", "trust", "failures")
+_WORRIES = ("review", "missing", "untested", "trust", "failures", "pace")
 """The sections that stand right below the scores."""
 
 

@@ -1,0 +1,181 @@
+"""How long each site takes for a task, and which rounds it has held up. All of it comes from the journal.
+
+A site holds a round up if the round stays open for it well after the others have answered, and if it has taken at
+least twice as long as they, or is given up. So the last of equally fast sites holds nothing up, and neither does one
+that the round does not wait for. A simulated owner counts as a site of its own.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from math import inf
+from statistics import median, median_low
+
+from quorate.infra.terminal.formatting import counted, duration
+from quorate.schemas import events as kinds
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.report import Pace
+from quorate.schemas.run_records import Event
+
+LEAST_WAIT_S, LEAST_WAIT_SHARE = 0.5, 0.25
+"""A wait counts from so many seconds on, and from this share of the time that the round had taken until then."""
+SLOWER = 2
+"""How many times as long as the others a site must take."""
+NOTABLE_S, NOTABLE_SHARE = 3.0, 0.1
+"""The result names a site that has cost so many seconds, and this share of the time of all rounds."""
+MOST_SENTENCES = 3
+
+
+@dataclass(frozen=True)
+class _Wait:
+    """A round has waited for a site until `end`, and the site's task was `seconds` old by then."""
+
+    site: str
+    end: float
+    seconds: float
+    has_answered: bool = False
+    is_given_up: bool = False
+
+
+class Pacing:
+    """Follows the rounds of a run. evaluations: must get each event first.
+
+    asked: when, by group and then by (owner, task), for the updates that are due. waits: of the open round, by group
+    and site. held: by site and version, the seconds that it has cost.
+    is_disturbed: the loop was away in the open round, so its times say nothing about the sites.
+    """
+
+    def __init__(self, evaluations: Evaluations) -> None:
+        self.evaluations = evaluations
+        self.asked = defaultdict[str, dict[tuple[str, str], float]](dict)
+        self.waits = defaultdict[str, dict[str, _Wait]](dict)
+        self.task_seconds = defaultdict[str, list[float]](list)
+        self.held = defaultdict[str, dict[int, float]](dict)
+        self.offline: set[str] = set()
+        self.rounds, self.seconds, self.is_disturbed = 0, 0.0, False
+
+    def add(self, event: Event, facts: kinds.Facts) -> None:
+        """Take in the next event."""
+        match facts:
+            case kinds.AskedEvent():
+                self.asked[facts.group][str(event.client), facts.task] = event.at
+            case kinds.Update():
+                self._end_task(event, facts)
+            case kinds.OfflineEvent():
+                self._go_offline(facts.site, event.at)
+            case kinds.OnlineEvent():
+                self.offline.discard(facts.site)
+            case kinds.LoadedEvent() | kinds.RecoveredEvent():
+                self.is_disturbed |= event.version > 0 or isinstance(facts, kinds.RecoveredEvent)
+            case kinds.ClosedEvent():
+                self._close(event, facts)
+
+    def paces(self) -> tuple[Pace, ...]:
+        """Return the pace of each site that has answered or has held a round up, the costliest first."""
+        found = (
+            Pace(
+                name=site,
+                task_s=median(self.task_seconds[site]) if site in self.task_seconds else None,
+                rounds=self.rounds,
+                held_up=tuple(self.held.get(site, {})),
+                held_up_s=sum(self.held.get(site, {}).values()),
+            )
+            for site in sorted({*self.task_seconds, *self.held})
+        )
+        return tuple(sorted(found, key=lambda pace: -pace.held_up_s))
+
+    def _site(self, owner: str) -> str:
+        return self.evaluations.site_of(owner) or owner
+
+    def _end_task(self, event: Event, facts: kinds.Update) -> None:
+        update, site = (str(event.client), facts.task), self._site(str(event.client))
+        group = next((group for group, due in self.asked.items() if update in due), None)  # a loss names no group
+        if group is None:
+            return
+        seconds, is_lost = event.at - self.asked[group].pop(update), isinstance(facts, kinds.LostEvent)
+        if not is_lost:
+            self.task_seconds[site].append(seconds)
+        if not (is_lost and site in self.offline):
+            self.waits[group][site] = _Wait(site, event.at, seconds, has_answered=not is_lost, is_given_up=is_lost)
+
+    def _go_offline(self, site: str, at: float) -> None:
+        for group in self.asked:
+            if (since := self._owing(group).get(site)) is not None:
+                self.waits[group][site] = _Wait(site, at, at - since, is_given_up=True)
+        self.offline.add(site)
+
+    def _owing(self, group: str) -> dict[str, float]:
+        """Since when each site that is online owes an update."""
+        since = {self._site(owner): at for (owner, _), at in reversed(self.asked[group].items())}
+        return {site: at for site, at in since.items() if site not in self.offline}
+
+    def _close(self, event: Event, facts: kinds.ClosedEvent) -> None:
+        waits, opened = self.waits.pop(facts.group, {}), event.at - facts.seconds
+        end = event.at if facts.quorum_s is None else min(event.at, opened + facts.quorum_s + self._grace_s())
+        if end - max((wait.end for wait in waits.values()), default=inf) >= LEAST_WAIT_S:
+            for site, since in self._owing(facts.group).items():
+                waits[site] = _Wait(site, end, end - since, is_given_up=facts.quorum_s is None)
+        for site, seconds in _holders(waits.values(), opened).items() if not self.is_disturbed else ():
+            self.held[site][event.version] = seconds
+        self.rounds, self.seconds, self.is_disturbed = self.rounds + 1, self.seconds + facts.seconds, False
+
+    def _grace_s(self) -> float:
+        rounds = self.evaluations.experiment.get("rounds", {})
+        return 0.0 if rounds.get("refill") == "at_arrival" else float(rounds.get("grace_s", 0.0))
+
+
+def _holders(waits: Collection[_Wait], opened: float) -> dict[str, float]:
+    """The slow sites behind the last long gap between two answers of a round, with the seconds since that gap began."""
+    ordered = sorted(waits, key=lambda wait: wait.end)
+    for place, (last, following) in reversed(list(enumerate(pairwise(ordered), 1))):
+        gap, behind = following.end - last.end, ordered[place:]
+        is_long = gap >= LEAST_WAIT_SHARE * (last.end - opened) or all(wait.is_given_up for wait in behind)
+        if gap >= LEAST_WAIT_S and is_long and (slow := _slow(behind, ordered[:place])):
+            return {wait.site: wait.end - last.end for wait in slow}
+    return {}
+
+
+def _slow(behind: Sequence[_Wait], ahead: Sequence[_Wait]) -> list[_Wait]:
+    """Those that were given up, or took much longer than those ahead. One fast site does not make many others slow."""
+    usual = [wait.seconds for wait in ahead if wait.has_answered]
+    if not usual:
+        return []
+    are_many = sum(wait.has_answered for wait in behind) > 2 * len(usual)
+    limit_s = inf if are_many else SLOWER * median_low(usual)
+    return [wait for wait in behind if wait.is_given_up or wait.seconds >= limit_s]
+
+
+def find(events: Iterable[Event], evaluations: Evaluations) -> tuple[Pace, ...]:
+    """Return the paces of a run's sites if one has cost notable time, and else none. Raises ConfigError."""
+    pacing = Pacing(evaluations)
+    for event in events if evaluations.sites else ():
+        pacing.add(event, kinds.facts_of(event))
+    paces = pacing.paces()
+    return paces if paces and paces[0].held_up_s >= max(NOTABLE_S, NOTABLE_SHARE * pacing.seconds) else ()
+
+
+def task_time(seconds: float | None) -> str:
+    """Return the time of a task, e.g. `0.4 s` or `3 min`; a dash for None."""
+    return "–" if seconds is None else f"{seconds:.1f} s" if seconds < 10 else duration(seconds)
+
+
+def sentences(paces: Sequence[Pace]) -> Iterator[str]:
+    """Say who has held rounds up. paces: the costliest first."""
+    least_s = max(NOTABLE_S, NOTABLE_SHARE * paces[0].held_up_s) if paces else 0.0
+    for pace in (pace for pace in paces[:MOST_SENTENCES] if pace.held_up_s >= least_s):
+        yield f"{pace.name} {holdup(pace)}{comparison(pace, paces)}"
+
+
+def holdup(pace: Pace) -> str:
+    """Return what a site has cost, e.g. `held up 20 of 20 rounds by 3 min in all`."""
+    total = " in all" if len(pace.held_up) > 1 else ""
+    return f"held up {len(pace.held_up):,} of {counted(pace.rounds, 'round')} by {duration(pace.held_up_s)}{total}"
+
+
+def comparison(pace: Pace, paces: Sequence[Pace]) -> str:
+    """Return a clause on the usual time of a site, if that is much longer than that of the others."""
+    others = [other.task_s for other in paces if other is not pace and other.task_s is not None]
+    if pace.task_s is None or not others or pace.task_s <= SLOWER * median_low(others):
+        return ""
+    return f"; it usually takes {task_time(pace.task_s)} per task, and the others {task_time(median_low(others))}"
