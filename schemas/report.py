@@ -97,13 +97,13 @@ class Absence(Frozen):
 
 
 class Pace(Frozen):
-    """How fast a site was, and what it has cost the others. Seconds are those of the run's clock."""
+    """A site's speed, by the run's clock."""
 
     name: Name = Field(description="of the site")
-    task_s: float | None = Field(description="median seconds from asking for an update to its arrival")
-    rounds: NonNegativeInt = Field(description="number of rounds of the run")
-    held_up: tuple[int, ...] = Field(description="the versions whose rounds it has held up (docs/reports.md)")
-    held_up_s: float = Field(description="seconds for which these rounds stayed open for it")
+    task_s: float | None = Field(description="median seconds per task")
+    rounds: NonNegativeInt = Field(description="all rounds")
+    held_up: tuple[int, ...] = Field(description="versions that it held up")
+    held_up_s: float = Field(description="seconds lost")
 
 
 class Report(Frozen):
@@ -120,7 +120,7 @@ class Report(Frozen):
     accuracy: Accuracies
     ranking: Ranking | None = Field(None, exclude_if=operator.not_, description="with several labels: the AUC")
     missing: tuple[Absence, ...] = Field((), exclude_if=operator.not_, description="who missed versions or scores")
-    pace: tuple[Pace, ...] = Field((), exclude_if=operator.not_, description="of each site, if one has cost much time")
+    pace: tuple[Pace, ...] = Field((), exclude_if=operator.not_, description="if a site cost much time")
     cross_validated: tuple[Name, ...] = Field(
         (),
         exclude_if=operator.not_,
