@@ -87,7 +87,7 @@ class Incidents:
         if not (site.is_offline or is_routine):
             site.lost.setdefault(self.version + 1, facts.reason)
             site.back = None
-        if isinstance(facts, kinds.LostEvent) and self.owing.pop(str(event.client), None) and not is_routine:
+        if isinstance(facts, kinds.LostEvent) and self.owing.pop(str(event.client), "") and not is_routine:
             site.missed.add(self.version + 1)
 
     def _close(self, version: int, facts: kinds.ClosedEvent) -> None:

@@ -66,4 +66,5 @@ def curve_of(scores: Sequence[VersionScores], version: int) -> Curve | None:
 
 def _step(span: float) -> int:
     """The round distance between ticks that divides a span into at most TICKS parts."""
-    return next(step for power in range(12) for digit in (1, 2, 5) if (step := digit * 10**power) * TICKS >= span)
+    steps: list[int] = [digit * 10**power for power in range(12) for digit in (1, 2, 5)]
+    return next(step for step in steps if step * TICKS >= span)
