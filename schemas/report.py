@@ -96,6 +96,16 @@ class Absence(Frozen):
         return self.versions > 0 and not self.counted
 
 
+class Pace(Frozen):
+    """A site's speed, by the run's clock."""
+
+    name: Name = Field(description="of the site")
+    task_s: float | None = Field(description="median seconds per task")
+    rounds: NonNegativeInt = Field(description="all rounds")
+    held_up: tuple[int, ...] = Field(description="versions that it held up")
+    held_up_s: float = Field(description="seconds lost")
+
+
 class Report(Frozen):
     """What a run did, and its result."""
 
@@ -110,6 +120,7 @@ class Report(Frozen):
     accuracy: Accuracies
     ranking: Ranking | None = Field(None, exclude_if=operator.not_, description="with several labels: the AUC")
     missing: tuple[Absence, ...] = Field((), exclude_if=operator.not_, description="who missed versions or scores")
+    pace: tuple[Pace, ...] = Field((), exclude_if=operator.not_, description="if a site cost much time")
     cross_validated: tuple[Name, ...] = Field(
         (),
         exclude_if=operator.not_,
