@@ -1,26 +1,46 @@
 """Starts Celery Flower and the live page on loopback, read-only and with a password."""
 
-import contextlib
 import errno
 import os
 import re
 import secrets
 import sys
+import warnings
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 import urllib3
 
+from quorate.infra import flower_settings
 from quorate.infra.local.child_process import Child, start, wait_for
-from quorate.infra.local.local_servers import answers
-from quorate.schemas.errors import StoreError
+from quorate.schemas.errors import SettingsError, StoreError
 
 USER, PORT = "ops", 5555
+DATABASE = "flower"
 OPTIONS = (
     "--address=127.0.0.1", "--read_only=True", "--persistent=True", "--state_save_interval=10000",
-    "--purge_offline_workers=600", "--max_tasks=20000", "--logging=info",
+    "--purge_offline_workers=600", "--max_tasks=20000", "--logging=info", "--log_to_stderr=True",
     f"--conf={os.devnull}",  # a flowerconfig.py in the current folder could remove the password
 )  # fmt: skip
+
+
+def prepare(folder: Path) -> tuple[int, str]:
+    """Check the user's FLOWER_* variables before anything is written into the folder. Raises SettingsError.
+
+    Returns the port to try, and a warning if there is one.
+    """
+    given = flower_settings.variables()
+    flower_settings.check(given)
+    if given.get("unix_socket"):
+        hint = "unset FLOWER_UNIX_SOCKET, or start a second one with `quorate flower`"
+        raise SettingsError("`quorate up` serves Celery Flower only on a port", hint=hint)
+    flower_settings.is_new_setup(folder / DATABASE)  # only now can that be seen
+    is_protected = flower_settings.protects_metrics(_metrics_choice(), folder / DATABASE)
+    return given.get("port", PORT), flower_settings.OPEN_METRICS if is_protected is None else ""
+
+
+def _metrics_choice() -> str:
+    return os.environ.get("FLOWER_PROTECT_METRICS") or flower_settings.AUTO
 
 
 class Flower:
@@ -35,15 +55,15 @@ class Flower:
 
     @property
     def url(self) -> str:
-        """The address that it logs once it holds the port; empty before."""
+        """The address that it logs once it holds the port, with its prefix and no slash at the end; empty before."""
         found = re.search(rb"Visit me at (\S+)\n", self.child.log.read_bytes())
-        return found[1].decode() if found else ""
+        return found[1].decode().rstrip("/") if found else ""
 
     def wait(self, within_s: float, cancelled: Callable[[], bool] = lambda: False) -> None:
         """Wait until it answers. If another program has taken its port, start it on a free one. Raises StoreError."""
 
         def ready() -> bool:
-            return cancelled() or (bool(self.url) and answers(f"{self.url}/healthcheck"))
+            return cancelled() or (bool(self.url) and self._answers("healthcheck"))
 
         try:
             wait_for(ready, self.child, within_s)
@@ -55,16 +75,25 @@ class Flower:
 
     def refresh(self) -> None:
         """Let it inspect the workers again, if it answers."""
+        self._answers("workers?json=1&refresh=1")
+
+    def _answers(self, path: str) -> bool:
+        """With TLS, its certificate is for a public name. We reach our own child on loopback, and do not verify it."""
         login = urllib3.make_headers(basic_auth=f"{USER}:{self.password}")
-        with contextlib.suppress(urllib3.exceptions.HTTPError):
-            urllib3.request("GET", f"{self.url}/workers?json=1&refresh=1", headers=login, timeout=2.0, retries=False)
+        quiet = warnings.catch_warnings(action="ignore", category=urllib3.exceptions.InsecureRequestWarning)
+        try:
+            with quiet, urllib3.PoolManager(cert_reqs="CERT_NONE", timeout=2.0, retries=False) as pool:
+                return pool.request("GET", f"{self.url}/{path}", headers=login).status == 200
+        except urllib3.exceptions.HTTPError:
+            return False
 
     def _start(self, port: int) -> Child:
         (self.folder / "flower.log").unlink(missing_ok=True)  # an old address must not count
         command = [sys.executable, "-m", "quorate", "flower", *OPTIONS]
-        command += [f"--db={self.folder / 'flower'}"]
+        command += [f"--db={self.folder / DATABASE}"]
         own = {
             "FLOWER_BASIC_AUTH": f"{USER}:{self.password}",  # not on the command line, which everyone can read
-            "FLOWER_PORT": str(port),  # replaces the URL that Kubernetes sets if it has a service called flower
+            "FLOWER_PORT": str(port),
+            "FLOWER_PROTECT_METRICS": _metrics_choice(),
         }
         return start("flower", command, self.folder, env={**self.env, **own}, fds=self.fds)

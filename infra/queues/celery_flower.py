@@ -15,12 +15,15 @@ from celery.bin.celery import celery
 from flower import command
 from flower.app import Flower, rewrite_handler
 from flower.options import options
-from flower.views import BaseHandler
+from flower.views import BaseHandler, monitor
 from tornado import web
 from tornado.ioloop import IOLoop, PeriodicCallback
+from tornado.options import Error as OptionError
 from tornado.template import Loader, Template
 
+from quorate.infra import flower_settings
 from quorate.infra.queues.bus import ORCHESTRATOR
+from quorate.infra.terminal.formatting import print_warning
 from quorate.schemas.errors import ConfigError, QuorateError
 
 DEFAULTS = {
@@ -48,14 +51,26 @@ Pages = Mapping[str, Callable[..., str]]
 
 
 def serve(arguments: Sequence[str], pages: Pages, has_ended: Callable[[str], bool]) -> None:
-    """Run Flower with its own arguments until a signal arrives. Raises ConfigError if it has no password.
+    """Run Flower with its own arguments until a signal. Raises ConfigError without a password, or for a bad option.
 
     has_ended: whether the run of a name has ended; it may block.
     """
-    for name, value in DEFAULTS.items():
+    for name, value in (DEFAULTS | flower_settings.variables()).items():
         setattr(options, name, value)
+    command.apply_env_options = lambda: None
+    command.apply_options = partial(_apply_options, command.apply_options)
     command.Flower = partial(_Flower, pages, has_ended)
     celery.main(["-A", "quorate.infra.celery_app", "flower", *arguments], standalone_mode=False)
+
+
+def _apply_options(apply: Callable[..., None], *arguments: Any) -> None:
+    """Let Flower read its command line and its file, and check the result."""
+    try:
+        apply(*arguments)
+    except (OptionError, ValueError) as e:
+        raise ConfigError(f"Celery Flower: {e}", hint="write its options like --port=5556") from None
+    flower_settings.check(options.as_dict())
+    options.url_prefix = (options.url_prefix or "").strip("/")
 
 
 class TaskStates:
@@ -121,13 +136,31 @@ class _Flower(Flower):  # type: ignore[misc]
         if not (options.basic_auth or options.auth):
             raise ConfigError("Celery Flower needs a password", hint="set FLOWER_BASIC_AUTH=ops:PASSWORD")
         super().__init__(template_loader=_MenuLoader(settings["template_path"]), **settings)
-        routes = [web.url(f"/{path}", _Page, {"make": make}) for path, make in pages.items()]
-        routes.append(web.url(f"/{HOME}/", web.RedirectHandler, {"url": f"../{HOME}"}))
-        prefix = options.url_prefix
-        self.add_handlers(".*", [rewrite_handler(route, prefix) for route in routes] if prefix else routes)
+        self.add_handlers(".*", _routes(pages, options.url_prefix))
         tasks = TaskStates(self.events.state, has_ended)
         self.events.on_event = partial(self.io_loop.add_callback, tasks.take)
         PeriodicCallback(tasks.sweep, 1000 * SWEEP_S).start()
+
+
+def _routes(pages: Pages, prefix: str) -> list[web.URLSpec]:
+    """They come before Flower's own. Scrapers and health checks do not pass the proxy, so they need no prefix."""
+    is_protected = flower_settings.protects_metrics(options.protect_metrics, Path(options.db))
+    if is_protected is None:
+        print_warning(flower_settings.OPEN_METRICS)
+    metrics = web.url("/metrics", _ProtectedMetrics if is_protected else monitor.Metrics)
+    routes = [metrics, web.url(f"/{HOME}/", web.RedirectHandler, {"url": f"../{HOME}"})]
+    routes += [web.url(f"/{path}", _Page, {"make": make}) for path, make in pages.items()]
+    if not prefix:
+        return routes
+    home = web.url(f"/(?:{prefix})?", web.RedirectHandler, {"url": f"/{prefix}/", "permanent": False})
+    routes = [rewrite_handler(route, prefix) for route in routes]
+    return [*routes, metrics, web.url("/healthcheck", monitor.Healthcheck), home]
+
+
+class _ProtectedMetrics(monitor.Metrics):  # type: ignore[misc]
+    @web.authenticated
+    async def get(self) -> None:
+        await super().get()
 
 
 class _MenuLoader(Loader):

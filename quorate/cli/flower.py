@@ -15,7 +15,8 @@ def flower(options: tuple[str, ...]) -> None:
     """Serve Celery Flower and the live page of the runs in this folder. `quorate up` does so itself.
 
     It needs a password: set FLOWER_BASIC_AUTH=ops:PASSWORD. OPTIONS are Flower's own, such as --port=5556. Unless they
-    say otherwise, it is read-only and listens on 127.0.0.1.
+    say otherwise, it is read-only and listens on 127.0.0.1. With FLOWER_PROTECT_METRICS=true, /metrics asks for the
+    password too.
     """
     environment = settings.read()
     if environment.bus.startswith("local:"):

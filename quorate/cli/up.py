@@ -35,6 +35,7 @@ from quorate.infra.access.permissions import acl_line
 from quorate.infra.access.signatures import POOL
 from quorate.infra.disk.file_locks import locked
 from quorate.infra.disk.file_status import exists
+from quorate.infra.local import local_flower
 from quorate.infra.local._store_move import move_to_seaweedfs, runs_on_minio
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.disk_watch import DiskWatch
@@ -125,6 +126,7 @@ def up(
     refuse_windows("the stack")
     out, options = Console(), _remembered(given)
     FOLDER.mkdir(mode=0o700, parents=True, exist_ok=True)
+    flower_port, flower_warning = local_flower.prepare(FOLDER)
     with _exclusive(FOLDER, out) as lock, _stop_signal() as stopped, ExitStack() as cleanup:
         has_keys = sites or signed or options or is_public(FOLDER)
         if workers == 0 and not has_keys:
@@ -138,9 +140,11 @@ def up(
         cleanup.callback(stack.stop)
         cleanup.callback(out.print, "stopping")
         with Status(out, "starting the servers" + f" and {counted(workers, 'worker')}" * bool(workers)):
-            flower, s3, env = _start_all(stack, federation, workers, stopped)
+            flower, s3, env = _start_all(stack, federation, workers, flower_port, stopped)
         if not stopped.is_set():
             _welcome(out, stack, env, flower)
+            if flower_warning:
+                print_warning(flower_warning)
             print_warnings(FOLDER, federation.warning if federation else "")
             print_lines(out, "\n".join(_next_steps(federation, sites)))
         disk = DiskWatch(FOLDER, s3, [lock], partial(print_lines, out, wrap=out.is_terminal), stopped)
@@ -178,7 +182,7 @@ def _move_store(out: Console, lock: int, stopped: threading.Event) -> bool:
 
 
 def _start_all(
-    stack: Stack, federation: Federation | None, workers: int, stopped: threading.Event
+    stack: Stack, federation: Federation | None, workers: int, flower_port: int, stopped: threading.Event
 ) -> tuple[Flower, S3, dict[str, str]]:
     """Start all parts, and wait until they are ready. Returns Flower, the store and the settings of the loop."""
     access = federation.access if federation else None
@@ -188,7 +192,7 @@ def _start_all(
     loop_env = env | _loop_settings(s3, _url_of(key_holder) if key_holder else "", federation)
     write_environment(FOLDER / "env", loop_env)
     starting = [(_worker(stack, n + 1, env), "ready") for n in range(workers)]  # they get no storage credentials
-    flower = Flower(FOLDER, loop_env, [stack.lock], password=access.flower_password if access else "")
+    flower = Flower(FOLDER, loop_env, [stack.lock], flower_port, access.flower_password if access else "")
     stack.add(flower.child)
     if federation:
         starting.append((stack.start_command("relay", "relay", env=loop_env), "relay ready"))
