@@ -17,6 +17,7 @@ from quorate.compute.tensors import fingerprint
 from quorate.infra.object_store.presigned import WRITE_ONCE
 from quorate.infra.runtime import CheckedStore, Runtime
 from quorate.learning.inference.adapter_file import flatten_groups
+from quorate.orchestrator.engine import lost_tasks
 from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.engine.registration import sites_joined_later
 from quorate.orchestrator.engine.startup import Startup
@@ -266,10 +267,7 @@ def _run_to_end(
     stored = commits.put_journal(number, journal.events)
     final = Final(run=commits.run, status=status, reason=reason, code=code, version=number, journal=stored, best=best)
     commits.finish(final.model_copy(update={"setting": loop.versions.last_setting if loop else None}))
-    tasks = loop.state if loop else start.tasks
-    for task in tasks.unanswered():
-        if task.site in tasks.offline:
-            runtime.report_lost(commits.run, task, "the site is offline")
+    lost_tasks.report_at_end(runtime, commits.run, loop.state if loop else start.tasks)
 
 
 def _grown(experiment: Experiment) -> dict[str, object]:

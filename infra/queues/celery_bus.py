@@ -4,6 +4,7 @@ Monitors see a label instead of the task, which contains grants.
 """
 
 import math
+import time
 from contextlib import suppress
 
 from kombu.exceptions import KombuError, OperationalError
@@ -75,6 +76,7 @@ class CeleryBus:
                 queue=queue(site),
                 argsrepr=task.label,
                 kwargsrepr="{}",
+                timestamp=time.time(),
                 soft_time_limit=soft,
                 time_limit=soft + KILL_AFTER_S,
                 retry=False,
@@ -96,7 +98,7 @@ class CeleryBus:
         fields["site"] = task.site or "pool"
         fields |= {"uuid": site + celery_id(run, task.task_id, task.attempt), "exception": f"given up: {cause}"}
         with suppress(KombuError, RedisError, OSError), self._app.events.default_dispatcher(ORCHESTRATOR) as events:
-            events.send("task-failed", **fields)
+            events.send("task-failed", age_s=self.clock.now() - task.asked_at, **fields)
 
     def backlog(self, site: str | None) -> int:
         """As Bus: the messages in the queue, without those that a worker has taken and not acknowledged."""

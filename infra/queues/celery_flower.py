@@ -1,11 +1,15 @@
 """Celery Flower with further pages behind its password, and with the right state for tasks that no worker ends.
 
-Flower only knows what workers tell it, so the task of a dead worker would stay STARTED for ever.
+Flower only knows what workers tell it, so the task of a dead worker would stay STARTED for ever. It also takes ids for
+unique. Ours repeat if a deleted run starts again or a resumed one resends a task, and workers of all releases parse
+them. So the earlier use of an id becomes a row of its own, `<id>~1`.
 """
 
 import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from itertools import count
+from math import inf
 from pathlib import Path
 from time import time
 from typing import Any
@@ -29,7 +33,7 @@ from quorate.schemas.errors import ConfigError, QuorateError
 DEFAULTS = {
     "address": "127.0.0.1",
     "read_only": True,
-    "tasks_columns": "args,state,received,runtime,worker,uuid,exception",  # args: `v7 client-3 train`
+    "tasks_columns": "args,state,exception,received,runtime,worker,uuid",  # args: `v7 client-3 train`
 }
 """They replace Flower's own defaults. Its variables and options override them."""
 HOME = "federation"
@@ -38,13 +42,23 @@ SWEEP_S = 5.0
 FAILED_KEPT_S = 86_400.0
 """How long a dead worker stays listed after a failure."""
 RUN_ENDED = "its run has ended"
+SENT_AGAIN = "a task with this id was sent again"
 
+_SKEW_S = 1.0
+"""Seconds by which the clocks of the loop and of Flower may differ."""
 _UNDER_WAY = (states.RECEIVED, states.STARTED)
 _NO_HEARTBEAT = {"local_received": None}
 """With a time of arrival, an event counts as a heartbeat of its worker."""
 _MENU_ITEM = (
     '<li class="nav-item"><a class="nav-link" href="{{ reverse_url(\'main\') }}' + HOME + '">Federation</a></li>'
 )
+_STYLE = """<style>
+#tasks-table td.text-nowrap:not(.text-center, .overflow-auto) {
+  white-space: normal !important; overflow-wrap: anywhere; min-width: 12rem
+}
+#tasks-table a:has(.task-uuid-full) {display: block; max-width: 14rem; overflow: hidden; text-overflow: ellipsis}
+</style>"""
+"""Wraps the cause, and shortens the id. Flower has no option for either."""
 
 Pages = Mapping[str, Callable[..., str]]
 """By the pattern of a path, what returns its HTML. It gets the pattern's groups, and may block."""
@@ -82,13 +96,44 @@ class TaskStates:
 
     def take(self, event: dict[str, Any]) -> None:
         """Record an event. A task that the orchestrator has given up keeps its worker, and any end that it has told."""
-        task = self.state.tasks.get(event.get("uuid"))
-        if event.get("hostname") != ORCHESTRATOR:
+        if not event["type"].startswith("task-"):
             self.state.event(event)
-        elif task is None:
+        elif event["hostname"] == ORCHESTRATOR:
+            self._take_from_orchestrator(event)
+        else:
+            self._take_from_worker(event)
+
+    def _take_from_worker(self, event: dict[str, Any]) -> None:
+        kind, task = event["type"], self.state.tasks.get(event["uuid"])
+        if task and kind not in ("task-received", "task-started") and (own := self._started_by(event)):
+            task = own
+        if task and (kind == "task-received" or task.succeeded or (kind == "task-started" and task.started)):
+            self._set_aside(task)
+        elif task:
+            event = event | {"uuid": task.uuid}
+        self.state.event(event)
+
+    def _started_by(self, event: dict[str, Any]) -> Any:
+        """The row that a worker ends. It may still have worked on an earlier use of the id."""
+        rows = [self.state.tasks[event["uuid"]]]
+        for number in count(1):
+            if (earlier := self.state.tasks.get(f"{event['uuid']}~{number}")) is None:
+                break
+            if earlier.state == states.REVOKED:
+                rows.append(earlier)
+        return next((row for row in rows if row.started and row.worker.hostname == event["hostname"]), None)
+
+    def _take_from_orchestrator(self, event: dict[str, Any]) -> None:
+        """age_s: since the run has asked for the task. A row that is older than that belongs to an earlier use."""
+        task = self.state.tasks.get(event["uuid"])
+        asked_at = min(event["timestamp"], event["local_received"]) - event.get("age_s", inf)
+        if task and _heard_at(task) < asked_at - _SKEW_S:
+            self._set_aside(task)
+            task = None
+        if task is None:
             unseen = {"hostname": self._worker_of(event["site"]), "received": event["timestamp"]}  # Flower sorts by it
             self.state.event(event | unseen | _NO_HEARTBEAT)
-        elif task.state in _UNDER_WAY:
+        elif task.state in (*_UNDER_WAY, states.REVOKED):
             self._end(task, event["type"], event["exception"])
 
     async def sweep(self) -> None:
@@ -100,6 +145,16 @@ class TaskStates:
         for task in self._under_way():
             if task.uuid in earlier and _run_of(task.uuid) in ended:
                 self._end(task, "task-revoked", RUN_ENDED)
+
+    def _set_aside(self, task: Any) -> None:
+        """Give a row another id, so that its own is free."""
+        if task.state in _UNDER_WAY:
+            self._end(task, "task-revoked", SENT_AGAIN)
+        tasks, own = self.state.tasks, task.uuid
+        task.uuid = next(name for number in count(1) if (name := f"{own}~{number}") not in tasks)
+        tasks[task.uuid] = tasks.pop(own)
+        if index := getattr(self.state, "search_engine", None):
+            index.upsert(task)
 
     def _worker_of(self, site: str) -> str:
         """The name of the worker of a site, or of the pool, that was heard last."""
@@ -124,9 +179,14 @@ class TaskStates:
         self.state.event(event | {"timestamp": time(), "clock": task.clock} | _NO_HEARTBEAT)
 
 
+def _heard_at(task: Any) -> float:
+    """The time of its last event, by Flower's clock if that is known. A worker's clock may be wrong."""
+    return float(getattr(task, "local_received", None) or task.timestamp)
+
+
 def _run_of(uuid: str) -> str:
     """The run in `[site:]run:task:attempt`, or in the key holder's `name:run:request`."""
-    parts = uuid.split(":")
+    parts = re.sub(r"~\d+$", "", uuid).split(":")
     is_attempt = len(parts) > 2 and parts[-1].isdecimal() and len(parts[-1]) < 8
     return parts[-3] if is_attempt else parts[min(1, len(parts) - 1)]
 
@@ -164,13 +224,14 @@ class _ProtectedMetrics(monitor.Metrics):  # type: ignore[misc]
 
 
 class _MenuLoader(Loader):
-    """Loads Flower's templates, and puts our page first in its menu."""
+    """Loads Flower's templates, and adds our style and our page to its menu."""
 
     def _create_template(self, name: str) -> Template:
         if name != "navbar.html":
             return super()._create_template(name)
         text = Path(self.root, name).read_text(encoding="utf-8")
-        return Template(re.sub("<ul[^>]*>", lambda tag: tag[0] + _MENU_ITEM, text, count=1), name=name, loader=self)
+        text = re.sub("<ul[^>]*>", lambda tag: tag[0] + _MENU_ITEM, text, count=1)
+        return Template(_STYLE + text, name=name, loader=self)
 
 
 class _Page(BaseHandler):  # type: ignore[misc]

@@ -1,17 +1,27 @@
-"""What a worker's parent process tells monitors about a task that has failed."""
+"""What a worker's parent process tells monitors about a task that has failed, and which tasks it discards."""
 
 import re
+import time
 from typing import Any
 
+from celery.worker import state
 from celery.worker.request import Request as CeleryRequest
 
 from quorate.infra.queues.bus import TaskFailed
 
 
 class Request(CeleryRequest):  # type: ignore[misc]
-    """Celery's record of a task in the parent. It changes the events only, not the acknowledgement."""
+    """Celery's record of a task in the parent. It does not change the acknowledgement."""
 
     _failed: TaskFailed | None = None
+
+    def revoked(self) -> bool:
+        """As Celery's, but ids repeat: a revocation does not hold for a task that was sent after it."""
+        if self.id in state.revoked:
+            revoked_at = time.time() - time.monotonic() + state.revoked.as_dict()[self.id]
+            if revoked_at < self.message.properties.get("timestamp", 0):
+                state.revoked.discard(self.id)
+        return bool(super().revoked())
 
     def on_failure(self, exc_info: Any, *arguments: Any, **options: Any) -> Any:
         """As Celery's."""

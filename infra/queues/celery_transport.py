@@ -39,6 +39,7 @@ class _Properties(BaseModel):
     delivery_mode: Literal[2] = 2
     priority: Literal[0] = 0
     correlation_id: str | None = Field(default=None, max_length=500)
+    timestamp: float = Field(default=0, allow_inf_nan=False)
 
 
 class _Headers(BaseModel):

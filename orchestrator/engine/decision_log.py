@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from quorate.infra.runtime import Runtime
 from quorate.learning.method import State
+from quorate.orchestrator.engine import lost_tasks
 from quorate.orchestrator.engine.events import (
     adapters,
     record_lost,
@@ -100,7 +101,7 @@ class DecisionLog:
     def give_up(self, task: OpenTask, reason: str) -> None:
         """Stop waiting for a task of which its worker has said nothing, and tell monitors."""
         if task.task_id not in self.state.held:
-            self.runtime.report_lost(self.publisher.run, task, reason)
+            lost_tasks.report(self.runtime, self.publisher.run, task, reason)
         self.expire(task, reason)
 
     def retry(self, group: str) -> None:
@@ -230,5 +231,5 @@ class DecisionLog:
         self.versions.commit(closed, at, refined)
         for task in unanswered:
             if task.task_id in self.state.expired:
-                self.runtime.report_lost(self.publisher.run, task, "too stale")
+                lost_tasks.report_outdated(self.runtime, self.publisher.run, self.state, task)
         self.after_commit()

@@ -26,14 +26,17 @@ pytestmark = pytest.mark.stack
 def test_what_it_prints_works_and_ctrl_c_leaves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "flowerconfig.py").write_text("basic_auth = []\n")  # settings that are meant for another Flower
     monkeypatch.setenv("FLOWER_PORT", "tcp://127.0.0.1:5555")
+    monkeypatch.setenv("FLOWER_URL_PREFIX", "/ops/")
     with up(tmp_path) as process:
         env = dict(re.findall(r"export (\w+)=(.*)", (tmp_path / ".quorate/up/env").read_text()))
         assert (tmp_path / ".quorate/up/env").stat().st_mode & 0o077 == 0
         assert env["QUORATE_S3_SECRET_KEY"] not in said(tmp_path)
-        url, password = re.search(r"(http://127\.0\.0\.1:\d+)\s+user ops, password (\S+)", said(tmp_path)).groups()  # type: ignore[union-attr]
+        url, password = re.search(r"(http://127\.0\.0\.1:\d+/ops)\s+user ops, password (\S+)", said(tmp_path)).groups()  # type: ignore[union-attr]
         auth = urllib3.make_headers(basic_auth=f"ops:{password}")
         assert urllib3.request("GET", f"{url}/", timeout=HANGS_S).status == 401
         assert urllib3.request("GET", f"{url}/", headers=auth, timeout=HANGS_S).status == 200
+        assert f"{url}/federation" in said(tmp_path) and "/metrics" not in said(tmp_path)
+        assert urllib3.request("GET", f"{url}/metrics", timeout=HANGS_S).status == 401
         assert urllib3.request("POST", f"{url}/api/worker/shutdown/x", headers=auth, timeout=HANGS_S).status == 403
         eventually(lambda: waiting(tmp_path) == "0 waiting, 1 worker", "the worker answers within a second")
         pids = read_pids(tmp_path)
@@ -64,6 +67,7 @@ def test_a_part_that_dies_is_named_the_rest_stops_and_the_next_start_has_the_sam
     kept = site_access(folder)
     assert kept.s3_secret in env and f":{kept.key_holder_port}" in env and "=earlier" in env
     assert kept.flower_password in said(tmp_path)
+    assert said(tmp_path).count("FLOWER_PROTECT_METRICS=true") == 1
     assert [pid for pid in pids if Path(f"/proc/{pid}").exists()] == []
 
 

@@ -19,6 +19,7 @@ from quorate.infra.celery_app import TASK, make_app
 from quorate.infra.clock import WallClock
 from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.local.free_ports import free_port
+from quorate.infra.local.local_flower import Flower
 from quorate.infra.local.local_servers import S3, Redis, answers, start_redis
 from quorate.infra.queues.bus import KEYS, LARGEST, POOL
 from quorate.infra.queues.celery_bus import CeleryBus
@@ -250,6 +251,29 @@ def assert_failures_are_shown(stack: Stack, images: Path, tasks: Callable[[], di
         eventually(lambda: not broker.exists(f"{KEYS}unacked", KEYS + POOL), "no task would be delivered again")
     answered = [json.loads(entry.body)["task_id"] for entry in stack.runtime.stream.read("toy", START, 0)]
     assert [answered.count(task.task_id) for task in (missing, late, full)] == [1, 1, 1]
+
+
+def test_the_monitor_shows_a_failure_although_its_id_has_succeeded_and_was_revoked(stack: Stack, images, tmp_path):
+    stack.pool_worker()
+    flower, login = Flower(tmp_path, stack.env, port=0, password="pw"), urllib3.make_headers(basic_auth="ops:pw")
+
+    def states() -> dict[str, str]:
+        tasks = urllib3.request("GET", f"{flower.url}/api/tasks", headers=login, timeout=HANGS_S).json()
+        return {uuid: task["state"] for uuid, task in tasks.items()}
+
+    try:
+        flower.wait(HANGS_S)
+        eventually(lambda: b"pool@" in urllib3.request("GET", f"{flower.url}/?json=1", headers=login).data, "it hears")
+        asked_to_tell(stack.redis.url)
+        stack.answer(stack.send(stack.office(experiment(images)).task("describe", "twice")))
+        eventually(lambda: states().get("toy:twice:1") == "SUCCESS", "the first one has succeeded")
+        assert make_app(stack.redis.url).control.revoke("toy:twice:1", reply=True, limit=1, timeout=HANGS_S)
+        again = stack.office(experiment(images / "missing")).task("describe", "twice")
+        assert stack.answer(stack.send(again)).author == "failure"
+        eventually(lambda: states().get("toy:twice:1") == "FAILURE", "the second one has failed")
+        assert states()["toy:twice:1~1"] == "SUCCESS"
+    finally:
+        flower.child.stop()
 
 
 def test_a_worker_that_is_told_to_stop_gives_its_task_back(stack: Stack, images: Path) -> None:

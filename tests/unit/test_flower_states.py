@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 from celery.events.state import State
+from flower.events import EventsState
 
 from quorate.infra.queues.bus import ORCHESTRATOR
-from quorate.infra.queues.celery_flower import RUN_ENDED, TaskStates
+from quorate.infra.queues.celery_flower import RUN_ENDED, SENT_AGAIN, TaskStates
 from quorate.schemas.errors import ConfigError
 from tests.support.site_federation import command
 
@@ -21,8 +22,12 @@ def tell(tasks: TaskStates, kind: str, uuid: str = ID, hostname: str = "north@a"
     return tasks.state.tasks[uuid]
 
 
-def give_up(tasks: TaskStates) -> Any:
-    return tell(tasks, "failed", hostname=ORCHESTRATOR, exception="given up: worker gone", site="north")
+def give_up(tasks: TaskStates, **fields: Any) -> Any:
+    return tell(tasks, "failed", hostname=ORCHESTRATOR, exception="given up: worker gone", site="north", **fields)
+
+
+def rows(tasks: TaskStates) -> dict[str, tuple[str, str | None]]:
+    return {uuid: (task.state, task.exception) for uuid, task in tasks.state.tasks.items()}
 
 
 def test_a_lost_task_fails_at_its_worker_which_gets_no_heartbeat_from_that() -> None:
@@ -57,6 +62,41 @@ def test_the_end_that_a_worker_has_told_stays(kind: str, state: str) -> None:
     tasks = TaskStates(State(), bool)
     tell(tasks, kind, exception="its own")
     assert (give_up(tasks).state, tasks.state.tasks[ID].exception) == (state, "its own")
+
+
+@pytest.mark.parametrize("heard", [("received", "started"), ("started",), ()])
+def test_each_use_of_an_id_has_a_row_that_a_search_finds(heard: tuple[str, ...]) -> None:
+    tasks = TaskStates(EventsState(), bool)
+    for end, cause in (("succeeded", None), ("succeeded", None), ("failed", "now it fails")):
+        for kind in heard:
+            tell(tasks, kind)
+        tell(tasks, end, exception=cause)
+    assert rows(tasks) == {f"{ID}~1": ("SUCCESS", None), f"{ID}~2": ("SUCCESS", None), ID: ("FAILURE", "now it fails")}
+    assert tasks.state.search_engine.matching_ids("state:SUCCESS") == {f"{ID}~1", f"{ID}~2"}
+
+
+@pytest.mark.parametrize(("age_s", "state"), [(10, "FAILURE"), (200, "SUCCESS")])
+def test_a_lost_task_fails_although_its_id_has_succeeded_before_it_was_asked(age_s: float, state: str) -> None:
+    tasks = TaskStates(State(), bool)
+    tell(tasks, "succeeded", local_received=time.time() - 100)
+    assert give_up(tasks, age_s=age_s).state == state
+
+
+def test_a_worker_that_ends_an_earlier_use_of_an_id_hides_no_failure() -> None:
+    tasks = TaskStates(State(), bool)
+    tell(tasks, "started")
+    for kind in ("received", "started", "failed"):
+        tell(tasks, kind, hostname="north@b", exception="now it fails")
+    assert rows(tasks)[f"{ID}~1"] == ("REVOKED", SENT_AGAIN)
+    assert tell(tasks, "succeeded").state == "FAILURE" and rows(tasks)[f"{ID}~1"][0] == "SUCCESS"
+
+
+def test_a_task_that_has_failed_in_an_earlier_run_is_shown_at_work() -> None:
+    tasks = TaskStates(State(), bool)
+    give_up(tasks)
+    tell(tasks, "received")
+    tell(tasks, "started")
+    assert rows(tasks) == {f"{ID}~1": ("FAILURE", "given up: worker gone"), ID: ("STARTED", None)}
 
 
 def test_only_tasks_of_ended_runs_are_revoked_and_only_at_the_second_sweep() -> None:

@@ -1,0 +1,44 @@
+"""Tells Celery's monitors why a run does without a task of which its worker has said nothing.
+
+The rule that ends the wait, such as a deadline, is often not the cause. As in `site list`, a site is offline if none
+of its workers holds its claim. The run's own list of offline sites lags by a deadline, and has busy sites too.
+"""
+
+from quorate.infra.runtime import Runtime
+from quorate.infra.state_store.state import claim_name
+from quorate.orchestrator.engine.task_state import TaskState
+from quorate.schemas.errors import StoreError
+from quorate.schemas.run_records import OpenTask
+
+OFFLINE = "the site is offline"
+NOT_BEGUN = "no worker has begun it in time"
+
+
+def report(runtime: Runtime, run: str, task: OpenTask, reason: str) -> None:
+    """Report a task with the run's reason, but let the claim decide whether its site is offline."""
+    if _is_offline(runtime, task):
+        runtime.report_lost(run, task, OFFLINE)
+    else:
+        runtime.report_lost(run, task, NOT_BEGUN if reason == OFFLINE else reason)
+
+
+def report_outdated(runtime: Runtime, run: str, state: TaskState, task: OpenTask) -> None:
+    """Report a task whose update would no longer count."""
+    if task.group not in state.rounds or state.lag(task) <= state.spec.max_staleness:
+        report(runtime, run, task, "its owners have moved to another variant")
+    else:
+        report(runtime, run, task, NOT_BEGUN if task.started_at is None else "too stale")
+
+
+def report_at_end(runtime: Runtime, run: str, state: TaskState) -> None:
+    """Report the tasks of absent sites. The other workers report theirs."""
+    for task in state.unanswered():
+        if task.sent and (task.site in state.offline or _is_offline(runtime, task)):
+            report(runtime, run, task, NOT_BEGUN)
+
+
+def _is_offline(runtime: Runtime, task: OpenTask) -> bool:
+    try:
+        return task.site is not None and runtime.state.owner(claim_name(task.site)) is None
+    except StoreError:  # a message for monitors must not stop the run
+        return False
