@@ -22,8 +22,6 @@ from typing import IO
 
 import click
 from rich.console import Console
-from rich.markup import escape
-from rich.table import Table
 
 from quorate.cli._gateway_state import certificate_state, print_warnings
 from quorate.cli.gateway import gateway_options
@@ -297,20 +295,21 @@ def _has_logged(child: Child, event: str, stopped: threading.Event) -> bool:
 
 
 def _welcome(out: Console, stack: Stack, env: dict[str, str], flower: Flower) -> None:
-    table = Table(show_header=False, box=None)
-    table.add_row("workers", f"{sum(c.name.startswith('worker') for c in stack.children)}, logs in {stack.folder}")
+    """Lines are never wrapped, so that addresses can be copied."""
+    rows = {"workers": f"{sum(c.name.startswith('worker') for c in stack.children)}, logs in {stack.folder}"}
     public = env.get("QUORATE_S3_PUBLIC")
     is_logged = public and not out.is_terminal  # as under systemd, whose journal others can read
     password = f"in {stack.folder / ACCESS}" if is_logged else flower.password
-    table.add_row("Celery Flower", f"{flower.url}   user {USER}, password {password}")
-    table.add_row("live page", f"{flower.url}/federation")
+    rows["Celery Flower"] = f"{flower.url}   user {USER}, password {password}"
+    rows["live page"] = f"{flower.url}/federation"
     if public:
-        table.add_row("sites connect to", escape(public.removeprefix("https://")) + " (TLS)")
-        table.add_row("certificate", certificate_state(stack.folder))
+        rows["sites connect to"] = public.removeprefix("https://") + " (TLS)"
+        rows["certificate"] = certificate_state(stack.folder)
     else:
-        table.add_row("S3", env["QUORATE_BLOBS"])
-        table.add_row("Valkey", env["QUORATE_BUS"])
-    out.print(table)
+        rows["S3"] = env["QUORATE_BLOBS"]
+        rows["Valkey"] = env["QUORATE_BUS"]
+    width = max(map(len, rows))
+    print_lines(out, "\n".join(f" {name:{width}}  {value}" for name, value in rows.items()))
     if public and runs_on_minio(stack.folder):
         print_lines(out, f"\n{_NO_FIXES}", wrap=out.is_terminal)
 
