@@ -23,6 +23,7 @@ from flower.views import BaseHandler, monitor
 from tornado import web
 from tornado.ioloop import IOLoop, PeriodicCallback
 from tornado.options import Error as OptionError
+from tornado.routing import URLSpec
 from tornado.template import Loader, Template
 
 from quorate.infra import flower_settings
@@ -202,7 +203,7 @@ class _Flower(Flower):  # type: ignore[misc]
         PeriodicCallback(tasks.sweep, 1000 * SWEEP_S).start()
 
 
-def _routes(pages: Pages, prefix: str) -> list[web.URLSpec]:
+def _routes(pages: Pages, prefix: str) -> list[URLSpec]:
     """They come before Flower's own. Scrapers and health checks do not pass the proxy, so they need no prefix."""
     is_protected = flower_settings.protects_metrics(options.protect_metrics, Path(options.db))
     if is_protected is None:

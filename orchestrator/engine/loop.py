@@ -15,7 +15,7 @@ from quorate.infra.queues.bus import LocalBus
 from quorate.infra.queues.early_scores import early_scores_to
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.stream import Entry
-from quorate.orchestrator.engine import awaited_clients, round_rule, stragglers, validation
+from quorate.orchestrator.engine import awaited_clients, lost_tasks, round_rule, stragglers, validation
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
 from quorate.orchestrator.engine.attendance import Attendance
@@ -295,7 +295,7 @@ class Loop:
         if started:
             self.decisions.decide(Started(version=self.state.version, task_ids=tuple(task.task_id for task in started)))
         for task, reason in lost:
-            self.runtime.report_lost(self.run, task, reason)
+            lost_tasks.report_missing(self.runtime, self.run, task, reason)
             self.attendance.ask_again(task, reason, now)
         self._check_finish_flag()
         self._show_waiting()

@@ -6,6 +6,7 @@ of its workers holds its claim. The run's own list of offline sites lags by a de
 
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.state import claim_name
+from quorate.orchestrator.engine.liveness import WORKER_GONE
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.schemas.errors import StoreError
 from quorate.schemas.run_records import OpenTask
@@ -28,6 +29,14 @@ def report_outdated(runtime: Runtime, run: str, state: TaskState, task: OpenTask
         report(runtime, run, task, "its owners have moved to another variant")
     else:
         report(runtime, run, task, NOT_BEGUN if task.started_at is None else "too stale")
+
+
+def report_missing(runtime: Runtime, run: str, task: OpenTask, reason: str) -> None:
+    """Report a task that `liveness` misses. If its queue is not empty, it may only wait there. Raises StoreError."""
+    if reason == WORKER_GONE:
+        runtime.report_lost(run, task, reason)
+    else:
+        report(runtime, run, task, NOT_BEGUN if runtime.bus.backlog(task.site) else reason)
 
 
 def report_at_end(runtime: Runtime, run: str, state: TaskState) -> None:

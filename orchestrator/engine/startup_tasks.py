@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection
 from functools import cached_property
 
 from quorate.infra.runtime import Runtime
-from quorate.orchestrator.engine import awaited_clients
+from quorate.orchestrator.engine import awaited_clients, lost_tasks
 from quorate.orchestrator.engine.events import read, record_postponed
 from quorate.orchestrator.engine.liveness import WORKER_GONE, LivenessMonitor
 from quorate.orchestrator.engine.publisher import OUTPUTS, Publisher
@@ -157,7 +157,7 @@ class StartupTasks(TaskState):
         for task in started:
             self.mark_started(task.task_id, now)
         for task, reason in lost:
-            self.runtime.report_lost(self.run, task, reason)
+            lost_tasks.report_missing(self.runtime, self.run, task, reason)
             if reason == WORKER_GONE:
                 self.monitor.suspect(task.site)
             self._retry(task, reason)

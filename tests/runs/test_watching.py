@@ -71,6 +71,25 @@ def test_monitors_learn_why_an_update_would_not_count(tmp_path, facts, cause):
     assert told == [("r", task, cause)]
 
 
+@pytest.mark.parametrize(
+    ("site", "waiting", "cause"),
+    [
+        ("east", 0, "lost on the way"),
+        ("east", 1, "no worker has begun it in time"),
+        ("south", 0, "the site is offline"),
+    ],
+)
+def test_monitors_learn_that_a_task_was_lost_on_the_way_only_if_nothing_else_explains_it(
+    tmp_path, site, waiting, cause
+):
+    told, sites = [], Federation(tmp_path, tmp_path, seconds={"east": 1.0}, queues={})
+    sites.queues[site] = [None] * waiting
+    runtime = replace(sites.runtime(), report_lost=lambda *report: told.append(report))
+    task = OpenTask(task_id="t", kind="evaluate", base=0, clients=(site,), site=site, asked_at=0.0)
+    lost_tasks.report_missing(runtime, "r", task, "lost on the way")
+    assert told == [("r", task, cause)]
+
+
 def test_a_reader_fetches_only_new_commits_and_starts_over_for_a_new_run_of_the_same_name(tmp_path, monkeypatch):
     images, root, reader = paint(tmp_path / "images"), tmp_path / "run", JournalReader()
     commits, _ = embedded.stopped(small(images), root, 1)
