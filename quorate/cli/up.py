@@ -22,8 +22,6 @@ from typing import IO
 
 import click
 from rich.console import Console
-from rich.markup import escape
-from rich.table import Table
 
 from quorate.cli._gateway_state import certificate_state, print_warnings
 from quorate.cli.gateway import gateway_options
@@ -35,6 +33,7 @@ from quorate.infra.access.permissions import acl_line
 from quorate.infra.access.signatures import POOL
 from quorate.infra.disk.file_locks import locked
 from quorate.infra.disk.file_status import exists
+from quorate.infra.local import local_flower
 from quorate.infra.local._store_move import move_to_seaweedfs, runs_on_minio
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.disk_watch import DiskWatch
@@ -125,6 +124,7 @@ def up(
     refuse_windows("the stack")
     out, options = Console(), _remembered(given)
     FOLDER.mkdir(mode=0o700, parents=True, exist_ok=True)
+    flower_port, flower_warning = local_flower.prepare(FOLDER)
     with _exclusive(FOLDER, out) as lock, _stop_signal() as stopped, ExitStack() as cleanup:
         has_keys = sites or signed or options or is_public(FOLDER)
         if workers == 0 and not has_keys:
@@ -138,9 +138,11 @@ def up(
         cleanup.callback(stack.stop)
         cleanup.callback(out.print, "stopping")
         with Status(out, "starting the servers" + f" and {counted(workers, 'worker')}" * bool(workers)):
-            flower, s3, env = _start_all(stack, federation, workers, stopped)
+            flower, s3, env = _start_all(stack, federation, workers, flower_port, stopped)
         if not stopped.is_set():
             _welcome(out, stack, env, flower)
+            if flower_warning:
+                print_warning(flower_warning)
             print_warnings(FOLDER, federation.warning if federation else "")
             print_lines(out, "\n".join(_next_steps(federation, sites)))
         disk = DiskWatch(FOLDER, s3, [lock], partial(print_lines, out, wrap=out.is_terminal), stopped)
@@ -178,7 +180,7 @@ def _move_store(out: Console, lock: int, stopped: threading.Event) -> bool:
 
 
 def _start_all(
-    stack: Stack, federation: Federation | None, workers: int, stopped: threading.Event
+    stack: Stack, federation: Federation | None, workers: int, flower_port: int, stopped: threading.Event
 ) -> tuple[Flower, S3, dict[str, str]]:
     """Start all parts, and wait until they are ready. Returns Flower, the store and the settings of the loop."""
     access = federation.access if federation else None
@@ -188,7 +190,7 @@ def _start_all(
     loop_env = env | _loop_settings(s3, _url_of(key_holder) if key_holder else "", federation)
     write_environment(FOLDER / "env", loop_env)
     starting = [(_worker(stack, n + 1, env), "ready") for n in range(workers)]  # they get no storage credentials
-    flower = Flower(FOLDER, loop_env, [stack.lock], password=access.flower_password if access else "")
+    flower = Flower(FOLDER, loop_env, [stack.lock], flower_port, access.flower_password if access else "")
     stack.add(flower.child)
     if federation:
         starting.append((stack.start_command("relay", "relay", env=loop_env), "relay ready"))
@@ -293,20 +295,21 @@ def _has_logged(child: Child, event: str, stopped: threading.Event) -> bool:
 
 
 def _welcome(out: Console, stack: Stack, env: dict[str, str], flower: Flower) -> None:
-    table = Table(show_header=False, box=None)
-    table.add_row("workers", f"{sum(c.name.startswith('worker') for c in stack.children)}, logs in {stack.folder}")
+    """Lines are never wrapped, so that addresses can be copied."""
+    rows = {"workers": f"{sum(c.name.startswith('worker') for c in stack.children)}, logs in {stack.folder}"}
     public = env.get("QUORATE_S3_PUBLIC")
     is_logged = public and not out.is_terminal  # as under systemd, whose journal others can read
     password = f"in {stack.folder / ACCESS}" if is_logged else flower.password
-    table.add_row("Celery Flower", f"{flower.url}   user {USER}, password {password}")
-    table.add_row("live page", f"{flower.url}/federation")
+    rows["Celery Flower"] = f"{flower.url}   user {USER}, password {password}"
+    rows["live page"] = f"{flower.url}/federation"
     if public:
-        table.add_row("sites connect to", escape(public.removeprefix("https://")) + " (TLS)")
-        table.add_row("certificate", certificate_state(stack.folder))
+        rows["sites connect to"] = public.removeprefix("https://") + " (TLS)"
+        rows["certificate"] = certificate_state(stack.folder)
     else:
-        table.add_row("S3", env["QUORATE_BLOBS"])
-        table.add_row("Valkey", env["QUORATE_BUS"])
-    out.print(table)
+        rows["S3"] = env["QUORATE_BLOBS"]
+        rows["Valkey"] = env["QUORATE_BUS"]
+    width = max(map(len, rows))
+    print_lines(out, "\n".join(f" {name:{width}}  {value}" for name, value in rows.items()))
     if public and runs_on_minio(stack.folder):
         print_lines(out, f"\n{_NO_FIXES}", wrap=out.is_terminal)
 
