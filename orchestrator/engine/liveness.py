@@ -4,7 +4,7 @@ It looks at the heartbeats that workers leave in the store, and at what still wa
 is alive but does not answer is given up at its deadline instead (`Dispatcher.settle`).
 """
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 
 from quorate.infra.clock import VirtualClock
 from quorate.infra.queues.bus import Bus
@@ -74,15 +74,21 @@ class LivenessMonitor:
             return [], []
         unanswered, now = tasks.unanswered(), self.bus.clock.now()
         tasks.note_activities(self._activities([task for task in unanswered if task.started_at is not None]), now)
-        return self.check(unanswered, now)
+        return self.check(unanswered, now, tasks.expired)
 
     @property
     def is_virtual(self) -> bool:
         """Whether the tasks run in this process."""
         return isinstance(self.bus.clock, VirtualClock)
 
-    def check(self, tasks: Iterable[OpenTask], now: float) -> tuple[list[OpenTask], list[tuple[OpenTask, str]]]:
-        """Of these unanswered tasks, those that have started since the last check, and those to send again with why."""
+    def check(
+        self, tasks: Iterable[OpenTask], now: float, expired: Container[str] = ()
+    ) -> tuple[list[OpenTask], list[tuple[OpenTask, str]]]:
+        """Of these unanswered tasks, those that have started since the last check, and those to send again with why.
+
+        expired: the ids of tasks that the run has given up. They are no longer open, but may still be in their queues.
+        """
+        self.last_attempts = {id: task for id, task in self.last_attempts.items() if task.task_id not in expired}
         attempts = {attempt_id(task.task_id, task.attempt): task for task in tasks}
         alive = self._alive(attempts) if attempts else set()
         started = [task for id, task in attempts.items() if id in alive and task.started_at is None]

@@ -60,7 +60,7 @@ def monitor(store: Beats, bus: Queue) -> LivenessMonitor:
 
 def look(state: RunState, monitor: LivenessMonitor, now: float) -> list[str]:
     """Look, note who was heard, and name the tasks to send again."""
-    heard, gone = monitor.check(state.unanswered(), now)
+    heard, gone = monitor.check(state.unanswered(), now, state.expired)
     for task in heard:
         state.mark_started(task.task_id, now)
     return [task.task_id for task, _ in gone]
@@ -164,3 +164,12 @@ def test_one_that_was_answered_before_anybody_was_heard_has_left_the_queue_too(
     assert look(state, monitor, 2.0) == []
     del state.open["v0-bob-1"]
     assert [look(state, monitor, 3.0) for _ in range(LOST_AFTER)] == [[]] * (LOST_AFTER - 1) + [["v0-ann-0"]]
+
+
+def test_one_that_has_expired_may_still_be_in_the_queue(state: RunState, monitor: LivenessMonitor) -> None:
+    later = OpenTask(task_id="v0-bob-1", kind="train", base=0, clients=("bob",), attempt=1, asked_at=1.0)
+    state.add_tasks(Asked(version=0, batch=1, tasks=(later,)), 1.0, instant=False)
+    state.mark_sent(["v0-ann-0", "v0-bob-1"])
+    assert look(state, monitor, 2.0) == []
+    state.expired["v0-bob-1"] = state.open.pop("v0-bob-1")
+    assert [look(state, monitor, 3.0) for _ in range(2 * LOST_AFTER)] == [[]] * (2 * LOST_AFTER)
