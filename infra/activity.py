@@ -1,4 +1,7 @@
-"""What this process is busy with. Long steps report it, and other threads read it for the log and the display."""
+"""What this process is busy with. Long steps report it, and other threads read it for the log and the display.
+
+Another thread can also stop the work, which then ends at its next report or check.
+"""
 
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
@@ -6,6 +9,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from quorate.schemas.activity import Activity, Work
+from quorate.schemas.withdrawals import Withdrawn
 
 T = TypeVar("T")
 
@@ -13,6 +17,7 @@ T = TypeVar("T")
 @dataclass
 class _Latest:
     is_tracked: bool = False
+    is_stopped: bool = False
     report: tuple[Work, int, int] | None = None
 
 
@@ -26,11 +31,23 @@ def tracking() -> Iterator[None]:
     try:
         yield
     finally:
-        _LATEST.is_tracked = False
+        _LATEST.is_tracked = _LATEST.is_stopped = False
+
+
+def stop() -> None:
+    """Let every check raise, in all threads, until the block of `tracking` ends."""
+    _LATEST.is_stopped = _LATEST.is_tracked
+
+
+def check() -> None:
+    """Raise Withdrawn if the work was stopped. Long loops call this where they can end without harm."""
+    if _LATEST.is_stopped:
+        raise Withdrawn
 
 
 def report(work: Work, done: int = 0, total: int = 0) -> None:
-    """Note that this work goes on, until the next report. total: 0 if it is not known."""
+    """Note that this work goes on, until the next report. total: 0 if it is not known. Raises Withdrawn."""
+    check()
     _LATEST.report = work, done, total
 
 

@@ -4,7 +4,7 @@ The client library of a server is imported only if a URL needs it.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -16,6 +16,7 @@ from quorate.infra.network import proxy, tls
 from quorate.infra.network.server_readiness import Notify, ignore
 from quorate.infra.object_store.blobs import BlobStore, FileBlobs
 from quorate.infra.queues.bus import Bus, LocalBus
+from quorate.infra.queues.sent_tasks import SentTasks
 from quorate.infra.settings import Settings, current_worker_key, folder
 from quorate.infra.state_store.state import FileState, StateStore
 from quorate.infra.state_store.stream import FileStream, Stream, StreamWriter
@@ -32,6 +33,7 @@ class Runtime:
 
     key_holder: its URL, for secure aggregation. A run in one process plays it itself, in a folder (`file:`).
     report_lost: tells Celery's monitors that a run has given up an attempt at a task, and why.
+    sent: withdraws tasks that a run no longer wants.
     """
 
     blobs: BlobStore
@@ -41,6 +43,7 @@ class Runtime:
     store: str = "the object store"
     key_holder: str = ""
     report_lost: Callable[[str, OpenTask, str], None] = lambda run, task, cause: None
+    sent: SentTasks = field(default_factory=SentTasks)
 
 
 class CheckedStore:
@@ -77,6 +80,7 @@ def connect(settings: Settings, make_worker: WorkerFactory | None = None, notify
         return Runtime(blobs, state, stream, bus, store=settings.blobs, key_holder=key_holder)
     from quorate.infra.access.signed_stream import SignedStream  # noqa: PLC0415
     from quorate.infra.queues.celery_bus import CeleryBus  # noqa: PLC0415
+    from quorate.infra.queues.redis_sent_tasks import RedisSentTasks  # noqa: PLC0415
     from quorate.infra.state_store.redis_state import eviction_warning  # noqa: PLC0415
 
     clock = WallClock()
@@ -84,10 +88,13 @@ def connect(settings: Settings, make_worker: WorkerFactory | None = None, notify
     keys = LiveKeyring(Path(settings.keys), cache(notify)) if settings.keys else None  # each warning once
     if keys:
         redis_stream = SignedStream(settings.state_url, clock, keys)
-    celery = CeleryBus(settings.bus_url, clock, keys)
+    sent = RedisSentTasks(settings.state_url, settings.bus_url)
+    celery = CeleryBus(settings.bus_url, clock, keys, sent)
     for warning in {eviction_warning(settings.state_url), eviction_warning(settings.bus_url)} - {""}:
         notify(warning)
-    return Runtime(blobs, redis_state, redis_stream, celery, settings.blobs, settings.key_holder, celery.report_lost)
+    return Runtime(
+        blobs, redis_state, redis_stream, celery, settings.blobs, settings.key_holder, celery.report_lost, sent
+    )
 
 
 def connect_blobs(settings: Settings, notify: Notify = ignore) -> BlobStore:

@@ -20,6 +20,7 @@ from quorate.learning.inference.adapter_file import flatten_groups
 from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.engine.registration import sites_joined_later
 from quorate.orchestrator.engine.startup import Startup
+from quorate.orchestrator.engine.unwanted_tasks import withdraw_at_end
 from quorate.orchestrator.experiment import loader, preflight
 from quorate.orchestrator.experiment.loader import normalised
 from quorate.orchestrator.experiment.plan import Plan
@@ -107,6 +108,8 @@ def _run(plan: Plan, runtime: Runtime, lease: Lease, broadcast: Broadcast, *, re
         require_write_once(runtime, lease.run)
         broadcast.catch_up(_events_so_far(commits))
         _run_to_end(plan, runtime, commits, lease, broadcast.watch, reopened=reopen)
+    if final := commits.final():
+        withdraw_at_end(runtime.sent, final)
     _clean(commits, runtime)
     found = outcome(commits)
     runtime.state.forget(lease.run)  # last of all, because long reads renew the lease, which stores a value

@@ -14,6 +14,9 @@ Sent = Literal["description", "model", "update", "answer", "refusal", "failure",
 """What can leave a site. model: version 0, made without images. answer: a manifest. images: for a black box.
 own_model: of one client's images alone, for other sites."""
 
+NOWHERE = "nowhere"
+"""Where the line of a stopped task says that it went. Nothing is sent for it."""
+
 
 class SentRecord(Frozen):
     """One line of the ledger. It is written before the bytes leave, so it also stands for a transfer that failed.
@@ -39,6 +42,11 @@ class SentRecord(Frozen):
     masked: bool = False
     epsilon: float | None = Field(default=None, ge=0)
     content: dict[str, Any] = Field(default={}, exclude_if=operator.not_)
+
+    @property
+    def stop_reason(self) -> str:
+        """Why the run has withdrawn the task, if this line records that; else empty."""
+        return str(self.content.get("message", "")) if self.to == NOWHERE else ""
 
 
 class ApprovalRequest(Frozen):

@@ -26,7 +26,7 @@ from pydantic import ValidationError
 from quorate.infra import logs
 from quorate.infra.libraries import loading_torch
 from quorate.infra.local.forked_process import FORKS
-from quorate.infra.queues.bus import TaskFailed, queue
+from quorate.infra.queues.bus import TaskFailed, queue, stopped
 from quorate.infra.runtime import connect_worker, worker_key
 from quorate.infra.settings import forces_cpu, read
 from quorate.infra.sites.events import EventWriter
@@ -162,7 +162,11 @@ class Process:
 
     def failure(self) -> TaskFailed | None:
         """Why the task that was just handled has failed, as far as the run was told; None if it has not."""
-        return self._answers.take_failure(self._ready().error_type) if self._answers else None
+        if self._answers is None:
+            return None
+        worker = self._ready()
+        failed = self._answers.take_failure(worker.error_type)
+        return stopped(worker.stopped) if worker.stopped else failed
 
     def beat(self, run: str, task_id: str, attempt: int) -> None:
         """Send a heartbeat for a task that waits for a child to load; without it, its loss would go unnoticed."""
@@ -225,6 +229,7 @@ class Process:
             import torch  # noqa: PLC0415
 
             from quorate.compute.tensors import keep_freed_memory  # noqa: PLC0415
+            from quorate.infra.queues.celery_pool import STOPPED, exit_child  # noqa: PLC0415
             from quorate.workers.execution.site import Site, read_site  # noqa: PLC0415
             from quorate.workers.execution.worker import Worker  # noqa: PLC0415
 
@@ -237,6 +242,7 @@ class Process:
                 name=self.name, stream=self._answers, state=state, cache=read().cache, site=site, files=site is None,
                 shared=site is None,
             )  # fmt: skip
+            self._worker.end_process = lambda: exit_child(STOPPED)
         return self._worker
 
 

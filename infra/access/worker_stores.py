@@ -1,7 +1,7 @@
 """How a worker with a key answers and sends heartbeats, with only the commands that `permissions` allows a site."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from quorate.infra.access.permissions import inbox
 from quorate.infra.access.signatures import WorkerKey
@@ -40,6 +40,15 @@ class SiteState(RedisState):
     def beat(self, run: str, attempt_id: str, ttl_s: float, note: str = "") -> None:
         """As StateStore. It counts only for a task of this site."""
         super().beat(run, site_beat(self.site, attempt_id), ttl_s, note)
+
+    def notes(self, run: str, attempt_ids: Iterable[str]) -> dict[str, str]:
+        """As StateStore, for ids that begin with the site's name.
+
+        Its Redis user has only SET on these keys. With NX and GET that reads a key without changing it.
+        """
+        with store_errors("beat"):
+            found = {id: self._redis.set(key(run, "beat", id), "", nx=True, get=True, px=1) for id in attempt_ids}
+        return {id: str(note) for id, note in found.items() if note}
 
     def acquire(self, run: str, owner: str, ttl_s: float) -> bool:
         """As StateStore."""

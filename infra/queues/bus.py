@@ -37,6 +37,11 @@ class TaskFailed(Exception):
         super().__init__(self.cause, is_late)
 
 
+def stopped(reason: str) -> TaskFailed:
+    """What monitors get for a task that its run has withdrawn."""
+    return TaskFailed(f"stopped: {reason}", is_late=True)
+
+
 def queue(site: str | None) -> str:
     """The queue of a site, or of the pool."""
     return f"quorate.site.{site}" if site else POOL

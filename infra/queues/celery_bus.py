@@ -16,8 +16,9 @@ from quorate.infra.celery_app import TASK, App, make_app
 from quorate.infra.clock import Clock
 from quorate.infra.network.tls import _RENEW, HINT, _is_out_of_date, certificate_error
 from quorate.infra.queues.bus import KEYS, LARGEST, LONGEST_S, ORCHESTRATOR, celery_id, queue
+from quorate.infra.queues.redis_sent_tasks import RedisSentTasks
 from quorate.infra.state_store.redis_state import PASSWORD, client, is_permanent, store_errors
-from quorate.schemas.errors import BusError, ConfigError, SettingsError, StoreError
+from quorate.schemas.errors import BusError, ConfigError, SettingsError, StoreError, StoreUnavailable
 from quorate.schemas.messages import STARTING, Task, TaskReference, task_label
 from quorate.schemas.rounds import stretched
 from quorate.schemas.run_records import OpenTask
@@ -47,9 +48,14 @@ def check_broker(app: App) -> None:
 class CeleryBus:
     """A bus over one broker. Publishing takes at most five seconds, so that a frozen broker does not cost the lease."""
 
-    def __init__(self, url: str, clock: Clock, keys: LiveKeyring | None = None) -> None:
-        """keys: sign the tasks. Raises BusError if the broker cannot be reached, SettingsError if it is not trusted."""
-        self.clock, self.keys = clock, keys
+    def __init__(
+        self, url: str, clock: Clock, keys: LiveKeyring | None = None, sent: RedisSentTasks | None = None
+    ) -> None:
+        """keys: sign the tasks. sent: notes them.
+
+        Raises BusError if the broker cannot be reached, SettingsError if it is not trusted.
+        """
+        self.clock, self.keys, self.sent = clock, keys, sent
         self._app = make_app(url, socket_timeout_s=5.0)
         self._redis = client(url)
         check_broker(self._app)
@@ -67,6 +73,8 @@ class CeleryBus:
             raise ConfigError(f"{task.task_id}: {size} bytes of JSON, at most {LARGEST} can be sent")
         if task.deadline_s > LONGEST_S:
             raise ConfigError(f"{task.task_id}: a deadline of {task.deadline_s:g} s is longer than the broker waits")
+        signatures = self._signatures(text, site)
+        self._note(task, site, text)
         try:
             self._app.send_task(
                 TASK,
@@ -79,7 +87,7 @@ class CeleryBus:
                 time_limit=soft + KILL_AFTER_S,
                 retry=False,
                 ignore_result=True,
-                headers={"quorate": SENDER} | self._signatures(text, site),  # older workers ignore them
+                headers={"quorate": SENDER} | signatures,  # older workers ignore them
             )
         except (OperationalError, ConnectionError, TimeoutError) as e:
             if is_permanent(e.__cause__):
@@ -114,6 +122,14 @@ class CeleryBus:
             return "the broker does not answer"
         serving = sum(any(q["name"] == queue(site) for q in queues) for queues in answers.values())
         return f"{waiting} waiting, {serving} worker{'' if serving == 1 else 's'}"
+
+    def _note(self, task: Task | TaskReference, site: str | None, text: str) -> None:
+        """Keep what is needed to withdraw the message. Raises BusError if Redis is away, StoreError if it refuses."""
+        try:
+            if self.sent:
+                self.sent.add(task, site, text)
+        except StoreUnavailable as e:
+            raise BusError(f"{task.task_id}: not published: {e.message}") from e
 
     def _signatures(self, text: str, site: str | None) -> dict[str, str]:
         """The header of a signed task. Raises BusError for a site without a key: its task waits until it has one."""

@@ -1,8 +1,8 @@
 """Celery's pool of child processes, with three changes.
 
 The parent takes a task from the queue only if a child is free for it; a child that is still loading would keep the task
-from other workers. A child exits when its machine has failed, after its task or before the first one. A
-shutdown does not wait for a child that has only half of a task.
+from other workers. A child exits when its machine has failed, after its task or before the first one, and when a
+withdrawn task does not stop. A shutdown does not wait for a child that has only half of a task.
 """
 
 import os
@@ -19,11 +19,14 @@ from celery.concurrency.prefork import TaskPool
 from celery.platforms import EX_FAILURE
 from celery.worker import state
 
-from quorate.infra.queues.bus import TaskFailed
+from quorate.infra.queues.bus import TaskFailed, stopped
 from quorate.infra.queues.celery_transport import Transport
+from quorate.schemas.withdrawals import REASONS
 
 AFTER_TASK, BEFORE_TASKS = 75, 69
-"""Exit statuses of a child that ends itself (sysexits.h: EX_TEMPFAIL, EX_UNAVAILABLE)."""
+"""Exit statuses of a child whose machine has failed (sysexits.h: EX_TEMPFAIL, EX_UNAVAILABLE)."""
+STOPPED = 79
+"""That of a child that ends with a withdrawn task. Nothing is wrong with its machine."""
 
 
 def exit_child(status: int) -> NoReturn:
@@ -63,13 +66,15 @@ class Children(AsynPool):  # type: ignore[misc]
         return len(self._fileno_to_inq)
 
     def mark_as_worker_lost(self, job: Any, exitcode: int) -> None:
-        """As Celery's, except for a task that was answered before its child ended."""
-        if exitcode != AFTER_TASK:
+        """As Celery's, except for a task that was answered or withdrawn before its child ended."""
+        if exitcode not in (AFTER_TASK, STOPPED):
             super().mark_as_worker_lost(job, exitcode)
             return
         while self._causes_in.poll():
             self._causes.update([self._causes_in.recv()])
         try:
+            if exitcode == STOPPED:
+                raise stopped(REASONS["needless"])
             raise TaskFailed(self._causes.pop(job.correlation_id, "the machine failed: see the worker's log"))
         except TaskFailed:
             job._set(None, (True, (1, ExceptionInfo(), 0.0)))  # as if the task had raised it
@@ -90,8 +95,9 @@ class Children(AsynPool):  # type: ignore[misc]
 
     def _join_exited_workers(self, shutdown: bool = False) -> Any:
         for child in self._pool:
-            if child.exitcode in (AFTER_TASK, BEFORE_TASKS):
+            if child.exitcode in (AFTER_TASK, BEFORE_TASKS, STOPPED):
                 child._controlled_termination = True  # not an error that Celery should log
+            if child.exitcode in (AFTER_TASK, BEFORE_TASKS):
                 deadline_s = self._deadline_at(child) if child.exitcode == AFTER_TASK else None
                 if not self._initargs[0].handler.child_failed(child.index, deadline_s):
                     state.should_stop = EX_FAILURE

@@ -15,7 +15,7 @@ from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.liveness import WORKER_GONE
 from quorate.orchestrator.engine.registration import postponed
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.site_monitor import SiteMonitor
+from quorate.orchestrator.engine.site_monitor import SiteMonitor, silence_s
 from quorate.orchestrator.engine.stragglers import may_keep_encoding
 from quorate.orchestrator.engine.task_state import ATTEMPTS
 from quorate.orchestrator.experiment.plan import Plan
@@ -30,7 +30,7 @@ class Attendance:
     def __init__(self, plan: Plan, state: RunState, decisions: DecisionLog) -> None:
         self.plan, self.state, self.decisions = plan, state, decisions
         self.sites, self.spec = plan.experiment.sites or (), plan.experiment.rounds
-        self.monitor = SiteMonitor(decisions.runtime.state, self.spec.deadline_s)
+        self.monitor = SiteMonitor(decisions.runtime.state, silence_s(plan.experiment))
 
     def invite(self, *, again: bool) -> None:
         """Ask new sites to join. again: also those that have refused, or were refused, or were offline."""

@@ -1,7 +1,7 @@
 """Says which clients a run waits for, and how long at most. The display shows it; the journal does not keep it."""
 
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from math import inf
 
 from quorate.orchestrator.engine import stragglers
@@ -17,6 +17,9 @@ NAMED = 8
 WORKING_S = 5.0
 """A site that has had a task for so long is working. One that waits for its owner says so at once."""
 
+BUSY = "online, probably busy with another run"
+"""Why a site has not begun its task. It does not tell for whom it works."""
+
 
 def at_start(
     tasks: Iterable[OpenTask],
@@ -24,10 +27,12 @@ def at_start(
     until: float,
     excuses: Mapping[str, str] | None = None,
     activity_of: Callable[[OpenTask], Activity | None] = lambda _: None,
+    *,
+    busy: Collection[str] = (),
 ) -> Event | None:
     """The sites that have not described themselves yet, or the worker that makes version 0; None if there are none.
 
-    excuses: why tasks were postponed.
+    excuses: why tasks were postponed. busy: as in `TaskState`.
     """
     who, sites = [], []
     for task in tasks:
@@ -35,7 +40,7 @@ def at_start(
         if task.kind == "encode" and not (activity and activity.work == "reading features"):
             continue  # more of these may follow, so the end is not known
         name = f"site {task.site}" if task.site else "the pool"
-        why = (excuses or {}).get(task.task_id, "no worker has taken the task yet")
+        why = (excuses or {}).get(task.task_id, BUSY if task.site in busy else "no worker has taken the task yet")
         who.append(f"{name} ({why})" if task.started_at is None else _doing(name, activity))
         sites.append(task.site)
     return _waiting(who, sites, now, 0, until)
@@ -61,7 +66,7 @@ def in_round(state: RunState, now: float, offline_at: Callable[[str | None], flo
         return _waiting(_names(state, asked), _sites(asked), now, state.version, deadline)
     tasks = [task for task in state.open.values() if task.kind in ("evaluate", "merge")]
     who = [f"{'the evaluation' if t.kind == 'evaluate' else 'the merge'} by {t.site or 'the pool'}" for t in tasks]
-    who = list(map(_doing, who, map(state.activity_of, tasks)))
+    who = list(map(_doing, who, (state.activity_of(task) or _busy(state, task.site) for task in tasks)))
     return _waiting(who, _sites(tasks), now, state.version, end_of(tasks))
 
 
@@ -74,7 +79,8 @@ def _names(state: RunState, tasks: Iterable[OpenTask]) -> list[str]:
     busy = {t.site: activity for t in state.open.values() if t.site and (activity := state.activity_of(t))}
     names = set[str]()
     for task in tasks:
-        activity, site = state.activity_of(task) or busy.get(task.site or ""), task.site or ""
+        site = task.site or ""
+        activity = state.activity_of(task) or busy.get(site) or _busy(state, site)
         if task.clients or activity:
             names.update(_doing(name, activity) for name in task.clients or [site])
         else:
@@ -82,7 +88,11 @@ def _names(state: RunState, tasks: Iterable[OpenTask]) -> list[str]:
     return sorted(names)
 
 
-def _doing(name: str, activity: Activity | None) -> str:
+def _busy(tasks: TaskState, site: str | None) -> str | None:
+    return BUSY if site in tasks.busy else None
+
+
+def _doing(name: str, activity: Activity | str | None) -> str:
     return f"{name} ({activity})" if activity else name
 
 
@@ -115,7 +125,9 @@ def pause_reason(tasks: TaskState, sites: Iterable[str], news: Mapping[str, str]
 
 def _with_reasons(tasks: TaskState, sites: Iterable[str], news: Mapping[str, str]) -> list[str]:
     said = {tasks.open[name].site: reason for name, reason in tasks.excuses.items() if name in tasks.open}
-    return [f"{site} ({news.get(site) or said.get(site) or 'no answer'})" for site in sorted(sites)]
+    return [
+        f"{site} ({news.get(site) or said.get(site) or _busy(tasks, site) or 'no answer'})" for site in sorted(sites)
+    ]
 
 
 def _waiting(

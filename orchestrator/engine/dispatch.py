@@ -53,6 +53,7 @@ class Dispatcher:
     def _take(self, content: Manifest | TaskFailure | Decision, at: float, *, replaying: bool) -> None:
         if isinstance(content, Manifest | TaskFailure):
             self.state.note_trouble(content)
+            self.decisions.runtime.sent.hear(content)
             if not replaying and (task := self.state.find(content)):
                 self.attendance.monitor.hear(task.site)
         if not isinstance(content, Manifest | TaskFailure):

@@ -15,7 +15,7 @@ from quorate.infra.queues.bus import LocalBus
 from quorate.infra.queues.early_scores import early_scores_to
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.stream import Entry
-from quorate.orchestrator.engine import awaited_clients, round_rule, stragglers, validation
+from quorate.orchestrator.engine import awaited_clients, round_rule, stragglers, unwanted_tasks, validation
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
 from quorate.orchestrator.engine.attendance import Attendance
@@ -289,12 +289,16 @@ class Loop:
         self.delivery.deliver(self.clock.now())
 
     def _check_health(self) -> None:
-        """Renew the lease, check which workers are alive, and send what the bus did not take."""
+        """Renew the lease, check which workers are alive, send what the bus did not take, withdraw unwanted tasks."""
         (started, lost), now = self.liveness.check_health(self.state, self.lease), self.clock.now()
         self.decisions.send(self.state.unsent(now))
         if started:
             self.decisions.decide(Started(version=self.state.version, task_ids=tuple(task.task_id for task in started)))
+        unwanted_tasks.withdraw(self.runtime.sent, self.state)
         for task, reason in lost:
+            if unwanted_tasks.is_too_late(self.state, task):  # it has stopped as it was told, which is no loss
+                del self.state.open[task.task_id]
+                continue
             self.runtime.report_lost(self.run, task, reason)
             self.attendance.ask_again(task, reason, now)
         self._check_finish_flag()
@@ -303,6 +307,7 @@ class Loop:
     def _show_waiting(self) -> None:
         self.shown_troubles = dict(self.state.troubles), dict(self.state.refused)
         if not self.virtual:
+            self.state.busy = self.attendance.monitor.busy(self.state, self.clock.now())
             waiting = awaited_clients.in_round(self.state, self.clock.now(), self.attendance.monitor.offline_at)
             if waiting and self.plan.experiment.simulate:
                 waiting.facts["simulated"] = self.state.training_clients()

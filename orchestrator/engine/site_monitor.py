@@ -9,10 +9,28 @@ from math import inf
 
 from quorate.infra.state_store.state import StateStore, claim_name
 from quorate.orchestrator.engine.task_state import TaskState
+from quorate.schemas.experiment import START_S, WEEK_S, Experiment
 from quorate.workers.execution.site import CLAIM_S
 
 POLL_S = 1.0
 """Seconds between two looks at the claims."""
+
+BUSY_S = 5.0
+"""A site that is online and has not begun a task after so many seconds is doing something else."""
+
+OFFLINE_S = 60.0
+"""How long an offline site may hold up the start of a run, however long the deadline of its tasks is."""
+
+
+def gives_up_offline_sites(experiment: Experiment) -> bool:
+    """Whether the run only scores a model, and was not told how long to wait. Somebody waits for such a command."""
+    return experiment.evaluate.all_images and (experiment.start_s, experiment.pause_s) == (START_S, WEEK_S)
+
+
+def silence_s(experiment: Experiment) -> float:
+    """How long a site may be silent after the start of a run."""
+    deadline_s = experiment.rounds.deadline_s
+    return min(deadline_s, OFFLINE_S) if gives_up_offline_sites(experiment) else deadline_s
 
 
 class SiteMonitor:
@@ -57,6 +75,12 @@ class SiteMonitor:
             self._poll_claims(now)
         overdue = {site for site in self.silent_since if now >= self.offline_at(site)}
         return (tasks.offline | overdue) - active - self.claimed
+
+    def busy(self, tasks: TaskState, now: float) -> frozenset[str]:
+        """The sites that are online, but let a task of this run wait and work on no other one of it."""
+        known = (*tasks.open.values(), *tasks.expired.values())
+        waiting = {task.site for task in tasks.open.values() if task.sent and now >= task.asked_at + BUSY_S}
+        return frozenset(self.claimed & waiting - {task.site for task in known if task.started_at is not None})
 
     def offline_at(self, site: str | None) -> float:
         """When a site will be offline if it stays silent; infinity if it is known to be there."""

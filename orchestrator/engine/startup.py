@@ -26,6 +26,7 @@ from quorate.orchestrator.engine.registration import (
     classes_of,
     read_description,
 )
+from quorate.orchestrator.engine.site_monitor import gives_up_offline_sites
 from quorate.orchestrator.engine.startup_tasks import StartupTasks
 from quorate.orchestrator.experiment import fold_rules, label_rules, starting_model
 from quorate.orchestrator.experiment.plan import Plan
@@ -139,8 +140,10 @@ class Startup:
         if self.missing:
             queues = "; ".join(self.runtime.bus.waiting(t.site) for t in self.missing)
             silent = ", ".join(t.site or "the pool" for t in self.missing)
-            raise RunFailed(f"run {self.run}: no answer from {silent}: {queues}",
-                            hint="is a worker running, and does it serve that queue?")  # fmt: skip
+            hint = "is a worker running, and does it serve that queue?"
+            if gives_up_offline_sites(self.plan.experiment):
+                hint = "start the site and ask again, or wait longer with --set start_s=SECONDS"
+            raise RunFailed(f"run {self.run}: no answer from {silent}: {queues}", hint=hint)
         if not clients and self.plan.experiment.evaluate.all_images:
             hint = "add labelled images of new patients at a site and ask again, or ask a site that did not train it"
             raise RunFailed(f"run {self.run}: no owner has images that the model has not learned from", hint=hint)

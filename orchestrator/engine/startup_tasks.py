@@ -11,7 +11,7 @@ from quorate.orchestrator.engine.liveness import WORKER_GONE, LivenessMonitor
 from quorate.orchestrator.engine.publisher import OUTPUTS, Publisher
 from quorate.orchestrator.engine.registration import OTHER_VERSION, is_refusal, postponed, refusal
 from quorate.orchestrator.engine.senders import why_foreign
-from quorate.orchestrator.engine.site_monitor import SiteMonitor
+from quorate.orchestrator.engine.site_monitor import OFFLINE_S, SiteMonitor, gives_up_offline_sites
 from quorate.orchestrator.engine.task_state import ATTEMPTS, TaskState
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy import key_holder_client
@@ -51,10 +51,10 @@ class StartupTasks(TaskState):
         self.monitor = SiteMonitor(runtime.state, self._silence_s())
 
     def _silence_s(self) -> float:
-        """How long a site may be offline: a deadline, unless the experiment has chosen how long to wait for it."""
+        """How long a site may be offline: a deadline up to OFFLINE_S, unless the experiment has chosen how long."""
         if self.start_s != START_S:
             return self.start_s
-        return self.spec.deadline_s if self.spec.waits_for_slow_sites else max(self.spec.deadline_s, ABSENT_S)
+        return min(OFFLINE_S, max(self.spec.deadline_s, 0 if self.spec.waits_for_slow_sites else ABSENT_S))
 
     def record_offline(self) -> tuple[str, ...]:
         """Record and return the sites that still owe an answer and have no worker."""
@@ -90,7 +90,8 @@ class StartupTasks(TaskState):
         self._wait(self.start_s, has_plenty, is_doomed)
         silent = self._open_sites() - {task.site for task in asked if task.task_id in self.answers}
         pause_s = self.plan.experiment.pause_s + max(0.0, end - self.clock.now())
-        if silent and pause_s and needs(silent):
+        is_given_up = gives_up_offline_sites(self.plan.experiment) and silent <= self.offline
+        if silent and pause_s and not is_given_up and needs(silent):
             self._pause(silent, needs, pause_s)
             self._wait(max(end - self.clock.now(), min(self.start_s, ABSENT_S)), has_plenty, is_doomed)
         return self.answers
@@ -138,8 +139,10 @@ class StartupTasks(TaskState):
         now = self.clock.now()
         if self.lease.renewal_due():
             self._check_health(now)
-            paused = awaited_clients.in_pause(self, now)
-            waiting = paused or awaited_clients.at_start(self.open.values(), now, until, self.excuses, self.activity_of)
+            self.busy = self.monitor.busy(self, now)
+            waiting = awaited_clients.in_pause(self, now) or awaited_clients.at_start(
+                self.open.values(), now, until, self.excuses, self.activity_of, busy=self.busy
+            )
             self.journal.announce(awaited_clients.with_troubles(waiting, self, self.run))
         due = self.unsent(now)
         self.mark_sent([t.task_id for t in due if self.publisher.send(t, self.setting, None, self._protection)])
@@ -175,6 +178,7 @@ class StartupTasks(TaskState):
 
     def _take(self, answer: Manifest | TaskFailure, at: float) -> None:
         self.note_trouble(answer)
+        self.runtime.sent.hear(answer)
         if task := self.find(answer):
             self.monitor.hear(task.site)
         if isinstance(answer, Manifest):

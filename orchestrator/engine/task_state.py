@@ -41,6 +41,7 @@ class TaskState:
     closing: the groups whose rounds are closed and whose merged models workers refine, the first closed first. Their
     updates are held meanwhile.
     excuses: why open tasks were postponed. refused: why sites do not take part. offline: see `site_monitor`.
+    busy: sites that are online, but have not begun their tasks. They are only displayed.
     troubles: by site, what its last answer has shown that its owner must do. They are only displayed.
     has_newcomers: a site has just joined, and is asked in the open round.
     activities: by task, what its worker has last said that it does, and since when. Only a living loop knows them.
@@ -63,6 +64,7 @@ class TaskState:
     refused: dict[str, str] = field(default_factory=dict)
     troubles: dict[str, Trouble] = field(default_factory=dict, compare=False)
     offline: frozenset[str] = field(default=frozenset(), kw_only=True)
+    busy: frozenset[str] = field(default=frozenset(), compare=False, kw_only=True)
     has_newcomers: bool = field(default=False, kw_only=True)
     activities: dict[str, tuple[Activity, float]] = field(default_factory=dict, compare=False, kw_only=True)
 

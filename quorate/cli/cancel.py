@@ -13,15 +13,16 @@ from quorate.schemas.errors import ConfigError
 @click.command()
 @click.argument("name")
 def cancel(name: str) -> None:
-    """Ask the run NAME to stop after its current step. Its last version stays."""
+    """Ask the run NAME to stop, with all its tasks. Its last version stays."""
     job = Spool().job(name)
     if job.is_open():
         job.cancel()
         is_running = job.has_loop()
     else:
-        state = stores_of_open_run(name, was_submitted=job.exists()).state
-        state.flag(name, "cancel")
-        is_running = state.owner(name) is not None
+        runtime = stores_of_open_run(name, was_submitted=job.exists())
+        runtime.state.flag(name, "cancel")
+        runtime.sent.withdraw(name, "cancelled")  # there may be no loop to do it
+        is_running = runtime.state.owner(name) is not None
     click.echo(f"run {name} {'will stop' if is_running else 'is cancelled'} at its last version", err=True)
 
 

@@ -8,6 +8,8 @@ from collections.abc import Iterable
 
 import torch
 
+from quorate.infra import activity
+
 
 class Sgd:
     """Plain gradient descent without momentum. weight_decay: L2, added to the gradient."""
@@ -17,7 +19,8 @@ class Sgd:
         self.lr, self.weight_decay = lr, weight_decay
 
     def zero_grad(self) -> None:
-        """Delete the gradients."""
+        """Delete the gradients. Every step begins with this, so a withdrawn task stops here."""
+        activity.check()
         for p in self.parameters:
             p.grad = None
 

@@ -88,6 +88,8 @@ def heading(record: SentRecord) -> str:
     what = {True: "masked update", False: "unmasked update"}[record.masked] if record.what == "update" else record.what
     task = "" if record.version is None else f"v{record.version} {record.kind}"
     sent = f"{what.replace('_', ' '):<15} {size(record.bytes):>8}  {record.sha256[:12]}"
+    if record.stop_reason:
+        sent = f"stopped: {one_line(record.stop_reason)}"
     return f"{record.time.astimezone():%Y-%m-%d %H:%M:%S}  {task:<14} {sent}"
 
 
@@ -108,7 +110,7 @@ def details(record: SentRecord) -> Iterator[str]:
         yield f"{content['client']}: {', '.join(named)}"
     elif record.what == "images":
         yield f"{counted(content['images'], 'image')} to {record.to}"
-    elif "message" in content:
+    elif "message" in content and not record.stop_reason:
         yield content["message"]
     for result in content.get("results", ()):
         if scores := ", ".join(_scores(result)):

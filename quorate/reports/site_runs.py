@@ -12,11 +12,14 @@ from quorate.infra.disk.file_status import exists
 from quorate.infra.terminal.formatting import ago, table
 from quorate.schemas.experiment import WEEK_S
 from quorate.schemas.site_records import SentRecord
+from quorate.schemas.withdrawals import REASONS
 from quorate.workers.governance._run_files import QUIET_S, has_reached_end, split_record
 from quorate.workers.governance.approvals import Approvals
 from quorate.workers.governance.ledger import Ledger
 
 WAITS, QUIET = "waits for approval", "paused or stopped"
+ENDED = {words: reason for reason, words in REASONS.items() if reason != "needless"}
+"""The state of a run that has stopped a task here, by the words in the ledger."""
 
 
 @dataclass(frozen=True)
@@ -56,8 +59,8 @@ def _state(private: Path, run: str, records: Sequence[SentRecord]) -> str:
         return QUIET
     if last.what == "refusal":
         return "approved" if approvals.is_covered(last.experiment) else WAITS
-    if last.what == "failure" and is_recent:
+    if last.what == "failure" and is_recent and not last.stop_reason:
         return "last task failed"
     if not (exists(split) or exists(split.with_suffix(".draft"))) or has_reached_end(private, run, records):
         return ""
-    return "under way" if is_recent else QUIET
+    return ENDED.get(last.stop_reason, "under way" if is_recent else QUIET)

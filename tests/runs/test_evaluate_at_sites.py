@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from math import inf
 from pathlib import Path
 
 import pytest
@@ -15,9 +16,12 @@ from quorate.infra.runtime import Runtime
 from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.service.spool import Service, Spool
 from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.errors import PluginError, RunFailed
 from quorate.schemas.experiment import Experiment
+from quorate.use.scoring.at_sites import experiment_for, scores_of
 from quorate.workers.governance.approvals import Approvals
+from tests.support import hospitals
 from tests.support.mini_clip import mini
 from tests.support.patients import write_csv
 from tests.support.site_federation import TOY, Federation, command, ledger_of
@@ -205,3 +209,29 @@ def test_the_result_says_what_a_review_at_a_site_has_changed(trained, connect, t
     write_csv("north/fixed.csv", "path,label", [(images / "blue/000.png", "green"), (images / "amber/000.png", "")])
     connect(data={"params": {"root": "images"}, "corrections": "fixed.csv"})
     assert "a review has changed the labels of 1 of 59 tested images, and left out 1 of the images" in ask(trained)
+
+
+def asked_with(troubles, trained, tmp_path, *overrides):
+    """The outcome of an evaluation at north and south, in virtual time."""
+    made = experiment_for(Wanted(str(trained), plugins=[TOY]), ["north", "south"], overrides)
+    return hospitals.Federation(tmp_path, hospitals.painted(tmp_path / "images"), troubles).run(made)
+
+
+@pytest.mark.parametrize("kind", ["describe", "init", "evaluate"])
+def test_an_offline_site_costs_about_a_minute(trained, tmp_path, kind):
+    outcome = asked_with([hospitals.Trouble("north", kind, 0, inf)], trained, tmp_path)
+    assert scores_of(outcome.report, outcome.events).without_scores == ("north",)
+    assert outcome.events[-1].at <= 92
+
+
+@pytest.mark.parametrize("kind", ["describe", "init", "evaluate"])
+def test_it_ends_as_soon_if_all_sites_are_offline(trained, tmp_path, kind):
+    outcome = asked_with([hospitals.Trouble(site, kind, 0, inf) for site in ("north", "south")], trained, tmp_path)
+    assert outcome.events[-1].at <= 92 and not scores_of(outcome.report, outcome.events).owners
+    assert kind != "describe" or "no answer from north, south" in outcome.report.reason
+
+
+@pytest.mark.parametrize(("failure", "overrides"), [(None, ["start_s=3600"]), (hospitals.PENDING, [])])
+def test_it_waits_longer_on_request_and_for_an_approval(trained, tmp_path, failure, overrides):
+    outcome = asked_with([hospitals.Trouble("north", "describe", 0, 500, failure)], trained, tmp_path, *overrides)
+    assert not scores_of(outcome.report, outcome.events).without_scores

@@ -11,6 +11,7 @@ import torch
 
 from quorate.compute.tensors import Tensors
 from quorate.data.images import Images, read_folder
+from quorate.infra import activity
 from quorate.infra.plugins import load
 from quorate.learning.method import Client, Merged, Update
 from quorate.learning.methods.fedclip import FedClip
@@ -187,7 +188,7 @@ def obey(orders: Path, name: str) -> None:
 
 
 class Moody(Logistic):
-    """At the site `south`, its first update follows the name of the run: it computes for long, or it hangs."""
+    """At the site `south`, its first update follows the name of the run: it takes long, has no end, or hangs."""
 
     def train(self, client: Client) -> Update:
         """As `logistic`."""
@@ -196,6 +197,9 @@ class Moody(Logistic):
             until = time.monotonic() + 1.5 * experiment.rounds.deadline_s
             while experiment.name == "computes" and time.monotonic() < until:
                 sum(range(100_000))
+                time.sleep(0.05)
+            while experiment.name == "endless":
+                activity.check()
                 time.sleep(0.05)
             time.sleep(FORGOTTEN_S if experiment.name == "hangs" else 0)
         return super().train(client)

@@ -80,6 +80,13 @@ def test_a_site_has_more_than_a_deadline_while_it_computes_but_not_while_it_hang
     assert [e.facts["site"] for e in events(hung.journal(), "offline")] == ["south"]
 
 
+def test_a_site_stops_training_after_the_last_version_and_scores_it(sites):
+    sites.run("endless", versions=2, min_updates=0, in_flight=2, quorum=1, floor=1, deadline_s=3600)
+    journal = sites.ended("endless").journal()
+    assert {e.client for e in events(journal, "evaluated") if e.version == 2} == {"north", "south"}
+    assert not events(journal, "lost", "resent", "offline")
+
+
 def test_a_run_that_needs_a_dead_site_names_the_command_that_ends_it(sites):
     loop = sites.run("needy", versions=10_000, tolerance=0, in_flight=2, quorum=2, floor=2)
     wait_for(lambda: (last := Commits("needy", sites.blobs).last()) is not None and last.version > 0, loop, WITHIN_S)

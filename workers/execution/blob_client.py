@@ -11,6 +11,7 @@ from typing import TypeVar
 
 import structlog
 
+from quorate.infra import activity
 from quorate.infra.object_store import blobs
 from quorate.infra.object_store.presigned import Progress
 from quorate.schemas.base import digest
@@ -69,6 +70,7 @@ class BlobClient:
         Raises BlobError, ConfigError, and ConnectionTooSlow, also if `later` could not be uploaded in time.
         """
         self._check_grants(target.put, target.get)
+        activity.check()
         if self._before_upload:
             self._before_upload(target.key, data)
         try:
@@ -93,6 +95,7 @@ class BlobClient:
         self.bandwidth = meter = BandwidthMeter(min(within_s, later.deadline_s) if later else within_s)
 
         def progress(transferred: int) -> None:
+            activity.check()
             meter.update(transferred)
             if not meter.rate:
                 return
@@ -114,6 +117,7 @@ class BlobClient:
     def _retry(self, call: Callable[[], T]) -> T:
         wait_s = FIRST_WAIT_S
         while True:
+            activity.check()
             try:
                 return call()
             except BlobUnavailable as e:

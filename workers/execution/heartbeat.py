@@ -69,12 +69,18 @@ class StallDetector:
 
 
 @contextlib.contextmanager
-def beating(state: StateStore, task: Task | TaskReference, stall: StallDetector) -> Iterator[None]:
-    """While the block runs and does not stall, tell the run and the log what it is busy with."""
+def beating(
+    state: StateStore, task: Task | TaskReference, stall: StallDetector, watch: Callable[[], None] = lambda: None
+) -> Iterator[None]:
+    """While the block runs and does not stall, tell the run and the log what it is busy with.
+
+    watch: called as often, in the same thread, also during a stall.
+    """
     began = logged_at = time.monotonic()
 
     def beat() -> None:
         nonlocal logged_at
+        watch()
         if stall.is_stalled():
             return
         busy, now = activity.current(), time.monotonic()

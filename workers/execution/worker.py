@@ -7,7 +7,7 @@ nor on its earlier tasks, nor on the attempt.
 import contextlib
 import socket
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -49,6 +49,7 @@ from quorate.schemas.messages import (
     to_loop,
 )
 from quorate.schemas.validation_errors import error_text
+from quorate.schemas.withdrawals import Withdrawn, mark_id
 from quorate.workers.execution.blob_client import BlobClient, FutureUpload
 from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, within_deadline
 from quorate.workers.execution.client_tasks import ClientTask
@@ -63,11 +64,11 @@ from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.site_capacity import check_capacity
 from quorate.workers.execution.site_result import keep_early_result, keep_result
+from quorate.workers.execution.task_document import MAX_DOCUMENT as MAX_DOCUMENT  # noqa: PLC0414  a released name
+from quorate.workers.execution.task_document import fetch_task as fetch_task  # noqa: PLC0414
+from quorate.workers.execution.withdrawal import Withdrawal
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.withheld_scores import Message
-
-MAX_DOCUMENT = 256 * 1024 * 1024
-"""Bytes of the largest task document that is read: some 100,000 clients."""
 
 log = structlog.get_logger()
 
@@ -106,6 +107,8 @@ class Worker:
 
     fault: WorkerFault | None = None
     error_type: type[Exception] | None = None  # of the error that ended the last task
+    stopped = ""  # why the last task was stopped without an answer
+    end_process: Callable[[], None] | None = None  # as in Withdrawal
 
     def __init__(
         self, *, name: str, stream: StreamWriter, state: StateStore, cache: Path, site: Site | None = None,
@@ -125,9 +128,9 @@ class Worker:
     def handle(self, text: str, sender: str | None = None) -> None:
         """Execute the task in this JSON, and append a Manifest or a TaskFailure to the run's stream.
 
-        sender: the version of Quorate that sent it (see `to_loop`).
+        A task that the run withdraws gets neither. sender: the version of Quorate that sent it (see `to_loop`).
         """
-        started, self.error_type = time.monotonic(), None
+        started, self.error_type, self.stopped = time.monotonic(), None, ""
         try:
             task = read_message(text)
         except ValidationError as e:
@@ -137,12 +140,22 @@ class Worker:
         if self._gate:
             self._gate.begin(task)
         self._stall, self._sender = StallDetector(), sender
-        with structlog.contextvars.bound_contextvars(**logs.facts(task)), beating(self.state, task, self._stall):
+        mark = mark_id(self.site.name if self.site else None, text)
+        self._withdrawal = Withdrawal(task, mark, self.state, self._gate, self.end_process)
+        try:
+            self._answer(task, started, sender)
+        except Withdrawn:
+            self.stopped = self._withdrawal.reason
+            self._withdrawal.record()
+        if self.error_type is ConnectionTooSlow and self.shared:
+            self._pause(task, started)
+
+    def _answer(self, task: Task | TaskReference, started: float, sender: str | None) -> None:
+        heartbeats = beating(self.state, task, self._stall, self._withdrawal.watch)
+        with structlog.contextvars.bound_contextvars(**logs.facts(task)), heartbeats:
             with queries_announced_to(self._gate.query if self._gate else None):
                 author, body = self._attempt(task, started, sender)
             report(self.stream, task, author, body, until=self._blobs.deadline)
-        if self.error_type is ConnectionTooSlow and self.shared:
-            self._pause(task, started)
 
     def _refuse(self, text: str, reason: ConfigError) -> None:
         """Report why a task cannot be read, if the text at least names the run."""
@@ -177,7 +190,9 @@ class Worker:
         except Exception as e:  # whatever a plugin or a library raises fails this task, not the worker
             if self.files and type(e) in (BlobError, StoreError):
                 raise
+            self._withdrawal.check()  # a run that has ended deletes the inputs of its tasks
             return "failure", to_loop(self._allowed(self._failure(message, e, sender)), sender)
+        activity.check()
         seconds = time.monotonic() - started
         manifest = Manifest(
             run=task.run, task_id=task.task_id, attempt=task.attempt, worker=self.name, results=output.results,
@@ -372,25 +387,3 @@ class Worker:
     def _codec(self, setting: Setting) -> Codec:
         codec: Codec = load("quorate.learning.codecs", setting.experiment.codec, allowed=self._resources.allowed)
         return codec
-
-
-def fetch_task(message: Task | TaskReference, blobs: BlobClient) -> Task:
-    """The task of a message. A `TaskReference` only refers to it, because the task is too large for the queue.
-
-    Raises ConfigError, GrantRefused, BlobMissing, BlobCorrupt, BlobError.
-    """
-    if isinstance(message, Task):
-        grant = message.setting.grant
-        if grant is not None and grant.expires < time.time():  # this clock may be wrong, so let the store decide
-            blobs.get(message.setting)
-        return message
-    size = message.document.blob.size
-    if size > MAX_DOCUMENT:
-        raise ConfigError(f"the task's document has {size} bytes, but at most {MAX_DOCUMENT} are read")
-    try:
-        task = Task.model_validate_json(blobs.get(message.document))
-    except ValidationError as e:
-        raise ConfigError(f"the task's document is not understood: {error_text(e, Task)}") from None
-    if (task.run, task.attempt_id) != (message.run, message.attempt_id):
-        raise ConfigError("the document belongs to another task")
-    return task

@@ -16,7 +16,7 @@ from quorate.schemas.base import digest
 from quorate.schemas.errors import ApprovalPending, Refused
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.messages import Header, Task
-from quorate.schemas.site_records import Sent, SentRecord
+from quorate.schemas.site_records import NOWHERE, Sent, SentRecord
 from quorate.workers.governance import refusals
 from quorate.workers.governance.approvals import SHOWN, Approvals, as_agreed, experiment_hash
 from quorate.workers.governance.ledger import Ledger
@@ -113,6 +113,10 @@ class Gate:
             self._facts |= {"run": run, "task_id": content.get("task_id", "")}
             self._record(what, "stream", data, content=content)
         return self._stream.append(run, author, body)
+
+    def record_stop(self, reason: str) -> None:
+        """Record that the task ends without an answer. It counts as a failure, which earlier releases can read."""
+        self._record("failure", NOWHERE, b"", content={"message": reason})
 
     def summary(self, answer: str) -> dict[str, object]:
         """For the log: the method of the task, its bytes with those of the answer, and whether updates were masked."""

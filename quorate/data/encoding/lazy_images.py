@@ -16,6 +16,7 @@ from quorate.data.encoding.backbone_input import read_input
 from quorate.data.encoding.features import counted, fastest_reader, or_error
 from quorate.data.encoding.half_features import HalfFeatures, in_chunks
 from quorate.data.encoding.prefetch import decoder_count, decoders, prefetch
+from quorate.infra import activity
 from quorate.models._base import Backbone
 from quorate.pixels.decoding_processes import DecodingProcesses
 from quorate.schemas.errors import DataError
@@ -48,6 +49,7 @@ class LazyImages:
 
     def __getitem__(self, chosen: torch.Tensor) -> torch.Tensor:
         """chosen: int64 (B,). Raises DataError naming a file that cannot be read."""
+        activity.check()
         with ThreadPoolExecutor(decoder_count()) as pool:
             rows = list(pool.map(self._pixels, [self.paths[i] for i in chosen.tolist()]))
         self.used.images += len(rows)

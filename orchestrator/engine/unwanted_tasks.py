@@ -1,0 +1,58 @@
+"""Says which tasks a run no longer wants, so that their workers stop them. A task that may still count goes on."""
+
+from contextlib import suppress
+from functools import partial
+
+import structlog
+
+from quorate.infra.queues.sent_tasks import SentTasks
+from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.storage.outages import with_retries
+from quorate.schemas.errors import StoreError
+from quorate.schemas.messages import STARTING
+from quorate.schemas.run_records import Final, OpenTask
+from quorate.schemas.withdrawals import SentTask
+
+PATIENCE_S = 30.0
+"""How long a run that has ended waits for Redis, to withdraw its tasks."""
+
+log = structlog.get_logger()
+
+
+def withdraw(sent: SentTasks, state: RunState) -> None:
+    """Withdraw the unwanted tasks of a run that goes on. If Redis fails, the next call does it."""
+    with suppress(StoreError):
+        sent.withdraw(state.commit.run, "needless", partial(is_unwanted, state))
+
+
+def is_unwanted(state: RunState, sent: SentTask) -> bool:
+    """Whether no answer to this message can count any more. The answer to any attempt at a task may."""
+    if task := state.open.get(sent.task_id):
+        return is_too_late(state, task)
+    if task := state.expired.get(sent.task_id):
+        return task.kind != "evaluate" and not _may_count_late(state, task)
+    may_be_asked_again = sent.base >= min(r.base for r in state.rounds.values())  # if the stream was emptied
+    return sent.kind in STARTING or sent.task_id in state.finished or not may_be_asked_again
+
+
+def is_too_late(state: RunState, task: OpenTask) -> bool:
+    """Whether the task trains for a run that has its last version."""
+    return task.kind == "train" and state.has_last_version()
+
+
+def _may_count_late(state: RunState, task: OpenTask) -> bool:
+    if task.kind != "train" or state.has_last_version() or state.lag(task) > state.spec.max_staleness:
+        return False
+    return any((client, task.base, task.group) not in state.seen for client in task.clients)
+
+
+def withdraw_at_end(sent: SentTasks, final: Final) -> None:
+    """Withdraw the tasks of a run that has ended, except those that bring sites its result."""
+
+    def brings_result(task: SentTask) -> bool:
+        return bool(task.site) and (final.status, task.kind, task.base) == ("finished", "evaluate", final.version)
+
+    try:
+        with_retries(lambda: sent.withdraw(final.run, final.status, lambda task: not brings_result(task)), PATIENCE_S)
+    except StoreError as e:
+        log.error("the tasks of a run that has ended were not stopped", run=final.run, error=e.message)

@@ -1,0 +1,45 @@
+"""How a run withdraws a task that it no longer wants. The coordinator leaves a mark, and the worker looks for it.
+
+Only a mark stops a task. So a task goes on if the loop has crashed or is of an older release, and if Redis is away or
+was emptied.
+"""
+
+from typing import Literal
+
+from quorate.schemas.base import Frozen, Name, digest
+from quorate.schemas.messages import Attempt, Count, Kind, TaskId
+
+Reason = Literal["cancelled", "failed", "finished", "deleted", "needless"]
+REASONS: dict[str, str] = {
+    "cancelled": "the run was cancelled",
+    "failed": "the run has failed",
+    "finished": "the run has finished",
+    "deleted": "the run was deleted",
+    "needless": "the run no longer needs this task",
+}
+"""The words for each reason. A worker shows only these, whatever a mark says."""
+
+MARKS = "@withdrawn"
+"""The marks are stored as heartbeats of a run with this name. No run has an @ in its name."""
+
+
+def mark_id(site: str | None, text: str) -> str:
+    """The id of the mark for a message. Its grants make it differ from any other, also after a run's name is reused.
+
+    It begins like a heartbeat of the site, because the site's Redis user has access to those.
+    """
+    return f"{site or '@pool'}:{digest(text.encode())[:32]}"
+
+
+class SentTask(Frozen):
+    """A message that a worker may still hold or get."""
+
+    task_id: TaskId
+    attempt: Attempt
+    kind: Kind
+    base: Count
+    site: Name | None
+
+
+class Withdrawn(BaseException):
+    """Ends the work on a withdrawn task. It is no Exception, so that nothing takes it for a failure and goes on."""
