@@ -31,7 +31,8 @@ def is_unwanted(state: RunState, sent: SentTask) -> bool:
         return is_too_late(state, task)
     if task := state.expired.get(sent.task_id):
         return task.kind != "evaluate" and not _may_count_late(state, task)
-    may_be_asked_again = sent.base >= min(r.base for r in state.rounds.values())  # if the stream was emptied
+    bases = (state.rounds[group].base for group in state.groups_in_turn())
+    may_be_asked_again = sent.base >= min(bases, default=state.version)  # if the stream was emptied
     return sent.kind in STARTING or sent.task_id in state.finished or not may_be_asked_again
 
 
