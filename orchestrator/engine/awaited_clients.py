@@ -80,9 +80,9 @@ def _names(state: RunState, tasks: Iterable[OpenTask]) -> list[str]:
     names = set[str]()
     for task in tasks:
         site = task.site or ""
-        activity = state.activity_of(task) or busy.get(site) or _busy(state, site)
-        if task.clients or activity:
-            names.update(_doing(name, activity) for name in task.clients or [site])
+        doing = state.activity_of(task) or busy.get(site) or _busy(state, site)
+        if task.clients or doing:
+            names.update(_doing(name, doing) for name in task.clients or [site])
         else:
             names.update(_with_reasons(state, [site], {}))
     return sorted(names)

@@ -138,18 +138,21 @@ class Startup:
         if reasons:
             raise RunFailed(f"run {self.run}: {reasons[0]}")
         if self.missing:
-            queues = "; ".join(self.runtime.bus.waiting(t.site) for t in self.missing)
-            silent = ", ".join(t.site or "the pool" for t in self.missing)
-            hint = "is a worker running, and does it serve that queue?"
-            if gives_up_offline_sites(self.plan.experiment):
-                hint = "start the site and ask again, or wait longer with --set start_s=SECONDS"
-            raise RunFailed(f"run {self.run}: no answer from {silent}: {queues}", hint=hint)
+            raise self._no_answer()
         if not clients and self.plan.experiment.evaluate.all_images:
             hint = "add labelled images of new patients at a site and ask again, or ask a site that did not train it"
             raise RunFailed(f"run {self.run}: no owner has images that the model has not learned from", hint=hint)
         if not clients:
             raise RunFailed(f"run {self.run}: no owner has images to train on")
         return tuple(found.fitting)
+
+    def _no_answer(self) -> RunFailed:
+        queues = "; ".join(self.runtime.bus.waiting(t.site) for t in self.missing)
+        silent = ", ".join(t.site or "the pool" for t in self.missing)
+        hint = "is a worker running, and does it serve that queue?"
+        if gives_up_offline_sites(self.plan.experiment):
+            hint = "start the site and ask again, or wait longer with --set start_s=SECONDS"
+        return RunFailed(f"run {self.run}: no answer from {silent}: {queues}", hint=hint)
 
     def _ask_for_descriptions(self, name: str = "describe") -> list[OpenTask]:
         """Send the tasks, and wait for their answers. name: a part of their ids."""

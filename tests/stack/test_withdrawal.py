@@ -112,6 +112,21 @@ def test_a_pool_worker_outlasts_its_loop_and_leaves_a_plugin_when_the_run_is_del
     assert not logged(log, "task lost")
 
 
+def test_a_run_whose_task_was_stopped_can_go_on(stack: Stack) -> None:
+    orders, log = Orders(stack.folder / "other-orders"), stack.up / "worker-1.log"
+    data = {"params": {"root": str(paint(stack.folder / "others", domains=("flat",)))}, "partition": "by_domain"}
+    keys = {"data": data, "method": {"name": "tests.stack.plugins:Obedient", "params": {"orders": str(orders.folder)}}}
+    with orders.tell("wait", "flat-0", 0):
+        loop = stack.run("resumed", **keys)
+        wait_for(lambda: bool(orders.begun("flat-0", 0)), loop, HANGS_S)
+        loop.process.kill()
+        stack.type("cancel", "resumed")
+        eventually(lambda: "resumed" in {line["run"] for line in logged(log, "task stopped")}, "it has stopped")
+    stack.runtime.state.forget("resumed")  # Redis loses the flag before any loop has seen it
+    report = json.loads(stack.type("run", "--resume", "resumed", "--json"))
+    assert (report["status"], report["ledger"]["flat-0"]["accepted"]) == ("finished", 1)
+
+
 def test_a_waiting_task_leaves_its_queue_and_a_taken_one_is_marked_even_after_redis_was_emptied(stack: Stack) -> None:
     stack.type("site", "add", "away")
     runtime, name = connect(stack.settings), KEYS + queue("away")
