@@ -21,6 +21,7 @@ from quorate.orchestrator.engine import lost_tasks
 from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.engine.registration import sites_joined_later
 from quorate.orchestrator.engine.startup import Startup
+from quorate.orchestrator.engine.unwanted_tasks import withdraw_at_end
 from quorate.orchestrator.experiment import loader, preflight
 from quorate.orchestrator.experiment.loader import normalised
 from quorate.orchestrator.experiment.plan import Plan
@@ -112,6 +113,8 @@ def _run(
         require_write_once(runtime, lease.run)
         broadcast.catch_up(_events_so_far(commits))
         _run_to_end(plan, runtime, commits, lease, broadcast.watch, outages=outages, reopened=reopen)
+    if final := commits.final():
+        withdraw_at_end(runtime.sent, final)
     _clean(commits, runtime)
     found = outcome(commits)
     runtime.state.forget(lease.run)  # last of all, because long reads renew the lease, which stores a value
