@@ -212,7 +212,7 @@ class Experiment(Frozen):
     orchestrator; `true` takes the defaults.
     evaluate: when owners measure the accuracy. simulate: how slow simulated owners are; null is as fast as they are.
     start_s: how many seconds the sites have to answer at the start of a run, before version 0. With the default,
-    a run waits only one deadline, and at most a minute, for a site that is offline.
+    a run waits only one deadline for a site that is offline.
     pause_s: how long a version waits for absent sites that it needs, before `rounds.retries` count.
     device: where owners train: `cpu`; `cuda`, which needs workers with a GPU; or `auto`, each worker's GPU if it has
     one and training there is faster.

@@ -19,7 +19,7 @@ BUSY_S = 5.0
 """A site that is online and has not begun a task after so many seconds is doing something else."""
 
 OFFLINE_S = 60.0
-"""How long an offline site may hold up the start of a run, however long the deadline of its tasks is."""
+"""How long an offline site may hold up a run that only scores a model, however long the deadline of its tasks is."""
 
 
 def gives_up_offline_sites(experiment: Experiment) -> bool:
@@ -28,7 +28,7 @@ def gives_up_offline_sites(experiment: Experiment) -> bool:
 
 
 def silence_s(experiment: Experiment) -> float:
-    """How long a site may be silent after the start of a run."""
+    """How long a site may be silent before it counts as offline."""
     deadline_s = experiment.rounds.deadline_s
     return min(deadline_s, OFFLINE_S) if gives_up_offline_sites(experiment) else deadline_s
 

@@ -11,7 +11,7 @@ from quorate.orchestrator.engine.liveness import WORKER_GONE, LivenessMonitor
 from quorate.orchestrator.engine.publisher import OUTPUTS, Publisher
 from quorate.orchestrator.engine.registration import OTHER_VERSION, is_refusal, postponed, refusal
 from quorate.orchestrator.engine.senders import why_foreign
-from quorate.orchestrator.engine.site_monitor import OFFLINE_S, SiteMonitor, gives_up_offline_sites
+from quorate.orchestrator.engine.site_monitor import SiteMonitor, gives_up_offline_sites, silence_s
 from quorate.orchestrator.engine.task_state import ATTEMPTS, TaskState
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy import key_holder_client
@@ -51,10 +51,10 @@ class StartupTasks(TaskState):
         self.monitor = SiteMonitor(runtime.state, self._silence_s())
 
     def _silence_s(self) -> float:
-        """How long a site may be offline: a deadline up to OFFLINE_S, unless the experiment has chosen how long."""
+        """How long a site may be offline: as in the rounds, unless the experiment has chosen how long to wait."""
         if self.start_s != START_S:
             return self.start_s
-        return min(OFFLINE_S, max(self.spec.deadline_s, 0 if self.spec.waits_for_slow_sites else ABSENT_S))
+        return max(silence_s(self.plan.experiment), 0 if self.spec.waits_for_slow_sites else ABSENT_S)
 
     def record_offline(self) -> tuple[str, ...]:
         """Record and return the sites that still owe an answer and have no worker."""

@@ -1,6 +1,7 @@
 """A run withdraws the tasks that it no longer wants, and no others. A worker stops them. In virtual time."""
 
 import contextlib
+import shutil
 from dataclasses import replace
 from math import inf
 
@@ -222,7 +223,12 @@ def test_the_progress_names_a_site_that_is_online_and_lets_its_task_wait(tmp_pat
     ]  # fmt: skip
 
 
-def test_a_long_deadline_does_not_make_the_start_wait_for_an_offline_site(images, tmp_path):
-    sites = Federation(tmp_path, images, [Trouble("south", "describe", 0, inf)])
-    outcome = sites.run(joint(versions=1, quorum=3, deadline_s=900))
-    assert events(outcome.events, "described")[0].at <= OFFLINE_S + 2
+def test_a_run_that_trains_waits_its_long_deadline_for_an_offline_site_with_another_class(tmp_path):
+    images = painted(tmp_path / "images")
+    for site, own in (("north", "amber"), ("south", "blue")):
+        for other in (folder for folder in (images / site).iterdir() if folder.name != own):
+            shutil.rmtree(other)
+    sites = Federation(tmp_path, images, [Trouble("south", "describe", 0, 2 * OFFLINE_S)])
+    made = joint(keys={"sites": ["north", "south"]}, versions=1, quorum=1, floor=1, min_updates=1, deadline_s=900)
+    report = sites.run(made).report
+    assert (report.status, report.reason) == ("finished", "") and report.ledger["south"].accepted
