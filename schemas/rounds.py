@@ -61,7 +61,7 @@ class Rounds(Frozen):
     in full, and the default of `max_staleness` is 3. Runs with masks, privacy, `at_arrival` or `mix` ignore the key,
     and so do methods that do not simply average models.
     grace_factor: extends the grace period by so many times the time that the quorum took, so that it suits short and
-    long tasks. An owner that has already missed a round gets only `grace_s`.
+    long tasks. The deadline does not cut it short. An owner that has already missed a round gets only `grace_s`.
     """
 
     versions: int = Field(default=20, ge=0, le=99_999_999)

@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from math import inf
 
 from quorate.orchestrator.engine import stragglers
+from quorate.orchestrator.engine.round_rule import deadline_at
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.schemas.activity import Activity
@@ -62,8 +63,9 @@ def in_round(state: RunState, now: float, offline_at: Callable[[str | None], flo
         return _waiting(_names(state, slow), _sites(slow), now, state.version, end_of(slow))
     asked = [task for task in state.open.values() if task.kind == "train" and not state.lag(task)]
     if asked and groups:
-        deadline = max(state.rounds[task.group].opened_at for task in asked) + state.spec.deadline_s
-        return _waiting(_names(state, asked), _sites(asked), now, state.version, deadline)
+        deadline = max(deadline_at(state.round_numbers(g), state.progress(g)) for g in {task.group for task in asked})
+        until = deadline if deadline < inf else end_of(asked)
+        return _waiting(_names(state, asked), _sites(asked), now, state.version, until)
     tasks = [task for task in state.open.values() if task.kind in ("evaluate", "merge")]
     who = [f"{'the evaluation' if t.kind == 'evaluate' else 'the merge'} by {t.site or 'the pool'}" for t in tasks]
     who = list(map(_doing, who, (state.activity_of(task) or _busy(state, task.site) for task in tasks)))

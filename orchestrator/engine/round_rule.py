@@ -18,6 +18,7 @@ class Progress:
     clients_needed: how many more clients the aggregator needs, however many updates there are.
     offline: those of the clients in flight whose sites are offline. overdue: the others that have missed a round.
     awaited_until: until when slow clients keep the round open (see `stragglers`); None if none does.
+    fresh_at: when the first update was admitted that is not late; infinity if there is none.
     """
 
     accepted_at: tuple[float, ...]
@@ -30,6 +31,7 @@ class Progress:
     offline: int = 0
     awaited_until: float | None = None
     overdue: int = 0
+    fresh_at: float = -inf
 
     @property
     def accepted(self) -> int:
@@ -71,10 +73,23 @@ def quorum_at(spec: Rounds, progress: Progress) -> float | None:
 
 
 def grace_end_at(spec: Rounds, progress: Progress, reached: float) -> float:
-    """When the grace period is over. reached: when the quorum was."""
-    if progress.in_flight <= progress.offline + progress.overdue:
+    """When the grace period is over. reached: when the round had enough updates."""
+    if not _has_long_grace(spec, progress):
         return reached + spec.grace_s
+    reached = max(reached, progress.fresh_at)  # a late update does not show how long a task takes
     return reached + spec.grace_after(reached - progress.opened_at)
+
+
+def deadline_at(spec: Rounds, progress: Progress) -> float:
+    """When the round does without its quorum. With `grace_factor`, the floor gets a whole grace period first."""
+    deadline = progress.opened_at + spec.deadline_s
+    if not _has_long_grace(spec, progress) or progress.accepted < spec.floor or progress.clients_needed:
+        return deadline
+    return max(deadline, grace_end_at(spec, progress, progress.accepted_at[spec.floor - 1]))
+
+
+def _has_long_grace(spec: Rounds, progress: Progress) -> bool:
+    return bool(spec.grace_factor) and progress.in_flight > progress.offline + progress.overdue
 
 
 def decide(spec: Rounds, progress: Progress, now: float) -> Verdict:
@@ -82,7 +97,7 @@ def decide(spec: Rounds, progress: Progress, now: float) -> Verdict:
     if progress.awaited_until is not None:
         return Wait(min(progress.awaited_until, progress.next_expiry))
     reached, all_answered = quorum_at(spec, progress), progress.in_flight <= progress.offline
-    deadline = progress.opened_at + spec.deadline_s
+    deadline = deadline_at(spec, progress)
     grace_end = inf if reached is None else grace_end_at(spec, progress, reached)
     if reached is not None and (all_answered or spec.refill == "at_arrival" or now >= grace_end):
         return Close()

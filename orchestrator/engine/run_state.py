@@ -5,6 +5,7 @@ The same calls in the same order give the same state, in a first run and in a re
 
 from collections.abc import Collection
 from dataclasses import dataclass, field
+from math import inf
 from typing import Any
 
 from quorate.infra.clock import TimerQueue
@@ -173,6 +174,7 @@ class RunState(TaskState):
             clients_needed=max(0, self.fewest_clients(group) - len({a.client for a in accepted})),
             offline=sum(len(task.clients) for task in offline if task.group == group),
             overdue=self._overdue_clients(group) if self.spec.grace_factor else 0,
+            fresh_at=min((a.at for a in accepted if a.base == current.base), default=inf),
         )
 
     def _overdue_clients(self, group: str) -> int:

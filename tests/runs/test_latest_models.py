@@ -119,10 +119,22 @@ def test_what_init_writes_goes_on_beside_a_slow_site_however_long_a_task_takes(s
     assert outcome.report.ledger["south"].accepted == 0 < outcome.report.ledger["south"].late
 
 
-@pytest.mark.parametrize("usual_s", [0.25, 10])
-def test_what_init_writes_waits_for_a_site_that_is_a_little_slower(sites, usual_s):
+@pytest.mark.parametrize(("usual_s", "deadline_s"), [(0.25, 60), (10, 60), (10, 8)])
+def test_what_init_writes_waits_for_a_site_that_is_a_little_slower(sites, usual_s, deadline_s):
     sites.seconds = {"east": usual_s, "north": usual_s, "south": 1.4 * usual_s}
-    assert sites.run(joint(from_init(), method=HALFWAY)).report.ledger["south"].accepted == 8
+    outcome = sites.run(joint(from_init() | {"deadline_s": deadline_s}, method=HALFWAY))
+    assert outcome.report.ledger["south"].accepted == 8
+
+
+def test_a_late_update_does_not_close_a_round_without_the_fast_site(sites):
+    sites.seconds = {"east": 10, "north": 25}
+    assert sites.run(joint(from_init(), method=HALFWAY, sites=["east", "north"])).report.ledger["east"].accepted == 8
+
+
+def test_a_pause_does_not_lengthen_the_wait_for_a_dead_site(sites):
+    sites.seconds, sites.troubles = {}, [Trouble("north", "train", 1, 3600), Trouble("south", "train", 1, inf)]
+    outcome = sites.run(joint(from_init(), method=HALFWAY))
+    assert events(outcome.events, "paused") and outcome.report.virtual_seconds < 3600 + 3 * 60
 
 
 @pytest.mark.slow
