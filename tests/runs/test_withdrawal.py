@@ -232,3 +232,13 @@ def test_a_run_that_trains_waits_its_long_deadline_for_an_offline_site_with_anot
     made = joint(keys={"sites": ["north", "south"]}, versions=1, quorum=1, floor=1, min_updates=1, deadline_s=900)
     report = sites.run(made).report
     assert (report.status, report.reason) == ("finished", "") and report.ledger["south"].accepted
+
+
+@pytest.mark.parametrize(("mark", "ends"), [("cancelled", True), ("needless", False)])
+def test_a_process_that_does_not_stop_is_ended_only_after_its_run(tmp_path, monkeypatch, mark, ends):
+    state, ended = FileState(tmp_path), []
+    monkeypatch.setattr(state, "notes", lambda _run, ids: dict.fromkeys(ids, mark))
+    monkeypatch.setattr(withdrawal, "GRACE_S", 0.0)
+    watched = withdrawal.Withdrawal(DESCRIBE_TASK, "id", state, None, lambda: ended.append(True))
+    watched.watch()
+    assert watched.reason and bool(ended) == ends

@@ -1,8 +1,8 @@
 """Stops a task that its run has withdrawn (see `schemas.withdrawals`).
 
 The work stops itself at its next `activity.check`, between two steps, so the process stays fit for the next task. Work
-that reaches no such point, such as a plugin's own loop, ends with its process. The run gets no answer: one that has
-been resumed, or has taken over the name, would take it for the answer to its own task.
+that reaches no such point, such as a plugin's own loop, ends with its process once the run has ended. The run gets no
+answer: one that has been resumed, or has taken over the name, would take it for the answer to its own task.
 """
 
 import time
@@ -20,8 +20,8 @@ from quorate.schemas.messages import Task, TaskReference
 from quorate.schemas.withdrawals import MARKS, REASONS, Withdrawn
 from quorate.workers.governance.gate import Gate
 
-GRACE_S, GRACE_IN_RUN_S = 3.0, 30.0
-"""Seconds in which the work must stop itself. A run that goes on needs what the process has loaded, or is loading."""
+GRACE_S = 3.0
+"""Seconds in which the work must stop itself. If the run goes on, the process stays: it may be loading the backbone."""
 
 log = structlog.get_logger()
 
@@ -67,5 +67,5 @@ class Withdrawal:
         with suppress(StoreError):
             if not self.reason and (mark := self.state.notes(MARKS, [self.mark_id]).get(self.mark_id)):
                 self.reason = REASONS.get(mark, REASONS["needless"])
-                self._ends_at = time.monotonic() + (GRACE_IN_RUN_S if mark == "needless" else GRACE_S)
+                self._ends_at = inf if mark == "needless" else time.monotonic() + GRACE_S
                 activity.stop()
