@@ -97,13 +97,14 @@ class Absence(Frozen):
 
 
 class Pace(Frozen):
-    """A site's speed, by the run's clock."""
+    """A site's speed."""
 
     name: Name = Field(description="of the site")
     task_s: float | None = Field(description="median seconds per task")
     rounds: NonNegativeInt = Field(description="all rounds")
     held_up: tuple[int, ...] = Field(description="versions that it held up")
     held_up_s: float = Field(description="seconds lost")
+    first_task_s: float = Field(0.0, description="of these, in its first task")
 
 
 class Report(Frozen):

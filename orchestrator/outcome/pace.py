@@ -3,6 +3,8 @@
 A site holds a round up if the round stays open for it well after the others have answered, and if it has taken at
 least twice as long as they, or is given up. So the last of equally fast sites holds nothing up, and neither does one
 that the round does not wait for. A simulated owner counts as a site of its own.
+
+A site encodes its images during its first task, and sites have unequal numbers of them. So that wait is no warning.
 """
 
 from collections import defaultdict
@@ -23,7 +25,7 @@ LEAST_WAIT_S, LEAST_WAIT_SHARE = 0.5, 0.25
 SLOWER = 2
 """How many times as long as the others a site must take."""
 NOTABLE_S, NOTABLE_SHARE = 3.0, 0.1
-"""The result names a site that has cost so many seconds, and this share of the time of all rounds."""
+"""The result names a site that has cost so many seconds after its first task, and this share of all rounds' time."""
 MOST_SENTENCES = 3
 
 
@@ -43,6 +45,7 @@ class Pacing:
 
     asked: when, by group and then by (owner, task), for the updates that are due. waits: of the open round, by group
     and site. held: by site and version, the seconds that it has cost.
+    first_task_s: by site, what it had cost when it first answered.
     is_disturbed: the loop was away in the open round, so its times say nothing about the sites.
     """
 
@@ -52,6 +55,7 @@ class Pacing:
         self.waits = defaultdict[str, dict[str, _Wait]](dict)
         self.task_seconds = defaultdict[str, list[float]](list)
         self.held = defaultdict[str, dict[int, float]](dict)
+        self.first_task_s: dict[str, float] = {}
         self.offline: set[str] = set()
         self.rounds, self.seconds, self.is_disturbed = 0, 0.0, False
 
@@ -79,11 +83,15 @@ class Pacing:
                 task_s=median(self.task_seconds[site]) if site in self.task_seconds else None,
                 rounds=self.rounds,
                 held_up=tuple(self.held.get(site, {})),
-                held_up_s=sum(self.held.get(site, {}).values()),
+                held_up_s=self._cost_s(site),
+                first_task_s=self.first_task_s.get(site, 0.0),
             )
             for site in sorted({*self.task_seconds, *self.held})
         )
         return tuple(sorted(found, key=lambda pace: -pace.held_up_s))
+
+    def _cost_s(self, site: str) -> float:
+        return sum(self.held.get(site, {}).values())
 
     def _site(self, owner: str) -> str:
         return self.evaluations.site_of(owner) or owner
@@ -112,17 +120,22 @@ class Pacing:
 
     def _close(self, event: Event, facts: kinds.ClosedEvent) -> None:
         waits, opened = self.waits.pop(facts.group, {}), event.at - facts.seconds
-        end = event.at if facts.quorum_s is None else min(event.at, opened + facts.quorum_s + self._grace_s())
+        end = event.at if facts.quorum_s is None else min(event.at, opened + self._grace_end_s(facts.quorum_s))
         if end - max((wait.end for wait in waits.values()), default=inf) >= LEAST_WAIT_S:
             for site, since in self._owing(facts.group).items():
                 waits[site] = _Wait(site, end, end - since, is_given_up=facts.quorum_s is None)
         for site, seconds in _holders(waits.values(), opened).items() if not self.is_disturbed else ():
             self.held[site][event.version] = seconds
+        for site in self.task_seconds.keys() - self.first_task_s.keys():
+            self.first_task_s[site] = self._cost_s(site)
         self.rounds, self.seconds, self.is_disturbed = self.rounds + 1, self.seconds + facts.seconds, False
 
-    def _grace_s(self) -> float:
+    def _grace_end_s(self, quorum_s: float) -> float:
+        """How long a round may stay open for any site. After that it waits only for those that it needs."""
         rounds = self.evaluations.experiment.get("rounds", {})
-        return 0.0 if rounds.get("refill") == "at_arrival" else float(rounds.get("grace_s", 0.0))
+        if rounds.get("refill") == "at_arrival":
+            return quorum_s
+        return quorum_s + float(rounds.get("grace_s", 0.0) + rounds.get("grace_factor", 0.0) * quorum_s)
 
 
 def _holders(waits: Collection[_Wait], opened: float) -> dict[str, float]:
@@ -152,7 +165,16 @@ def find(events: Iterable[Event], evaluations: Evaluations) -> tuple[Pace, ...]:
     for event in events if evaluations.sites else ():
         pacing.add(event, kinds.facts_of(event))
     paces = pacing.paces()
-    return paces if paces and paces[0].held_up_s >= max(NOTABLE_S, NOTABLE_SHARE * pacing.seconds) else ()
+    return paces if _most_s(paces) >= max(NOTABLE_S, NOTABLE_SHARE * pacing.seconds) else ()
+
+
+def _later_s(pace: Pace) -> float:
+    """What a site has cost after its first task."""
+    return pace.held_up_s - pace.first_task_s
+
+
+def _most_s(paces: Sequence[Pace]) -> float:
+    return max(map(_later_s, paces), default=0.0)
 
 
 def task_time(seconds: float | None) -> str:
@@ -162,9 +184,9 @@ def task_time(seconds: float | None) -> str:
 
 def sentences(paces: Sequence[Pace]) -> Iterator[str]:
     """Say who has held rounds up. paces: the costliest first."""
-    least_s = max(NOTABLE_S, NOTABLE_SHARE * paces[0].held_up_s) if paces else 0.0
-    for pace in (pace for pace in paces[:MOST_SENTENCES] if pace.held_up_s >= least_s):
-        yield f"{pace.name} {holdup(pace)}{comparison(pace, paces)}"
+    least_s = max(NOTABLE_S, NOTABLE_SHARE * _most_s(paces))
+    for pace in [pace for pace in paces if _later_s(pace) >= least_s][:MOST_SENTENCES]:
+        yield f"{pace.name} {holdup(pace)}{explanation(pace, paces)}"
 
 
 def holdup(pace: Pace) -> str:
@@ -173,9 +195,10 @@ def holdup(pace: Pace) -> str:
     return f"held up {len(pace.held_up):,} of {counted(pace.rounds, 'round')} by {duration(pace.held_up_s)}{total}"
 
 
-def comparison(pace: Pace, paces: Sequence[Pace]) -> str:
-    """Return a clause on the usual time of a site, if that is much longer than that of the others."""
+def explanation(pace: Pace, paces: Sequence[Pace]) -> str:
+    """Return a clause on why a site has cost time: it is much slower than the others, or its first task was long."""
     others = [other.task_s for other in paces if other is not pace and other.task_s is not None]
     if pace.task_s is None or not others or pace.task_s <= SLOWER * median_low(others):
-        return ""
+        is_start = pace.first_task_s > _later_s(pace)
+        return "; that was mostly its first task, when a site encodes its images" if is_start else ""
     return f"; it usually takes {task_time(pace.task_s)} per task, and the others {task_time(median_low(others))}"

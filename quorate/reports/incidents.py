@@ -80,7 +80,7 @@ class Incidents:
                 yield f"{name} {said}"
             if held := costly.get(name):
                 which = f" ({versions(held.held_up)})" if 2 * len(held.held_up) <= held.rounds else ""
-                yield f"{name} {pace.holdup(held)}{which}{pace.comparison(held, paces)}"
+                yield f"{name} {pace.holdup(held)}{which}{pace.explanation(held, paces)}"
 
     def _lose(self, site: _Site, event: Event, facts: kinds.Problem) -> None:
         is_routine = facts.reason in ("too stale", "moved")
@@ -122,8 +122,8 @@ class Incidents:
 
 
 def _since(site: _Site) -> str:
-    if site.back:
-        return f"it {'came back and counted' if site.lost or site.offline else 'counted'} in version {site.back}"
+    if site.back and (site.lost or site.offline):
+        return f"it came back and counted in version {site.back}"
     last = f"last counted in version {site.counted}" if site.counted else "has never counted"
     return f"it {last}{', and has not come back' if site.is_offline else ''}"
 

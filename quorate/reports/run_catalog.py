@@ -123,7 +123,9 @@ class RunCatalog:
         return (latest.mean, latest.worst, latest.measure) if latest else (None, None, "accuracy")
 
     def latest_scores(self, run: RunTimeline) -> VersionScores | None:
-        """The newest scores of a run in the store, also if they lack some owners."""
+        """The newest scores of a run, also if they lack some owners. Raises ConfigError."""
+        if run.report:
+            return newest_scores(Evaluations(read_journal(FOLDER / run.run)))
         commits = Commits(run.run, self.blobs)
         if (last := commits.last()) is None:
             return None

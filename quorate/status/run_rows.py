@@ -1,6 +1,7 @@
 """The table of runs. Never imports torch."""
 
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 
 from quorate.infra.terminal import formatting
@@ -12,6 +13,7 @@ from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.reports.run_catalog import RunCatalog
 from quorate.reports.short_report import scored_version
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import WaitingEvent, first
 from quorate.schemas.from_events.measure import Measure, measure_of
 from quorate.schemas.from_events.short_names import shortened
@@ -24,7 +26,7 @@ HEAD = ("run", "status", "version", "last", "mean", "worst", "")
 class Row:
     """A run, with the mean and the worst of its clients' newest scores.
 
-    scored_version: the version of these scores, if the run has no report yet. left_out: whom they lack.
+    scored_version: the version of these scores, unless they are those of a report. left_out: whom they lack.
     """
 
     run: RunTimeline
@@ -50,12 +52,20 @@ def row_of(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *,
     remark = shortened(_remark(summary), names)
     if summary.status == "unfinished" and catalog.problem:
         remark = "it may be running: a store does not answer"
-    if summary.report:
-        mean, worst, measure = catalog.scores(summary)
-        return Row(summary, (mean, worst), remark, measure, tuple(summary.report.left_out))
-    if found := catalog.latest_scores(summary):
-        return Row(summary, (found.mean, found.worst), remark, found.measure, found.left_out, found.version)
-    return Row(summary, (None, None), remark)
+    if summary.report is None:
+        return _with_newest_scores(Row(summary, (None, None), remark), catalog)
+    mean, worst, measure = catalog.scores(summary)
+    row = Row(summary, (mean, worst), remark, measure, tuple(summary.report.left_out))
+    if mean is None and summary.status != "finished":  # it has ended between two evaluations
+        with suppress(ConfigError):  # the report stands without its journal
+            return _with_newest_scores(row, catalog)
+    return row
+
+
+def _with_newest_scores(row: Row, catalog: RunCatalog) -> Row:
+    if found := catalog.latest_scores(row.run):
+        return Row(row.run, (found.mean, found.worst), row.remark, found.measure, found.left_out, found.version)
+    return row
 
 
 def cells(row: Row) -> tuple[str, ...]:

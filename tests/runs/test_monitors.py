@@ -5,12 +5,14 @@ import json
 from collections.abc import Callable
 from math import inf
 from pathlib import Path
+from statistics import fmean
 from typing import Any
 
 import pytest
 from click.testing import CliRunner
 from rich.console import Console
 
+from quorate.cli.cancel import cancel
 from quorate.cli.report import report
 from quorate.cli.runs import runs
 from quorate.infra.object_store.blobs import FileBlobs
@@ -224,3 +226,52 @@ def test_while_a_store_is_down_the_page_keeps_the_running_run_and_says_so(
     page = page_of(snapshots)
     assert '<td class="text running">' in page and 'title="version 4: counted"' in page
     assert "missing: the store does not answer" in page and "--resume" not in page + page_of(Snapshots(settings()))
+
+
+def test_a_site_holds_up_the_grace_period_that_follows_the_time_of_the_quorum(sites) -> None:
+    rounds = GOING_ON | {"versions": 4, "keep_latest": True, "grace_s": 0.1, "grace_factor": 1}
+    sites(east=10.0, north=10.0, south=25.0).run(fedclip(rounds | {"deadline_s": 600}))
+    run = RunCatalog(settings()).timeline("r")
+    assert "south" in run.rounds[0].without and run.rounds[0].grace_s > 10
+    assert (run.pace[0].name, run.pace[0].held_up[0]) == ("south", 1)
+
+
+def test_the_result_does_not_warn_of_a_site_that_was_slow_only_while_it_encoded_its_images(sites) -> None:
+    federation = sites(**FAST, south=30.0)
+
+    def watch(event: Event) -> None:
+        if (event.event, event.client) == ("evaluated", "south"):
+            federation.seconds["south"] = 1.0
+
+    outcome = federation.run(fedclip(WAITING | {"versions": 3}), watch=watch)
+    assert not outcome.report.pace and "held up" not in "".join(short_report.worries(outcome.report))
+    cause = "that was mostly its first task, when a site encodes its images"
+    assert told() == (f"south held up 1 of 3 rounds by 58 s (version 1); {cause}",)
+
+
+def test_a_slow_site_that_has_caught_up_is_told_with_the_last_version_in_which_it_counted(sites) -> None:
+    federation = sites(**FAST, south=3.0)
+
+    def watch(event: Event) -> None:
+        if (event.event, event.client) == ("late", "south"):
+            federation.seconds["south"] = 1.0
+
+    federation.run(fedclip(GOING_ON | {"grace_s": 0.2, "keep_latest": True}), watch=watch)
+    assert told()[0].startswith("south was too slow for ") and told()[0].endswith("; it last counted in version 8")
+
+
+def test_a_cancelled_run_keeps_its_newest_scores(sites) -> None:
+    federation = sites()
+
+    def watch(event: Event) -> None:
+        if (event.event, event.version) == ("committed", 4):
+            CliRunner().invoke(cancel, ["r"])
+
+    outcome = federation.run(fedclip(WAITING), watch=watch)
+    assert (outcome.report.status, outcome.report.accuracy.mean) == ("cancelled", None)
+    (folder := Path("runs/r")).mkdir(parents=True)
+    (folder / "report.json").write_text(outcome.report.model_dump_json())
+    (folder / "journal.jsonl").write_text("".join(event.model_dump_json() + "\n" for event in outcome.events))
+    shown = f"{100 * fmean(Evaluations(outcome.events).at(3).clients.values()):.1f} %"
+    assert f"v3: {shown}" in CliRunner().invoke(runs).output
+    assert f"{shown} <small>in version 3" in page_of(Snapshots(settings()))
