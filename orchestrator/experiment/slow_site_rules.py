@@ -31,7 +31,7 @@ def about_slow_sites(
     rounds = experiment.rounds
     if rounds.keep_latest and rounds.max_staleness:
         how_often = f"at least once in {rounds.max_staleness + 1} versions"
-        return f"The others go on beside a slow site: it answers {how_often}, and counts in all."
+        return f"The others go on beside a slow site: it answers {how_often}, and its model stays in the mean."
     if rounds.max_staleness or not (rounds.waits_for_slow_sites and method.traits.trains):
         return ""
     if reason := against_latest_models(experiment, method, aggregator, transforms):

@@ -165,6 +165,7 @@ def test_readings_of_a_table(root: Path) -> None:
     assert table_reading(file, tables.tree, Choices()).tags == {"a": 24, "b": 24}
 
 
+@pytest.mark.filterwarnings("ignore:.* is now quorate:DeprecationWarning")
 def test_a_reading_of_hugging_face(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     types = {"image": "Image", "label": "ClassLabel"}
     monkeypatch.setattr("quorate.workers.datasets.huggingface.HuggingFace.column_types", lambda *_: types)
