@@ -18,3 +18,6 @@ services:
         reservations:
           devices:
             - {driver: nvidia, count: all, capabilities: [gpu]}
+
+  owners:
+    environment: {HAS_GPUS: "true"} # the command that it prints then gives the GPUs to the sites

@@ -1,5 +1,5 @@
 # A coordinator for sites on other machines: TLS on one public port, and a service that owns submitted runs
-# (docs/deploy.md). Set PUBLIC in .env, then:
+# (docs/compose-sites.md). Set PUBLIC in .env, then:
 # docker compose -f compose.yaml -f compose.signed.yaml -f compose.public.yaml up --detach
 # Windows sets PUBLIC itself, and that wins over .env. Set PUBLIC_ADDRESS there.
 x-sites: &public ${PUBLIC_ADDRESS:-${PUBLIC:?is not set. Add PUBLIC=HOST:PORT, as sites see this machine, to .env}}
@@ -13,9 +13,9 @@ services:
       QUORATE_S3_ACCESS_KEY: ${S3_ACCESS_KEY:-} # only to warn of one that is known; it gets no secret
     ports: ["${PUBLIC_LISTEN:-443}:8443"]
     depends_on:
-      minio: {condition: service_healthy, restart: true} # HAProxy looks up addresses only when it starts
+      minio: {condition: service_healthy}
     healthcheck:
-      test: [CMD, python, -c, "import socket; socket.create_connection(('127.0.0.1', 8443), 3)"]
+      test: [CMD, bash, -c, ": </dev/tcp/127.0.0.1/8443"]
       interval: 5s
       timeout: 5s
       retries: 24
@@ -27,20 +27,24 @@ services:
       QUORATE_S3_PUBLIC: https://${PUBLIC_ADDRESS:-${PUBLIC}}
       QUORATE_METRICS: "" # several runs cannot share one port
       QUORATE_SERVICE_METRICS: "0.0.0.0:9464" # for the profile `metrics`; not published
-    volumes: ["submitted:/app/.quorate"]
+      QUORATE_COMMANDS: &commands |
+        up, service: docker compose up --detach
+        run --resume: docker compose exec orchestrator quorate submit --resume
+        join, approve: quorate {}
+        evaluate * --at: docker compose exec orchestrator quorate {}
+        adapt, evaluate, export, predict, review, serve, report * --html: docker compose run --rm quorate {}
+        *: docker compose exec orchestrator quorate {}
     depends_on:
       gateway: {condition: service_healthy}
     restart: unless-stopped
 
   flower:
-    volumes: ["submitted:/app/.quorate:ro"]
+    environment: {QUORATE_COMMANDS: *commands}
 
-  # Sites do the work, on their own images, and runs are submitted.
+  # Sites do the work, on their own images, and `orchestrator` is the service.
   worker: &unused
     deploy:
       replicas: 0
   init: *unused
+  service: *unused
   results: *unused
-
-volumes:
-  submitted:

@@ -34,11 +34,15 @@ services:
     tmpfs: [/tmp]
     stop_grace_period: 25s # more than the 20 s in which requests may finish
     healthcheck:
-      test: # never through a proxy
+      test: # it starts no Python and uses no proxy
         - CMD
-        - python
+        - bash
         - -c
-        - import urllib.request as u; u.build_opener(u.ProxyHandler({})).open('http://127.0.0.1:8000/health', timeout=5)
+        - >-
+          exec 3<>/dev/tcp/127.0.0.1/$$0 && printf 'GET %s HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n' $$1 >&3 &&
+          [[ $$(cat <&3) == HTTP/1.?\ 200* ]]
+        - "8000"
+        - /health
       interval: 10s
       timeout: 10s
       start_period: 10m # the first start may download the backbone

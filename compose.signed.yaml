@@ -8,11 +8,12 @@ services:
       QUORATE_KEYS: /keys
     volumes: ["keys:/keys", "pool-key:/keys/pool"]
 
-  orchestrator:
+  service: &loop
     environment:
       QUORATE_KEYS: /keys
       QUORATE_S3_PUBLIC: ${S3_PUBLIC:-}
     volumes: ["keys:/keys", "pool-key:/keys/pool"]
+  orchestrator: *loop
 
   # Takes the keys of invited sites, and shows sites in Celery Flower.
   relay:
@@ -25,6 +26,7 @@ services:
       QUORATE_REDIS_PASSWORD_FILE: /secrets/redis/password
       QUORATE_REDIS_PASSWORD: ${REDIS_PASSWORD:-}
       QUORATE_KEYS: /keys
+      QUORATE_LOG: ${QUORATE_LOG:-warning}
     volumes: ["keys:/keys", "redis-secret:/secrets/redis:ro"]
     depends_on:
       volumes: {condition: service_completed_successfully}

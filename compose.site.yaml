@@ -1,4 +1,4 @@
-# One site in a container (docs/deploy.md). It opens no port. Put the invitation into the folder SITE as
+# One site in a container (docs/compose-sites.md). It opens no port. Put the invitation into the folder SITE as
 # site.invitation, then: IMAGES=/path/to/images SITE_USER=$(id -u):$(id -g) docker compose -f compose.site.yaml up --detach
 # With rootless Docker, set SITE_USER=0:0: root in the container is then your own user.
 name: quorate-site
@@ -23,6 +23,10 @@ services:
       TORCH_HOME: /site/cache/torch
       QUORATE_PROXY: ${QUORATE_PROXY:-} # for the coordinator
       QUORATE_DEVICE: ${QUORATE_DEVICE:-auto}
+      QUORATE_LOG: ${QUORATE_LOG:-warning}
+      QUORATE_HEARTBEAT: /tmp/heartbeat # it is touched only while the site is connected
+      QUORATE_COMMANDS: |
+        approve, cache, check, delete, init, ledger: docker compose -p quorate-site exec site quorate {}
       HTTPS_PROXY: # this and the next two are for the download of a model; they stay unset unless the host sets them
       HF_ENDPOINT:
       HF_HUB_OFFLINE:
@@ -36,8 +40,8 @@ services:
     tmpfs: [/tmp]
     stop_grace_period: 25s
     healthcheck:
-      test: [CMD, quorate, join, --health]
-      interval: 30s
-      timeout: 20s
+      test: [CMD-SHELL, "find /tmp/heartbeat -newermt '-30 seconds' | grep -q ."]
+      interval: 5s
+      timeout: 5s
       start_period: 10m # the first start checks every image
     restart: unless-stopped

@@ -1,10 +1,11 @@
-# The whole system on one machine. `docker compose up` runs the demo, and `DATA=/path/to/images docker compose up`
-# trains on your own folder. The result lands in results/. More workers: `--scale worker=5`.
+# The whole system on one machine (docs/compose.md). `docker compose up` runs the demo, and
+# `DATA=/path/to/images docker compose up` trains on your own folder. Every result lands in results/.
+# One container per owner: `DATA=/path/to/images docker compose run --rm owners` prints the next command.
 # GPUs for the workers: `-f compose.yaml -f compose.gpu.yaml`. Signatures: compose.signed.yaml.
-# A coordinator for sites: compose.public.yaml. A site: compose.site.yaml. See docs/deploy.md.
+# A coordinator for sites: compose.public.yaml. A site: compose.site.yaml.
 name: quorate
 
-# Every container: no root, no capability, nothing to write on but /tmp and its volumes. `results` has one exception.
+# Every container: no root, no capability, nothing to write on but /tmp and its volumes.
 x-hardened: &hardened
   user: "10001:10001"
   read_only: true
@@ -19,6 +20,35 @@ x-quorate: &quorate
   <<: *hardened
   image: ${QUORATE_IMAGE:-quorate:local}
   pull_policy: never
+
+# The exception: what writes the host's files starts as root, only to become the user who owns this clone.
+x-as-host-user: &as-host-user
+  <<: *quorate
+  user: "0:0"
+  cap_add: [CHOWN, SETGID, SETUID]
+  init: false # it would stay root, and could not pass a signal on to that user
+  network_mode: none
+
+# The log shows the run, and of the rest only what needs attention. Commands in messages are those of this host.
+x-messages: &messages
+  QUORATE_LOG: ${QUORATE_LOG:-warning}
+  QUORATE_COMMANDS: |
+    init YOUR_FOLDER: DATA=YOUR_FOLDER docker compose up
+    up, service: docker compose up --detach service
+    run --resume: docker compose exec service quorate submit --resume
+    join, approve: quorate {}
+    evaluate * --at: docker compose exec service quorate {}
+    adapt, evaluate, export, predict, review, serve, report * --html: docker compose run --rm quorate {}
+    *: docker compose exec service quorate {}
+
+# A health check that starts no Python and uses no proxy. Its arguments are a port and a path.
+x-answers: &answers >-
+  exec 3<>/dev/tcp/127.0.0.1/$$0 && printf 'GET %s HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n' $$1 >&3 &&
+  [[ $$(cat <&3) == HTTP/1.?\ 200* ]]
+
+# What the services of one `docker compose up` have in common. Compose replaces them when it changes.
+x-request: &request
+  REQUEST: ${DATA:-} ${EXPERIMENT:-} ${INIT_OPTIONS:-}
 
 # One broker for all, Flower included: transport options that differ would redeliver running tasks.
 x-broker: &broker
@@ -61,8 +91,7 @@ services:
       - -c
       - |
         set -e
-        quorate --help | grep -q '^ *flower ' ||
-          { echo "The image is older than compose.yaml. Run: docker compose up --build"; exit 2; }
+        [ -d /copies ] || { echo "The image is older than compose.yaml. Run: docker compose up --build"; exit 2; }
         keep() { # keep FILE GIVEN_VALUE RANDOM_BYTES
           if [ -z "$$2" ] && [ -s "/secrets/$$1" ]; then return; fi
           value=$${2:-$$(python -c "import secrets; print(secrets.token_hex($$3))")}
@@ -109,6 +138,7 @@ services:
         save ""
         appendonly yes
         appendfsync everysec
+        loglevel $$(case "${QUORATE_LOG:-}" in debug | info) echo notice ;; *) echo warning ;; esac)
         maxmemory 1gb
         maxmemory-policy noeviction
         END
@@ -128,6 +158,7 @@ services:
     <<: *hardened
     image: ${S3_IMAGE:-pgsty/silo:RELEASE.2026-11-12T00-00-00Z@sha256:c20d112390b9a9ce8c11b8af95ad35bcaa62f4759663c09c936cd8d2b511f329}
     command: [server, /data, --console-address, ":9001"]
+    attach: false # a run says when the store fails; `docker compose logs minio` has its own lines
     environment:
       MINIO_ROOT_USER_FILE: /secrets/s3/access-key
       MINIO_ROOT_USER: *s3-access-key
@@ -161,7 +192,8 @@ services:
     network_mode: none
     volumes: ["blobs:/blobs"]
 
-  # With DATA and without EXPERIMENT: writes the experiment as `quorate init` does, and downloads its model.
+  # With DATA: writes the experiment as `quorate init` does, unless EXPERIMENT names one, and downloads its model. It
+  # also copies a folder of up to COPY_MB for the run, which then goes on when the workers get another DATA.
   init:
     <<: *quorate
     command:
@@ -174,23 +206,32 @@ services:
       - --host-folder=${DATA:-}
       - --unless=${EXPERIMENT:-}
       - --options=${INIT_OPTIONS:-}
+      - --copy-mb=${COPY_MB:-2000}
     environment: *download
-    volumes: ["cache:/cache", "proposed:/proposed", *data]
+    volumes:
+      - cache:/cache
+      - proposed:/proposed
+      - copies:/copies
+      - submitted:/app/.quorate:ro
+      - ./experiments:/app/experiments:ro
+      - *data
     depends_on:
-      volumes: {condition: service_completed_successfully}
+      secrets: {condition: service_completed_successfully}
 
   # Holds no storage credentials: a task brings a grant for each blob it may read or write.
   worker:
     <<: *quorate
     command: [quorate, worker, --pool]
     environment:
-      <<: [*broker, *download]
+      <<: [*broker, *download, *messages]
+      QUORATE_HEARTBEAT: /tmp/heartbeat
       QUORATE_DEVICE: ${QUORATE_DEVICE:-auto}
     stop_grace_period: 25s # more than the 5 s in which a running task may finish, and the time to leave
     volumes:
       - cache:/cache # features and weights, once for all workers
       - ./experiments:/app/experiments:ro
       - *data
+      - copies:/copies:ro
       - redis-secret:/secrets/redis:ro
     depends_on:
       volumes: {condition: service_completed_successfully}
@@ -198,10 +239,10 @@ services:
     deploy:
       replicas: 3
     healthcheck:
-      test: [CMD-SHELL, "celery -A quorate.infra.celery_app inspect ping --timeout 3 | grep -q pool@$$HOSTNAME-"]
-      interval: 60s # a ping starts a Python: not more often
-      timeout: 20s
-      start_period: 30s
+      test: [CMD-SHELL, "find /tmp/heartbeat -newermt '-30 seconds' | grep -q ."]
+      interval: 5s
+      timeout: 5s
+      start_period: 10m # torch may load from a cold disk
     restart: unless-stopped
 
   # The second party of secure aggregation. Only it mounts its key. To hide updates from the operator of this machine,
@@ -210,55 +251,86 @@ services:
     <<: *quorate
     command: [quorate, key-holder, serve, --folder, /key-holder, --host, 0.0.0.0]
     volumes: ["key-holder:/key-holder"]
-    networks: [key-holder] # only the orchestrator reaches it
+    networks: [key-holder] # only the loops reach it
     depends_on:
       volumes: {condition: service_completed_successfully}
     healthcheck:
-      test: # never through a proxy
-        - CMD
-        - python
-        - -c
-        - import urllib.request as u; u.build_opener(u.ProxyHandler({})).open('http://127.0.0.1:7460/public-key', timeout=3)
+      test: [CMD, bash, -c, *answers, "7460", /public-key]
       interval: 5s
       timeout: 5s
       retries: 24
     restart: unless-stopped
 
-  # Runs one experiment to its end and leaves. Never sees data, never loads a backbone. While it runs it holds a lock,
-  # for which `results` waits.
+  # Owns the loops of all submitted runs, and resumes them after a restart. Never sees data, never loads a backbone.
+  service:
+    <<: *quorate
+    # The port is for the profile `metrics`, and is not published. A command beside the service must not take it.
+    command: [env, "QUORATE_METRICS=0.0.0.0:9464", python, -m, quorate.cli._containers, serve]
+    environment: &loop
+      <<: [*broker, *store, *messages]
+      QUORATE_KEY_HOLDER: ${KEY_HOLDER:-http://key-holder:7460}
+      HOST_FOLDER: ${DATA:-} # it stops when DATA changes, before any worker has the new folder
+    networks: [default, key-holder]
+    volumes: &loop-volumes
+      - runs:/app/runs
+      - submitted:/app/.quorate
+      - ./experiments:/app/experiments:ro
+      - proposed:/proposed:ro
+      - redis-secret:/secrets/redis:ro
+      - s3-secret:/secrets/s3:ro
+    depends_on: &loop-needs
+      redis: {condition: service_healthy}
+      minio: {condition: service_healthy}
+      key-holder: {condition: service_healthy}
+      worker: {condition: service_started}
+    restart: unless-stopped
+
+  # Submits one experiment, shows its run, and exits with the run's exit code. The run does not depend on it, and a stop
+  # waits for the submission. While it lives it holds a lock, for which `results` waits.
   orchestrator:
     <<: *quorate
     command:
       - sh
       - -c
-      - exec flock --no-fork /app/runs quorate run "$${1:-experiments/demo.yaml}"
+      - |
+        trap 'is_stopped=1' TERM
+        exec 3</app/runs && flock 3
+        run=$$(python -m quorate.cli._containers submit "$${1:-$${PROPOSED:-experiments/demo.yaml}}" /proposed) || exit
+        [ -z "$$is_stopped" ] || exit 130
+        exec quorate watch "$$run"
       - sh
       - ${EXPERIMENT:-${DATA:+/proposed/experiment.yaml}}
     environment:
-      <<: [*broker, *store]
-      QUORATE_METRICS: "0.0.0.0:9464" # for the profile `metrics`; not published
-      QUORATE_KEY_HOLDER: ${KEY_HOLDER:-http://key-holder:7460}
+      <<: [*loop, *request]
+      QUORATE_METRICS: "0.0.0.0:9464" # for a run by hand
+    stop_grace_period: 2m
     networks: [default, key-holder]
-    volumes:
-      - runs:/app/runs
-      - ./experiments:/app/experiments:ro
-      - proposed:/proposed:ro
-      - redis-secret:/secrets/redis:ro
-      - s3-secret:/secrets/s3:ro
+    volumes: *loop-volumes
     depends_on:
+      <<: *loop-needs
       init: {condition: service_completed_successfully}
-      redis: {condition: service_healthy}
-      minio: {condition: service_healthy}
-      key-holder: {condition: service_healthy}
-      worker: {condition: service_started}
+      service: {condition: service_started}
+      copier: {condition: service_started}
 
-  # Copies the run to the host when it has ended, and writes its page. It starts as root only to become the owner of
-  # this checkout, so that the files belong to that user.
+  # Copies the result of every run to the host, and writes its page.
+  copier:
+    <<: *as-host-user
+    command: [python, -m, quorate.cli._containers, copy, /results, --owner-of=/app/experiments, --record=/delivered]
+    environment: &delivery
+      HOME: /tmp
+      HOST_FOLDER: ${RESULTS:-results}
+    volumes: &delivery-volumes
+      - runs:/app/runs:ro
+      - delivered:/delivered
+      - ./experiments:/app/experiments:ro
+      - {type: bind, source: "${RESULTS:-./results}", target: /results, bind: {create_host_path: true}}
+    depends_on:
+      secrets: {condition: service_completed_successfully}
+    restart: unless-stopped
+
+  # Ends when the orchestrator's result is on the host, and prints the last lines.
   results:
-    <<: *quorate
-    user: "0:0"
-    cap_add: [CHOWN, SETGID, SETUID]
-    init: false # it would stay root, and could not pass a signal on to that user
+    <<: *as-host-user
     command:
       - python
       - -m
@@ -266,16 +338,50 @@ services:
       - deliver
       - /results
       - --owner-of=/app/experiments
+      - --record=/delivered
       - --host-folder=${RESULTS:-results}
+      - --port=${FLOWER_PORT:-5555}
+      - --prefix=${FLOWER_URL_PREFIX:-}
     environment:
-      HOME: /tmp
-    network_mode: none
-    volumes:
-      - runs:/app/runs:ro
-      - ./experiments:/app/experiments:ro
-      - {type: bind, source: "${RESULTS:-./results}", target: /results, bind: {create_host_path: true}}
+      <<: [*delivery, *request]
+    volumes: *delivery-volumes
     depends_on:
       orchestrator: {condition: service_started}
+
+  # `docker compose run --rm owners` writes compose.owners.yaml, with one site for each folder in DATA.
+  owners:
+    <<: *as-host-user
+    profiles: [commands]
+    command:
+      - python
+      - -m
+      - quorate.cli._containers
+      - owners
+      - /data
+      - /clone
+      - --host-folder=${DATA:-}
+      - --options=${INIT_OPTIONS:-}
+      - --compose-files=${COMPOSE_FILE:-}
+    environment: {HOME: /tmp, QUORATE_CACHE: /tmp/cache}
+    volumes: [".:/clone", *data]
+    depends_on:
+      secrets: {condition: service_completed_successfully}
+
+  # `docker compose run --rm quorate predict RUN IMAGES` uses a model on files of this clone. It has no secret.
+  quorate:
+    <<: *as-host-user
+    profiles: [commands]
+    entrypoint: [python, -m, quorate.cli._containers, call]
+    command: [--help]
+    environment:
+      <<: [*download, *messages]
+      USER: quorate # torch needs a name for the user
+      HOME: /home/user
+      QUORATE_CACHE: /home/user/cache
+      HF_HOME: /home/user/huggingface
+      TORCH_HOME: /home/user/torch
+    network_mode: host # for `serve`, which listens on 127.0.0.1
+    volumes: [".:/clone", "home:/home/user", "runs:/app/runs:ro", "cache:/cache:ro"]
 
   # Celery Flower and the live page, which reads the runs from the store and from their folders.
   flower:
@@ -288,11 +394,15 @@ services:
         set -e
         password=$$(cat /secrets/flower/password)
         if [ -e /secrets/flower/chosen ]; then shown="as you set it in FLOWER_PASSWORD"; else shown=$$password; fi
-        echo "Celery Flower: http://127.0.0.1:${FLOWER_PORT:-5555}  user ops, password $$shown"
-        echo "Live page:     http://127.0.0.1:${FLOWER_PORT:-5555}/federation"
-        FLOWER_BASIC_AUTH="ops:$$password" exec quorate flower
+        prefix=$$(printf %s "$$FLOWER_URL_PREFIX" | sed 's|^/*||; s|/*$$||')
+        address="http://127.0.0.1:${FLOWER_PORT:-5555}$${prefix:+/$$prefix}"
+        echo "Celery Flower: $$address  user ops, password $$shown"
+        echo "Live page:     $$address/federation"
+        FLOWER_BASIC_AUTH="ops:$$password" exec quorate flower --logging="$$QUORATE_LOG"
     environment:
-      <<: [*broker, *store]
+      <<: [*broker, *store, *messages]
+      FLOWER_PROTECT_METRICS: ${FLOWER_PROTECT_METRICS:-auto}
+      FLOWER_URL_PREFIX: ${FLOWER_URL_PREFIX:-}
       CHOSEN_PASSWORD: *flower-password # only so that Compose restarts it
       FLOWER_ADDRESS: 0.0.0.0
       FLOWER_PERSISTENT: "true"
@@ -302,6 +412,7 @@ services:
       FLOWER_MAX_TASKS: "20000"
     volumes:
       - flower:/flower
+      - submitted:/app/.quorate:ro
       - runs:/app/runs:ro
       - flower-secret:/secrets/flower:ro
       - redis-secret:/secrets/redis:ro
@@ -311,11 +422,7 @@ services:
       volumes: {condition: service_completed_successfully}
       redis: {condition: service_healthy}
     healthcheck:
-      test: # never through a proxy
-        - CMD
-        - python
-        - -c
-        - import urllib.request as u; u.build_opener(u.ProxyHandler({})).open('http://127.0.0.1:5555/healthcheck', timeout=3)
+      test: [CMD, bash, -c, *answers, "5555", /healthcheck]
       interval: 10s
       timeout: 5s
       retries: 6
@@ -335,7 +442,10 @@ services:
       - prometheus:/prometheus
       - ./infra/deploy/prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - ./infra/deploy/alerts.yml:/etc/prometheus/alerts.yml:ro
+      - flower-secret:/secrets/flower:ro
     ports: ["127.0.0.1:${PROMETHEUS_PORT:-9090}:9090"]
+    depends_on:
+      secrets: {condition: service_completed_successfully}
     healthcheck:
       test: [CMD, promtool, check, healthy, "--url=http://127.0.0.1:9090"]
       interval: 10s
@@ -392,6 +502,10 @@ volumes:
   prometheus:
   grafana:
   proposed:
+  submitted:
+  copies:
+  delivered:
+  home:
   redis-secret:
   s3-secret:
   flower-secret:

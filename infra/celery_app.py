@@ -33,7 +33,7 @@ from quorate.infra.queues.celery_consumer import Consumer
 from quorate.infra.queues.celery_pool import BEFORE_TASKS, Pool, exit_after_task, exit_child
 from quorate.infra.queues.celery_request import Request
 from quorate.infra.queues.celery_transport import ConfinedTransport, Transport
-from quorate.infra.settings import read
+from quorate.infra.settings import read, touch_heartbeat
 from quorate.schemas.messages import TaskFailure, overdue, read_message
 
 TASK = "quorate.execute"
@@ -256,6 +256,7 @@ def _connect(handler: TaskHandler) -> None:
     signals.setup_logging.connect(lambda **_: handler.log(), weak=False)
     signals.worker_process_init.connect(lambda **_: handler.start(_child()) or exit_child(BEFORE_TASKS), weak=False)
     signals.worker_ready.connect(lambda **_: _watch(handler), weak=False)
+    signals.heartbeat_sent.connect(lambda **_: touch_heartbeat(), weak=False)  # from the loop that takes the tasks
     signals.task_failure.connect(failed, weak=False)
 
 

@@ -13,7 +13,7 @@ import os
 import re
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self
 from urllib.parse import parse_qs, quote, urlsplit
@@ -185,6 +185,8 @@ class Settings(BaseSettings):
     patience_s: seconds that the loop waits for a server that does not answer.
     serve_token: the secret that clients of `quorate serve` must send.
     device: `cpu` keeps all work of this process off the GPUs; `auto` uses a GPU if there is one.
+    heartbeat: a file that a worker touches every two seconds while it is connected, for health checks.
+    commands: how this host calls `quorate`, for the commands in messages; see `terminal/host_commands.py`.
     """
 
     model_config = SettingsConfigDict(env_prefix=PREFIX, frozen=True, extra="ignore")
@@ -213,6 +215,8 @@ class Settings(BaseSettings):
     patience_s: float = Field(default=300.0, ge=0, le=86_400, allow_inf_nan=False)
     serve_token: SecretStr = SecretStr("")
     device: Annotated[str, AfterValidator(_device)] = "auto"
+    heartbeat: str = Field(default="", max_length=4096)
+    commands: str = Field(default="", max_length=4096)
 
     @field_validator("log", mode="before")
     @classmethod
@@ -312,6 +316,18 @@ def weights_beside(site: Path | None) -> Iterator[None]:
 def current_worker_key() -> str | None:
     """QUORATE_WORKER_KEY, or what its file holds now. None if neither is set. Raises SettingsError."""
     return _current_value("worker_key")
+
+
+def host_commands() -> str:
+    """QUORATE_COMMANDS. Raises SettingsError, but not for a mistake in another setting."""
+    return _current_value("commands") or ""
+
+
+def touch_heartbeat() -> None:
+    """Show a health check that this process is alive, if QUORATE_HEARTBEAT names a file."""
+    with suppress(OSError, SettingsError):  # the check then fails
+        if file := _current_value("heartbeat"):
+            Path(file).touch()
 
 
 def forces_cpu() -> bool:

@@ -64,6 +64,8 @@ ENV PATH=/opt/venv/bin:$PATH \
     QUORATE_CACHE=/cache \
     HF_HOME=/cache/huggingface \
     TORCH_HOME=/cache/torch
+# More folders for volumes. They come late, so that a new one does not install the libraries again.
+RUN install -d -o 10001 -g 10001 /copies /site /invitation /weights
 RUN --mount=type=bind,from=wheel,source=/dist,target=/dist \
     pip --python /opt/venv install --no-cache-dir --no-deps --no-index /dist/*.whl
 USER 10001:10001

@@ -11,6 +11,7 @@ import errno
 import re
 import shutil
 import socket
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -46,7 +47,7 @@ frontend sites
   use_backend redis if {{ req.payload(0,1) -m str * }}
   default_backend s3
 backend redis
-  server redis {redis.host}:{redis.port}
+  server redis {redis.host}:{redis.port}{redis_lookup}
 backend s3
   mode http
   timeout http-request 30s
@@ -79,8 +80,15 @@ X-Amz-Signature=[0-9a-f]+$'
   acl known_headers req.hdr_names -m reg '^((host|content-length|if-none-match)(,|$))+$'
   http-request deny unless known_headers
   http-request set-header if-none-match * if writes
-  server s3 {s3.host}:{s3.port} check inter 5s fastinter 500ms downinter 500ms rise 1
+  server s3 {s3.host}:{s3.port} check inter 5s fastinter 500ms downinter 500ms rise 1{s3_lookup}
+{resolvers}"""
+
+DOCKER_DNS = "127.0.0.11"
+RESOLVERS = f"""\
+resolvers docker
+  nameserver docker {DOCKER_DNS}:53
 """
+"""A container may have another address after a restart, and HAProxy by itself looks a name up only once."""
 
 
 @dataclass(frozen=True)
@@ -132,7 +140,9 @@ class Gateway:
         if not re.fullmatch(r"[\w.-]+", bucket):
             raise SettingsError("the gateway needs an S3 in QUORATE_BLOBS", hint="e.g. http://minio:9000/quorate")
         redis, s3 = _server(redis_url, "redis", 6379), _server(s3_url, "http", 80)
-        text = CONFIGURATION.format(listen=self.bound, redis=redis, s3=s3, bucket=bucket, health=HEALTH)
+        lookups = {"redis_lookup": _lookup(redis.host), "s3_lookup": _lookup(s3.host)}
+        lookups["resolvers"] = RESOLVERS if any(lookups.values()) else ""
+        text = CONFIGURATION.format(listen=self.bound, redis=redis, s3=s3, bucket=bucket, health=HEALTH, **lookups)
         self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_whole(self.folder / "haproxy.cfg", text.encode())
         return [str(haproxy()), "-db", "-C", str(self.folder.absolute()), "-f", "haproxy.cfg"]
@@ -151,6 +161,15 @@ def _server(url: str, scheme: str, default_port: int) -> HostPort:
     if parts.scheme != scheme or not parts.hostname:
         raise SettingsError(f"the gateway forwards to {scheme}://HOST:PORT, not to a URL with {parts.scheme}:")
     return HostPort(parts.hostname, parts.port or default_port)
+
+
+def _lookup(host: str, etc: Path = Path("/etc")) -> str:
+    """What makes HAProxy follow the address of a host, if that is another container."""
+    with suppress(OSError, UnicodeDecodeError):
+        is_service = re.fullmatch(r"[a-z][\w-]*", host) and host not in (etc / "hosts").read_text("utf-8").split()
+        if is_service and DOCKER_DNS in (etc / "resolv.conf").read_text("utf-8").split():
+            return " resolvers docker resolve-prefer ipv4"
+    return ""
 
 
 def _check_port(address: HostPort) -> None:

@@ -28,6 +28,8 @@ def obstacle(spool: Spool, job: Job) -> str:
     service = spool.service()
     if service is None:
         return "the service, which does not run (quorate up or quorate service starts it)"
+    if need := service.lacks(job.submission()):
+        return str(need)
     if problem := job.problem():
         return f"a restart ({problem})"
     is_full = sum(other.has_loop() for other in spool.jobs()) >= service.max_runs

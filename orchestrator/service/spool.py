@@ -38,19 +38,47 @@ FOLDER = Path(".quorate/service")
 Record = TypeVar("Record", bound=Frozen)
 
 
-class Service(Frozen):
-    """A running service. bus: the scheme of its QUORATE_BUS. max_runs: how many loops it runs at a time."""
+class Need(Frozen):
+    """Workers or images that a service has only at times, as in Compose. command: what brings them back."""
 
-    bus: str
-    max_runs: int
+    what: str
+    command: str
+
+    def __str__(self) -> str:
+        return f"{self.what}; it goes on after: {self.command}"
 
 
 class Submission(Frozen):
-    """A request to run. experiment: null continues the stored run. at: Unix seconds."""
+    """A request to run. experiment: null continues the stored run. at: Unix seconds. need: it waits without that."""
 
     experiment: dict[str, Any] | None = None
     id: str = Field(default_factory=lambda: secrets.token_hex(8))
     at: float = Field(default_factory=time.time)
+    need: Need | None = Field(default=None, exclude_if=lambda need: need is None)
+
+
+class Service(Frozen):
+    """A running service. bus: the scheme of its QUORATE_BUS. max_runs: how many loops it runs at a time.
+
+    offers: what it has now for the runs that need `sites`, the `pool`, or a folder, by its path at the workers.
+    """
+
+    bus: str
+    max_runs: int
+    offers: dict[str, Need] = Field(default={}, exclude_if=lambda offers: not offers)
+
+    def need_of(self, experiment: Experiment) -> Need | None:
+        """Which of the offers a run of the experiment depends on."""
+        if experiment.data is None:
+            return self.offers.get("sites")
+        paths = [Path(os.path.normpath(v)) for v in experiment.data.params.values() if isinstance(v, str | Path)]
+        folders = (need for folder, need in self.offers.items() if any(path.is_relative_to(folder) for path in paths))
+        return next(folders, self.offers.get("pool"))
+
+    def lacks(self, submission: Submission) -> Need | None:
+        """What a submission needs and this service does not have."""
+        need = submission.need
+        return need if need and need.what not in (offer.what for offer in self.offers.values()) else None
 
 
 class Progress(Frozen):

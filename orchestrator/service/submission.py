@@ -1,5 +1,6 @@
 """Checks an experiment and hands it to the service, as a new run or to one that it continues. Needs no secret."""
 
+from collections.abc import Container
 from itertools import filterfalse
 
 from quorate.infra import settings
@@ -8,7 +9,7 @@ from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment import preflight
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.launching.run_names import numbered
-from quorate.orchestrator.service.spool import Job, Service, Spool, Submission
+from quorate.orchestrator.service.spool import Job, Need, Service, Spool, Submission
 from quorate.orchestrator.storage import _used_names, more_versions
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
 from quorate.schemas.errors import ConfigError
@@ -24,17 +25,23 @@ def checked(experiment: Experiment, service: Service) -> Plan:
     return plan
 
 
-def submit(spool: Spool, plan: Plan, name: str | None) -> tuple[Job, str]:
-    """Hand an experiment over; its job, and what becomes of the run. Raises ConfigError."""
+def submit(
+    spool: Spool, plan: Plan, name: str | None, service: Service | None = None, taken: Container[str] = ()
+) -> tuple[Job, str]:
+    """Hand an experiment over; its job, and what becomes of the run. Raises ConfigError.
+
+    taken: names that a new job avoids, such as those in the store.
+    """
+    need = service.need_of(plan.experiment) if service else None
     while True:
-        job = _choose(spool, plan.experiment, name)
+        job = _choose(spool, plan.experiment, name, need, taken)
         try:
-            return job, _hand_over(job, plan)
+            return job, _hand_over(job, plan, need)
         except FileExistsError:  # another submission has just taken the name
             continue
 
 
-def _hand_over(job: Job, plan: Plan) -> str:
+def _hand_over(job: Job, plan: Plan, need: Need | None) -> str:
     experiment, is_first = plan.experiment, not job.exists()
     if known := None if is_first else _experiment(job):
         progress = job.progress()
@@ -44,11 +51,11 @@ def _hand_over(job: Job, plan: Plan) -> str:
             return "was submitted before, and goes on"
         experiment = experiment.model_copy(update={"rounds": experiment.continuing(known).rounds})
     unset = {"defaults"} - experiment.model_fields_set  # a run of an earlier release keeps its own
-    job.submit(Submission(experiment=experiment.model_dump(mode="json", exclude=unset)), is_first=is_first)
+    job.submit(Submission(experiment=experiment.model_dump(mode="json", exclude=unset), need=need), is_first=is_first)
     return "is submitted" if is_first else "is submitted again"
 
 
-def _choose(spool: Spool, experiment: Experiment, name: str | None) -> Job:
+def _choose(spool: Spool, experiment: Experiment, name: str | None, need: Need | None, taken: Container[str]) -> Job:
     """The job of the run that the experiment continues, or else of the first free name. Raises ConfigError.
 
     Without a name, only a submitted run that has not finished is continued.
@@ -56,6 +63,8 @@ def _choose(spool: Spool, experiment: Experiment, name: str | None) -> Job:
     if name:
         _used_names.refuse(name)
     for job in map(spool.job, filterfalse(_used_names.has, numbered(name or experiment.name))):
+        if _has_other_images(job, need) if job.exists() else job.name in taken:
+            continue
         if not job.exists() and not exists(FOLDER / job.name):
             return job
         status, is_named = _status(job, experiment), job.name == name
@@ -68,6 +77,12 @@ def _choose(spool: Spool, experiment: Experiment, name: str | None) -> Job:
         elif is_named and not known and status != "over":
             return job  # only the store knows its experiment, so its loop compares them
     raise AssertionError  # `numbered` has raised
+
+
+def _has_other_images(job: Job, need: Need | None) -> bool:
+    """The same experiment means other images when the workers have another folder at its path."""
+    known = job.submission().need
+    return bool(known and need and known.what != need.what)
 
 
 def _status(job: Job, experiment: Experiment) -> str:

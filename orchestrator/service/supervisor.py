@@ -4,12 +4,14 @@ import subprocess
 import sys
 import time
 from collections import defaultdict
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 import structlog
 
 from quorate.infra.local.child_process import Child, start
-from quorate.orchestrator.service.spool import Ending, Job, Spool, Submission
+from quorate.infra.terminal.formatting import print_note
+from quorate.orchestrator.service.spool import Ending, Job, Need, Spool, Submission
 from quorate.schemas.errors import ConfigError
 
 LOOP = (sys.executable, "-P", "-m", "quorate.orchestrator.service.loop_process")
@@ -49,10 +51,19 @@ class Restarts:
 
 
 class Supervisor:
-    """Starts, restarts and stops loops. command: that of a loop, before the folder of its job."""
+    """Starts, restarts and stops loops. command: that of a loop, before the folder of its job.
 
-    def __init__(self, spool: Spool, max_runs: int, command: tuple[str, ...] = LOOP) -> None:
-        self.spool, self.max_runs, self.command = spool, max_runs, command
+    lacks: what a submission has to wait for, if anything.
+    """
+
+    def __init__(
+        self,
+        spool: Spool,
+        max_runs: int,
+        command: tuple[str, ...] = LOOP,
+        lacks: Callable[[Submission], Need | None] = lambda _: None,
+    ) -> None:
+        self.spool, self.max_runs, self.command, self.lacks = spool, max_runs, command, lacks
         self.loops: dict[Job, RunningLoop] = {}
         self.restarts: defaultdict[str, Restarts] = defaultdict(Restarts)
         self.warned: set[str] = set()
@@ -81,13 +92,21 @@ class Supervisor:
         found = {}
         for job in self.spool.jobs():
             try:
-                if job.is_open():
+                if job.is_open() and not self._is_held(job):
                     found[job] = job.submission()
             except (ConfigError, OSError) as e:  # one damaged file must not stop the other runs
                 if str(e) not in self.warned:
                     log.error("a submission is left out", run=job.name, error=str(e))
                 self.warned.add(str(e))
         return found
+
+    def _is_held(self, job: Job) -> bool:
+        """Whether a job lacks its workers or images. One that was cancelled needs neither to end."""
+        need = None if job.is_cancelled() else self.lacks(job.submission())
+        if need and (line := f"run {job.name} waits for {need}") not in self.warned:
+            print_note(line)
+            self.warned.add(line)
+        return need is not None
 
     def _start(self, job: Job, submission: Submission) -> None:
         """Start a loop. It ends when its stdin closes, and so with this process, however that ends."""

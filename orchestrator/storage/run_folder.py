@@ -85,6 +85,7 @@ def save(outcome: Outcome, experiment: Experiment, folder: Path = FOLDER) -> Pat
     for name, data in _contents(outcome, experiment, report):
         (target / name).parent.mkdir(exist_ok=True)
         files.write_whole(target / name, data)
+        (target / name).chmod(target.stat().st_mode & 0o644)  # as readable as the first result
     return target
 
 

@@ -1,132 +1,227 @@
-"""The steps of compose.yaml before and after a run: an experiment for the user's folder, and the result for the host.
+"""The commands of the services in the Compose files. `compose/` does their work.
 
-They are not commands of `quorate`, because they only make sense with the mounts of that file.
+They are not commands of `quorate`, because they only make sense with the mounts of those files.
 """
 
-import contextlib
-import fcntl
-import io
-import json
 import os
-import re
-import shlex
-import shutil
-from itertools import count
+import sys
+import time
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import click
 
 from quorate.cli.app import program
+from quorate.cli.compose import data_copy, host_files, proposal
+from quorate.cli.compose.delivery import PAGE, Copier, copy_with_page, holding, saved_runs
+from quorate.cli.compose.host_user import as_container_user, become_owner
 from quorate.cli.options import FILE
 from quorate.infra import logs
 from quorate.infra.disk.file_status import exists
-from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, atomic_folder
-from quorate.orchestrator.storage.run_listing import runs_with
-from quorate.schemas.errors import DataError
+from quorate.infra.terminal.formatting import counted, plain, print_note
+from quorate.orchestrator.service.spool import Spool
+from quorate.orchestrator.storage.run_folder import FOLDER
+from quorate.schemas.errors import ConfigError
 
-PAGE = "report.html"
+POLL_S = 1.0
+COPY = "copy"
+"""The file beside the proposed experiment that names the copy of DATA."""
+
+
+def _variable(name: str, text: str) -> Any:
+    """An option that a service can also get as the variable of the same name."""
+    return click.option(f"--{name}", default="", envvar=name.upper().replace("-", "_"), help=text)
+
+
+HOST_FOLDER = _variable("host-folder", "The folder as the host calls it.")
+OWNERS = _variable("owners", "The names of their sites.")
+OWNERS_COMMAND = _variable("owners-command", "What starts the stack, if it has one container per owner.")
+OWNERS_OPTIONS = _variable("owners-options", "INIT_OPTIONS when the owners' Compose file was written.")
+OPTIONS = click.option("--options", default="", help="INIT_OPTIONS: more options for `quorate init`.")
+UNLESS = click.option("--unless", default="", help="The user's own experiment, which needs no proposal.")
+OWNER_OF = click.option("--owner-of", type=FILE, required=True, help="A folder of the user who gets the result.")
 
 
 @click.group("quorate")
 def steps() -> None:
-    """The steps of compose.yaml."""
+    """The steps of the Compose files."""
 
 
 @steps.command()
 @click.argument("images", type=FILE)
 @click.argument("experiment", type=FILE)
-@click.option("--host-folder", default="", help="IMAGES as the host calls it. Without it there is nothing to do.")
-@click.option("--unless", default="", help="The user's own experiment. With it there is nothing to do.")
-@click.option("--options", default="", help="More options for `quorate init`.")
-def prepare(images: Path, experiment: Path, host_folder: str, unless: str, options: str) -> None:
+@HOST_FOLDER
+@UNLESS
+@OPTIONS
+@click.option("--copy-mb", type=click.IntRange(0), help="Give the run a copy of IMAGES up to this size.")
+def prepare(
+    images: Path, experiment: Path, *, host_folder: str, unless: str, options: str, copy_mb: int | None
+) -> None:
     """Write the EXPERIMENT that `quorate init` proposes for IMAGES, and download its model."""
-    if unless or not host_folder:
-        return
-    if not os.access(images, os.R_OK | os.X_OK):
-        hint = f"allow it with: setfacl -R -m u:{os.getuid()}:rX {shlex.quote(host_folder)}"
-        raise DataError(f"the containers' user {os.getuid()} may not read {host_folder}", hint=hint)
-    _propose(images, experiment, Path(host_folder), options)
-    _download_model(experiment)
+    if host_folder and not unless:
+        proposal.require_readable(images, host_folder)
+        with proposal.proposing(experiment, Path(host_folder)):
+            click.echo(proposal.init(str(images), "--to", str(experiment), *proposal.words_of(options)), nl=False)
+        proposal.download_model(experiment)
+    if copy_mb is not None:
+        from quorate.cli.compose.runs import needed_copies  # noqa: PLC0415
+
+        copy = data_copy.copy_of(images, data_copy.COPIES, copy_mb * 10**6) if host_folder else None
+        experiment.with_name(COPY).write_text(str(copy or ""), encoding="utf-8")
+        data_copy.release(data_copy.COPIES, {str(copy), *needed_copies(Spool())})
+        if host_folder and not copy:
+            print_note(f"the run has no copy of {host_folder}, so it waits whenever the stack has another DATA")
 
 
-def _propose(images: Path, experiment: Path, host_folder: Path, options: str) -> None:
-    """Run `quorate init`, and name the run after the host's folder."""
-    from quorate.cli.init import init  # noqa: PLC0415
-    from quorate.discovery.show.new_experiment import run_name  # noqa: PLC0415
+@steps.command()
+@HOST_FOLDER
+@OWNERS_COMMAND
+def serve(host_folder: str, owners_command: str) -> None:
+    """Be `quorate service`, but hold the runs whose images or sites this stack does not have."""
+    from quorate.cli.compose.runs import service_of  # noqa: PLC0415
+    from quorate.cli.service import supervise  # noqa: PLC0415
 
-    try:
-        words = [str(images), "--to", str(experiment), "--force", *shlex.split(options)]
-    except ValueError as e:
-        raise click.UsageError(f"INIT_OPTIONS: {e}") from None
-    try:
-        with contextlib.redirect_stdout(io.StringIO()) as said:
-            init.main(words, "quorate init", standalone_mode=False)
-    except DataError as e:
-        if "--" in e.hint:
-            e.hint += "; put such options into INIT_OPTIONS"
-        raise
-    click.echo(said.getvalue().partition("\nnext: ")[0])  # Compose takes the next step itself
-    name, text = json.dumps(run_name(host_folder)), experiment.read_text(encoding="utf-8")
-    experiment.write_text(re.sub(r"(?m)^name: .*$", f"name: {name}", text, count=1), encoding="utf-8")
+    supervise(service_of(host_folder, owners_command))
 
 
-def _download_model(experiment: Path) -> None:
-    """Fill the workers' cache now, when no deadline is running."""
-    from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
-    from quorate.orchestrator.experiment.preflight import backbone_fingerprint  # noqa: PLC0415
+@steps.command()
+@click.argument("experiment", type=FILE)
+@click.argument("proposed", type=FILE)
+@HOST_FOLDER
+@OWNERS_COMMAND
+def submit(experiment: Path, proposed: Path, host_folder: str, owners_command: str) -> None:
+    """Submit an EXPERIMENT, and print the name of its run. PROPOSED is the folder into which `prepare` has written."""
+    from quorate.cli.compose import runs  # noqa: PLC0415
 
     logs.setup("error")
-    backbone_fingerprint(read_experiment(experiment))
+    copy = (proposed / COPY).read_text(encoding="utf-8") if exists(proposed / COPY) and not owners_command else ""
+    click.echo(runs.submit(experiment, runs.service_of(host_folder, owners_command), Path(copy) if copy else None))
 
 
 @steps.command()
 @click.argument("results", type=FILE)
-@click.option("--owner-of", type=FILE, required=True, help="A folder of the user who gets the result.")
-@click.option("--host-folder", required=True, help="RESULTS as the host calls it.")
-def deliver(results: Path, owner_of: Path, host_folder: str) -> None:
-    """Wait until the orchestrator ends, and copy its run into RESULTS, with a page."""
-    _become_owner(owner_of, results)
-    earlier = _saved_runs()
-    _wait_for_orchestrator()
-    for run in sorted(_saved_runs() - earlier):
-        shown = Path(host_folder, copy_with_page(run, results).name)
+@OWNER_OF
+@HOST_FOLDER
+@click.option("--record", type=FILE, required=True, help="A folder in which to note what was delivered.")
+def copy(results: Path, owner_of: Path, host_folder: str, record: Path) -> None:
+    """Copy the result of every run into RESULTS, until a signal arrives."""
+    become_owner(owner_of, results, record)
+    copier = Copier(results, record)
+    with suppress(KeyboardInterrupt):
+        while results.stat().st_nlink:  # else the user has deleted the folder, and a restart mounts a new one
+            for run, folder in copier.deliver_new():
+                click.echo(f"copied run {run} to {Path(host_folder, folder)}")
+            time.sleep(POLL_S)
+
+
+@steps.command()
+@click.argument("results", type=FILE)
+@OWNER_OF
+@HOST_FOLDER
+@click.option("--record", type=FILE, help="That of `copy`. Compose files before 0.24 have none.")
+@click.option("--port", default="5555", help="That of Celery Flower on the host.")
+@click.option("--prefix", default="", help="The path of Celery Flower.")
+def deliver(results: Path, *, owner_of: Path, host_folder: str, record: Path | None, port: str, prefix: str) -> None:
+    """Wait until the orchestrator ends and its result is in RESULTS, and say where to look."""
+    become_owner(owner_of, results, *filter(None, [record]))
+    earlier = saved_runs()
+    with holding(FOLDER):  # the orchestrator has this lock for as long as it lives
+        ended = sorted(saved_runs().items() - earlier.items(), key=lambda run: run[1])
+    for run, _ in ended:
+        folder = Copier(results, record).deliver(run)[0] if record else copy_with_page(FOLDER / run, results).name
+        shown = Path(host_folder, folder)
         click.echo(f"the result is in {shown}, and its page is {shown / PAGE}")
-        click.echo("`docker compose logs flower` begins with the address and the password of Celery Flower")
+    path = "/".join(filter(None, (prefix.strip("/"), "federation")))
+    click.echo(f"the live page is http://127.0.0.1:{port}/{path}, for the user ops")
+    click.echo("its password: docker compose exec flower awk 1 /secrets/flower/password")
 
 
-def _become_owner(example: Path, results: Path) -> None:
-    """Give up root for the owner of a folder. Docker makes a missing `results` for root, so that is handed over."""
-    owner = example.stat()
-    if results.stat().st_uid == 0 and not any(results.iterdir()):
-        os.chown(results, owner.st_uid, owner.st_gid)
-    os.setgroups([])
-    os.setgid(owner.st_gid)
-    os.setuid(owner.st_uid)
+@steps.command()
+@click.argument("images", type=FILE)
+@click.argument("clone", type=FILE)
+@HOST_FOLDER
+@OPTIONS
+@click.option("--compose-files", default="", help="The host's COMPOSE_FILE.")
+@click.option("--gpus", is_flag=True, envvar="HAS_GPUS", help="Name the file for GPUs in the next command.")
+def owners(images: Path, clone: Path, *, host_folder: str, options: str, compose_files: str, gpus: bool) -> None:
+    """Write Compose files into CLONE that give each owner in IMAGES a site."""
+    from quorate.cli.compose import owner_folders, owners_file  # noqa: PLC0415
+
+    if not host_folder:
+        raise ConfigError("DATA is not set", hint="run DATA=/path/to/images docker compose run --rm owners")
+    logs.setup("error")
+    reading = proposal.split_options(options)[1]
+    with as_container_user():
+        found = owner_folders.find_owners(images, host_folder)
+        if not reading:
+            owner_folders.refuse_other_folders(images, host_folder, found)
+        for owner in found:
+            for line in owner_folders.check_images(images, host_folder, owner, reading):
+                click.echo(plain(f"{owner.site}: {line}"))
+    become_owner(clone)
+    up = owners_file.up_command(compose_files, has_gpus=gpus, has_override=exists(clone / "compose.override.yaml"))
+    owners_file.write(clone / owners_file.GPU_FILE, owners_file.with_gpus(found))
+    owners_file.write(clone / owners_file.FILE, owners_file.stack(found, host_folder, options, reading, up))
+    click.echo(f"wrote {owners_file.FILE} for {counted(len(found), 'owner')}; {owners_file.GPU_FILE} gives them GPUs")
+    click.echo(f"next: {up}")
 
 
-def _saved_runs() -> set[Path]:
-    return {FOLDER / name for name in runs_with(REPORT, FOLDER)}
+@steps.command()
+@click.argument("folders", type=FILE)
+@OWNERS
+def invite(folders: Path, owners: str) -> None:
+    """Invite the sites of the owners. Each has a folder of its name in FOLDERS."""
+    from quorate.cli.compose import sites  # noqa: PLC0415
+
+    sites.invite(owners.split(), folders)
 
 
-def _wait_for_orchestrator() -> None:
-    """It holds a lock on the folder of runs for as long as it lives."""
-    folder = os.open(FOLDER, os.O_RDONLY)
-    fcntl.flock(folder, fcntl.LOCK_SH)
-    os.close(folder)
+@steps.command()
+@click.argument("invitation", type=FILE)
+@click.argument("images", type=FILE)
+@HOST_FOLDER
+@OWNERS_OPTIONS
+def join(invitation: Path, images: Path, host_folder: str, owners_options: str) -> None:
+    """Write site.yaml with the user's options, and become `quorate join`."""
+    from quorate.cli.compose import sites  # noqa: PLC0415
+
+    sites.join(invitation, images, host_folder, owners_options)
 
 
-def copy_with_page(run: Path, results: Path) -> Path:
-    """Copy the folder of a run, and write its page there. Returns the copy, which never replaces an earlier one."""
-    from quorate.orchestrator.storage.journal import read_journal  # noqa: PLC0415
-    from quorate.reports.html.file import write_page  # noqa: PLC0415
-    from quorate.reports.run_catalog import saved_timeline  # noqa: PLC0415
+@steps.command("prepare-sites")
+@click.argument("experiment", type=FILE)
+@HOST_FOLDER
+@OWNERS
+@OWNERS_OPTIONS
+@UNLESS
+@OPTIONS
+def prepare_sites(
+    experiment: Path, *, host_folder: str, owners: str, owners_options: str, unless: str, options: str
+) -> None:
+    """Write the EXPERIMENT that `quorate init` proposes for the owners' sites, and download its model for all."""
+    from quorate.cli._init_for_sites import write_experiment  # noqa: PLC0415
+    from quorate.cli.compose import sites  # noqa: PLC0415
 
-    names = (run.name if number == 1 else f"{run.name}-{number}" for number in count(1))
-    target = next(results / name for name in names if not exists(results / name))
-    with atomic_folder(target) as part:
-        shutil.copytree(run, part, dirs_exist_ok=True)
-    write_page(saved_timeline(target), read_journal(target), target / PAGE)
-    return target
+    (before, of_sites), (now, reading) = proposal.split_options(owners_options), proposal.split_options(options)
+    if reading not in ([], of_sites):
+        hint = "give these INIT_OPTIONS to `docker compose run --rm owners` first"
+        raise ConfigError(f"the sites do not read their images with {' '.join(reading)}", hint=hint)
+    if not unless:
+        training = before | now
+        with proposal.proposing(experiment, Path(host_folder)):
+            write_experiment(experiment, training.get("--backbone"), training.get("--method"), only=owners.split())
+    sites.share_model(Path(unless) if unless else experiment)
+
+
+@steps.command(context_settings={"ignore_unknown_options": True, "help_option_names": []})
+@click.argument("words", nargs=-1, type=click.UNPROCESSED)
+def call(words: tuple[str, ...]) -> None:
+    """Run `quorate WORDS` as the owner of the clone, on its files."""
+    clone, home = Path("/clone"), Path.home()
+    become_owner(clone, home)
+    host_files.link_models(Path("/cache/huggingface/hub"), home / "huggingface/hub")
+    sys.exit(host_files.call(words, clone, Path(os.path.abspath(FOLDER)), home))
 
 
 if __name__ == "__main__":

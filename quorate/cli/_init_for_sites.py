@@ -1,6 +1,6 @@
 """`quorate init` without images: the coordinator's experiment for the sites that have joined."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from pathlib import Path
 
 import click
@@ -20,14 +20,15 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 
 
-def write_experiment(target: Path, backbone: str | None, method: str | None = None) -> None:
-    """Write the experiment, and say what it does. Raises ConfigError."""
+def write_experiment(target: Path, backbone: str | None, method: str | None = None, only: Container[str] = ()) -> None:
+    """Write the experiment, and say what it does. only: the sites to choose from, if not all. Raises ConfigError."""
     Training(method, backbone)  # refuses wrong names
     environment = keyed_settings()
     if environment is None:
         hint = "name a folder or a table; only in the folder of `quorate up --public` can it be left out"
         raise ConfigError("IMAGES is missing", hint=hint)
     members = KeyFolder(Path(environment.keys)).sites()
+    members = {name: member for name, member in members.items() if not only or name in only}
     joined = {name: member for name, member in members.items() if _has_joined(member)}
     sites = [name for name, member in joined.items() if member.invited_as != "key-holder"]
     if not sites:

@@ -15,6 +15,7 @@ import click
 from quorate import __version__
 from quorate.infra import memory
 from quorate.infra.terminal.formatting import print_error
+from quorate.infra.terminal.host_commands import HostCommands, HostStream
 from quorate.schemas.errors import QuorateError
 
 COMMANDS = {
@@ -126,6 +127,7 @@ def program(command: click.Command) -> None:
             stream.reconfigure(errors="backslashreplace")  # print `\u4e00` where the encoding lacks a letter
     name = str(command.name)
     try:
+        _show_host_commands()
         command(prog_name=name, standalone_mode=False)
     except click.exceptions.Exit as e:
         sys.exit(e.exit_code)
@@ -152,6 +154,18 @@ def program(command: click.Command) -> None:
             raise
         print_error(f"this machine is out of memory{' or threads' if lacks_threads else ''} ({memory.CURE})", name)
         sys.exit(1)
+
+
+def _show_host_commands() -> None:
+    """From now on, print commands as QUORATE_COMMANDS says. JSON is for programs, and stays as it is."""
+    if not any(name.startswith("QUORATE_COMMANDS") for name in os.environ):
+        return
+    from quorate.infra import settings  # noqa: PLC0415  it imports pydantic
+
+    commands = HostCommands.parse(settings.host_commands(), COMMANDS)
+    sys.stderr = HostStream(sys.stderr, commands)
+    if "--json" not in sys.argv:
+        sys.stdout = HostStream(sys.stdout, commands)
 
 
 if __name__ == "__main__":

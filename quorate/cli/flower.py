@@ -1,10 +1,14 @@
 """`quorate flower`: Celery Flower with the live page of the federation. Never imports torch."""
 
+import html
+
 import click
 
+from quorate.cli.app import COMMANDS
 from quorate.infra import settings
 from quorate.infra.queues import celery_flower
 from quorate.infra.site_access import keyed_settings
+from quorate.infra.terminal.host_commands import HostCommands
 from quorate.schemas.errors import SettingsError
 from quorate.status.live_page import LivePage
 
@@ -22,5 +26,10 @@ def flower(options: tuple[str, ...]) -> None:
     if environment.bus.startswith("local:"):
         raise SettingsError("Celery Flower needs a broker", hint="set QUORATE_BUS, or use `quorate up`")
     page = LivePage(keyed_settings() or environment)
-    pages: celery_flower.Pages = {celery_flower.HOME: page.render, f"{celery_flower.HOME}/([^/]+)": page.report}
+    commands = HostCommands.parse(environment.commands, COMMANDS)
+
+    def live_page() -> str:
+        return commands.shown(page.render(), html.escape)
+
+    pages: celery_flower.Pages = {celery_flower.HOME: live_page, f"{celery_flower.HOME}/([^/]+)": page.report}
     celery_flower.serve(options, pages, page.has_ended)

@@ -183,6 +183,7 @@ def _hold_keys(credentials: Invitation) -> None:
     def show_presence() -> None:
         events.beat()
         claim()
+        settings.touch_heartbeat()
 
     _wait_for_claim(claim, name)
     with repeating(show_presence, HEARTBEAT_S), contextlib.suppress(KeyboardInterrupt):

@@ -32,12 +32,16 @@ def service(max_runs: int) -> None:
 
     It needs the settings of `quorate run`. `quorate up` starts it for you.
     """
+    supervise(Service(bus=settings.read().bus.partition(":")[0], max_runs=max_runs))
+
+
+def supervise(own: Service) -> None:
+    """Be the service of this folder until a signal arrives."""
     environment, spool = settings.read(), Spool()
     logs.setup(environment.log, json=environment.log_json)
-    supervisor = Supervisor(spool, max_runs)
-    own = Service(bus=environment.bus.partition(":")[0], max_runs=max_runs)
+    supervisor = Supervisor(spool, own.max_runs, lacks=own.lacks)
     with spool.as_service(own), _serving_metrics(spool, environment):
-        log.info("service ready", folder=str(spool.folder.absolute()), max_runs=max_runs)
+        log.info("service ready", folder=str(spool.folder.absolute()), max_runs=own.max_runs)
         with contextlib.suppress(KeyboardInterrupt):
             while True:
                 _step(supervisor)

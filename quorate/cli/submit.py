@@ -53,7 +53,7 @@ def _resume(job: Job) -> tuple[Job, str]:
         return job, "was submitted before"
     if not job.exists() and job.name not in RunCatalog(settings.read()).names():
         raise ConfigError(f"there is no run {job.name!r}", hint="quorate runs lists them")
-    job.submit(Submission(), is_first=not job.exists())
+    job.submit(Submission(need=job.submission().need if job.exists() else None), is_first=not job.exists())
     return job, "is submitted"
 
 
@@ -75,4 +75,4 @@ def _submit(
             print_note(fact)
     for warning in (*plan.warnings, *findings.warnings):
         print_warning(warning)
-    return submission.submit(spool, plan, name)
+    return submission.submit(spool, plan, name, service)

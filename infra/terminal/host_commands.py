@@ -1,0 +1,73 @@
+"""Shows the commands in a text as this host must type them, by the rules in QUORATE_COMMANDS.
+
+A rule is a line `STARTS: COMMAND`. STARTS are the first words after `quorate`, with commas between the alternatives;
+`*` stands for one word. COMMAND replaces `quorate` and these words, and has `{}` where they go. The first rule that
+fits applies:
+
+    predict, report * --html: docker compose run --rm quorate {}
+    *: docker compose exec service quorate {}
+"""
+
+import re
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from typing import IO, Any
+
+from quorate.schemas.errors import SettingsError
+
+_WORD = r"[\w.-]*\w"
+
+
+@dataclass(frozen=True)
+class HostCommands:
+    """rules: the pattern of each, and its command. names: of Quorate's commands; other text stays as it is."""
+
+    rules: tuple[tuple[str, str], ...]
+    names: Collection[str]
+
+    @classmethod
+    def parse(cls, text: str, names: Collection[str]) -> "HostCommands":
+        """The rules in a text. Raises SettingsError."""
+        rules = []
+        for line in filter(str.strip, text.splitlines()):
+            starts, _, command = (part.strip() for part in line.partition(":"))
+            if not (starts and command):
+                raise SettingsError("QUORATE_COMMANDS: a line looks like `*: docker compose exec service quorate {}`")
+            rules += [(re.escape(start.strip()).replace(r"\*", _WORD), command) for start in starts.split(",")]
+        return cls(tuple(rules), names)
+
+    def shown(self, text: str, escape: Callable[[str], str] = str) -> str:
+        """The text with the host's commands. escape: makes a command fit into the text, such as HTML."""
+        if not self.rules or "quorate " not in text:
+            return text
+        starts = "|".join(f"({start})" for start, _ in self.rules)
+        # After another word of a host's command, such as `--rm` or `service`, it has been replaced already.
+        done = "".join(f"(?<!{re.escape(before)})" for before in self._prefixes())
+        pattern = rf"(?<![\w/.-]){done}quorate (?=(?:{'|'.join(self.names)})(?![\w-]))(?:{starts})(?![\w-])"
+
+        def replaced(found: re.Match[str]) -> str:
+            rule = found.lastindex or 1
+            return str(escape(self.rules[rule - 1][1])).replace("{}", found[rule])
+
+        text = re.sub(pattern, replaced, text)
+        for _, command in self.rules:  # two commands of Quorate may be the same one here
+            text = re.sub(rf"(`?{re.escape(command)}`?) or \1", r"\1", text)
+        return text
+
+    def _prefixes(self) -> set[str]:
+        return {command.partition("quorate {}")[0] for _, command in self.rules if " quorate {}" in command}
+
+
+class HostStream:
+    """A stream that shows the host's commands in what is written to it."""
+
+    def __init__(self, stream: IO[str], commands: HostCommands) -> None:
+        self._stream, self._commands = stream, commands
+
+    def write(self, text: str) -> int:
+        """Write a text. Raises TypeError for bytes, by which click tells streams apart."""
+        self._stream.write(self._commands.shown(text) if isinstance(text, str) else text)
+        return len(text)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._stream, name)

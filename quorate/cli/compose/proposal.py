@@ -1,0 +1,84 @@
+"""Writes the experiment that `quorate init` proposes, and downloads its model before any deadline runs."""
+
+import contextlib
+import io
+import json
+import os
+import re
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+
+import click
+
+from quorate.infra import logs
+from quorate.schemas.errors import ConfigError, DataError
+
+TRAINING = ("--method", "--backbone")
+"""The options of `quorate init` that are the coordinator's. The others say how images are read."""
+
+
+def words_of(options: str) -> list[str]:
+    """The words of INIT_OPTIONS. Raises ConfigError."""
+    try:
+        return shlex.split(options)
+    except ValueError as e:
+        raise ConfigError(f"INIT_OPTIONS: {e}", hint="write the options as for a shell") from None
+
+
+def split_options(options: str) -> tuple[dict[str, str], list[str]]:
+    """The values of the options for the training, and the words of the others. Raises ConfigError."""
+    training, reading, words = {}, [], iter(words_of(options))
+    for word in words:
+        name, equals, value = word.partition("=")
+        if name not in TRAINING:
+            reading.append(word)
+        elif value := value if equals else next(words, ""):
+            training[name] = value
+        else:
+            raise ConfigError(f"INIT_OPTIONS: {name} needs a value", hint=f"write {name} NAME")
+    return training, reading
+
+
+def require_readable(folder: Path, on_host: str) -> None:
+    """Raise DataError unless this user may read the folder."""
+    if not os.access(folder, os.R_OK | os.X_OK):
+        hint = f"allow it with: setfacl -R -m u:{os.getuid()}:rX {shlex.quote(on_host)}"
+        raise DataError(f"the containers' user {os.getuid()} may not read {on_host}", hint=hint)
+
+
+def init(*words: str) -> str:
+    """Run `quorate init`, and return what it has found. Raises what it raises."""
+    from quorate.cli.init import init as command  # noqa: PLC0415
+
+    try:
+        with contextlib.redirect_stdout(io.StringIO()) as said:
+            command.main([*words, "--force"], "quorate init", standalone_mode=False)
+    except DataError as e:
+        if "--" in e.hint:
+            e.hint += "; put such options into INIT_OPTIONS"
+        raise
+    return said.getvalue()
+
+
+@contextlib.contextmanager
+def proposing(experiment: Path, host_folder: Path) -> Iterator[None]:
+    """Around a block that writes an experiment: print what it says, and name the run after the host's folder."""
+    from quorate.discovery.show.new_experiment import run_name  # noqa: PLC0415
+
+    with contextlib.redirect_stdout(io.StringIO()) as said:
+        yield
+    for line in said.getvalue().splitlines():
+        if not line.startswith(("next: ", "look at ")):  # Compose takes the next step, and the host cannot see the page
+            click.echo(line.replace("repeat with --force --role", "put --role into INIT_OPTIONS"))
+    name, text = json.dumps(run_name(host_folder)), experiment.read_text(encoding="utf-8")
+    experiment.write_text(re.sub(r"(?m)^name: .*$", f"name: {name}", text, count=1), encoding="utf-8")
+
+
+def download_model(experiment: Path) -> None:
+    """Put the experiment's backbone into the workers' cache."""
+    from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+    from quorate.orchestrator.experiment.preflight import backbone_fingerprint  # noqa: PLC0415
+
+    logs.setup("error")
+    backbone_fingerprint(read_experiment(experiment))

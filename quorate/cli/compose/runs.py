@@ -1,0 +1,83 @@
+"""Hands the run of `docker compose up` to the service, and says what a stack has to offer to its runs."""
+
+import shlex
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from quorate.cli.compose import data_copy
+from quorate.infra import settings
+from quorate.infra.terminal.formatting import print_note, print_warning
+from quorate.orchestrator.service.spool import Need, Service, Spool
+from quorate.orchestrator.storage.outages import with_retries
+from quorate.reports.run_catalog import RunCatalog
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment
+
+MAX_RUNS = 4
+START = "docker compose up --detach service"
+"""It starts the service and the workers, and no new run."""
+
+
+def service_of(host_folder: str, owners_command: str = "") -> Service:
+    """The service of a stack with this DATA. owners_command: what starts the stack, if it has a site per owner."""
+    data = f"DATA={shlex.quote(host_folder)} " if host_folder else ""
+    if owners_command:
+        command = f"{data}docker compose run --rm owners && {owners_command}"
+        offers = {"sites": Need(what=f"the sites of {Path(host_folder)}", command=command)}
+    else:
+        images = Need(what=f"the images in {Path(host_folder or 'experiments')}", command=data + START)
+        offers = {str(data_copy.DATA): images, "pool": Need(what="the workers of the pool", command=START)}
+    return Service(bus="redis", max_runs=MAX_RUNS, offers=offers)
+
+
+def needed_copies(spool: Spool) -> set[str]:
+    """The copies of DATA that the open runs read."""
+    needed = set()
+    for job in spool.jobs():
+        with suppress(ConfigError):
+            if job.is_open():
+                progress = job.progress()
+                needed |= data_copy.roots_in(
+                    [job.submission().experiment, progress and progress.model_dump(mode="json")]
+                )
+    return needed
+
+
+def submit(file: Path, service: Service, copy: Path | None) -> str:
+    """Submit an experiment, unless the same one is still open; the name of its run. Raises QuorateError.
+
+    It does not ask for the service, which Compose may be replacing just now. copy: of DATA.
+    """
+    from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+    from quorate.orchestrator.service import submission  # noqa: PLC0415
+
+    spool, environment = Spool(), settings.read()
+    plan = submission.checked(read_experiment(file), service)
+    if copy:
+        plan = replace(plan, experiment=_reading(plan.experiment, copy))
+    for warning in plan.warnings:
+        print_warning(warning)
+    stored = with_retries(lambda: RunCatalog(environment).names(), environment.patience_s)
+    job, outcome = submission.submit(spool, plan, None, service, taken=stored)
+    if outcome != "is submitted":
+        print_note(f"run {job.name} {outcome}")
+    _note_others(spool, service, job.name)
+    return job.name
+
+
+def _reading(experiment: Experiment, copy: Path) -> Experiment:
+    """The experiment with its images in the copy."""
+    unset = {"defaults"} - experiment.model_fields_set
+    values = experiment.model_dump(mode="json", exclude=unset)
+    moved = {part: data_copy.in_copy(values[part], copy) for part in ("data", "public") if part in values}
+    return Experiment.model_validate(values | moved)
+
+
+def _note_others(spool: Spool, service: Service, own: str) -> None:
+    for job in spool.jobs():
+        with suppress(ConfigError):
+            if job.name != own and job.is_open() and not job.is_cancelled():
+                need = service.lacks(job.submission())
+                state = f"waits for {need}" if need else f"goes on too; follow it with: quorate watch {job.name}"
+                print_note(f"run {job.name} {state}")
