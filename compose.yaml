@@ -207,7 +207,8 @@ services:
       - --unless=${EXPERIMENT:-}
       - --options=${INIT_OPTIONS:-}
       - --copy-mb=${COPY_MB:-2000}
-    environment: *download
+    environment:
+      <<: [*download, *messages]
     volumes:
       - cache:/cache
       - proposed:/proposed
@@ -398,7 +399,7 @@ services:
         address="http://127.0.0.1:${FLOWER_PORT:-5555}$${prefix:+/$$prefix}"
         echo "Celery Flower: $$address  user ops, password $$shown"
         echo "Live page:     $$address/federation"
-        FLOWER_BASIC_AUTH="ops:$$password" exec quorate flower --logging="$$QUORATE_LOG"
+        FLOWER_BASIC_AUTH="ops:$$password" exec quorate flower --logging="${QUORATE_LOG:-error}"
     environment:
       <<: [*broker, *store, *messages]
       FLOWER_PROTECT_METRICS: ${FLOWER_PROTECT_METRICS:-auto}

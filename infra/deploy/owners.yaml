@@ -24,6 +24,16 @@ x-with-keys: &with-keys
 # It takes the place of the mount of DATA, so that no container has all images.
 x-no-data: &no-data {type: tmpfs, target: /data}
 
+# As in compose.yaml, with the files of this stack where a command needs them.
+x-commands: &commands
+  QUORATE_COMMANDS: |
+    up, service: docker compose -f compose.yaml -f compose.owners.yaml up --detach service
+    run --resume: docker compose exec service quorate submit --resume
+    join, approve: quorate {}
+    evaluate * --at: docker compose exec service quorate {}
+    adapt, evaluate, export, predict, review, serve, report * --html: docker compose -f compose.yaml -f compose.owners.yaml run --rm quorate {}
+    *: docker compose exec service quorate {}
+
 services:
   # An ordinary site. It adds its owner's folder, a volume for its key, ledger and features, and one with its invitation.
   site:
@@ -112,7 +122,7 @@ services:
       - --unless=${EXPERIMENT:-}
       - --options=${INIT_OPTIONS:-}
     environment:
-      <<: *with-keys-environment
+      <<: [*with-keys-environment, *commands]
       QUORATE_WEIGHTS: /weights
     volumes:
       - *no-data
@@ -123,6 +133,7 @@ services:
 
   service:
     environment: &loop
+      <<: *commands
       QUORATE_KEYS: /keys
       QUORATE_S3_PUBLIC: https://gateway:8443
     volumes: ["keys:/keys"]
@@ -134,7 +145,7 @@ services:
     volumes: ["keys:/keys"]
 
   flower:
-    environment: {QUORATE_KEYS: /keys}
+    environment: {<<: *commands, QUORATE_KEYS: /keys}
     volumes: ["keys:/keys:ro"]
 
   worker:

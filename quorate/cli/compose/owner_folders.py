@@ -91,4 +91,4 @@ def check_images(data: Path, on_host: str, owner: OwnerFolder, reading: Sequence
     except DataError as e:
         message, cure = e.message.replace(str(folder), shown), f"if it is no owner, move it out of {on_host}"
         raise DataError(f"owner {owner.folder}: {message}", hint="; ".join(filter(None, (e.hint, cure)))) from None
-    return [lines[0].replace(str(folder), shown), *(line for line in lines[1:] if line.startswith("warning"))]
+    return [f"{lines[0]} in {shown}", *(line for line in lines[1:] if line.startswith("warning"))]

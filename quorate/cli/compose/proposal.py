@@ -51,13 +51,16 @@ def init(*words: str) -> str:
     """Run `quorate init`, and return what it has found. Raises what it raises."""
     from quorate.cli.init import init as command  # noqa: PLC0415
 
+    said, noted = io.StringIO(), io.StringIO()
     try:
-        with contextlib.redirect_stdout(io.StringIO()) as said:
+        with contextlib.redirect_stdout(said), contextlib.redirect_stderr(noted):
             command.main([*words, "--force"], "quorate init", standalone_mode=False)
     except DataError as e:
         if "--" in e.hint:
             e.hint += "; put such options into INIT_OPTIONS"
         raise
+    finally:
+        click.echo(noted.getvalue().removeprefix("starting ...\n"), err=True, nl=False)
     return said.getvalue()
 
 
