@@ -190,7 +190,7 @@ services:
         TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-}
     command: ["true"]
     network_mode: none
-    volumes: ["blobs:/blobs"]
+    volumes: ["blobs:/blobs", "home:/home/user"] # `down --volumes` leaves those that no started service names
 
   # With DATA: writes the experiment as `quorate init` does, unless EXPERIMENT names one, and downloads its model. It
   # also copies a folder of up to COPY_MB for the run, which then goes on when the workers get another DATA.

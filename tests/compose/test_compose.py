@@ -2,8 +2,7 @@
 
 The tests go from `docker compose up` in a fresh clone to a report, and down to nothing.
 
-The engine and an override file come from the environment (DOCKER_HOST, COMPOSE_FILE). Knows compose.yaml and the
-pages that are published; imports nothing of ours, since what counts is what the image holds.
+Knows compose.yaml and the pages that are published; imports nothing of ours, since what counts is what the image holds.
 """
 
 import contextlib
@@ -11,146 +10,40 @@ import json
 import os
 import re
 import secrets
-import shutil
 import signal
 import subprocess
-import tempfile
 import time
-import urllib.error
-import urllib.request
-from base64 import b64encode
-from collections.abc import Iterator
-from itertools import product
 from pathlib import Path
 from typing import Any
 
 import pytest
-from PIL import Image, ImageDraw
 
+from tests.compose.stack import (
+    CLONE,
+    SECRETS,
+    USER,
+    compose,
+    containers,
+    draw_icons,
+    environment,
+    eventually,
+    inspected,
+    kept_secrets,
+    left_over,
+    live_page,
+    mounted,
+    page,
+    report_of,
+    run,
+    wait_for_result,
+)
 from tests.support.site_images import write_site_images
 
-ROOT = Path(__file__).parents[2]
-PROJECT = f"quorate-test-{os.getpid()}"
-CLONE = Path(tempfile.gettempdir(), PROJECT)
-IMAGE = f"quorate:test-{os.getpid()}"
-USER = (4321, 4321) if os.getuid() == 0 else (os.getuid(), os.getgid())
-"""Who owns the clone: neither root nor the user of the containers."""
-SECRETS = {
-    "REDIS_PASSWORD": "redis/password",
-    "S3_ACCESS_KEY": "s3/access-key",
-    "S3_PASSWORD": "s3/password",
-    "FLOWER_PASSWORD": "flower/password",
-    "GRAFANA_PASSWORD": "grafana/password",
-}
-LABEL = f"label=com.docker.compose.project={PROJECT}"
 METRICS = {"prometheus", "grafana"}
-LONG_RUNNING = {"redis", "minio", "worker", "flower", "key-holder"}
+CHECKED = {"redis", "minio", "worker", "flower", "key-holder"}
+LONG_RUNNING = {*CHECKED, "service", "copier"}
 ONE_SHOT = {"volumes", "secrets", "init", "orchestrator", "results"}
-pytestmark = [pytest.mark.compose, pytest.mark.timeout(3600)]
-
-
-def environment() -> dict[str, str]:
-    """No secret, and names and ports of its own, so that a stack of the developer may run beside this one."""
-    ports = dict.fromkeys(("FLOWER_PORT", "S3_CONSOLE_PORT", "REDIS_PORT", "S3_PORT"), "0")
-    names = os.environ.get("COMPOSE_FILE", "compose.yaml").split(":")
-    files = ":".join(name if (CLONE / name).exists() else str(ROOT / name) for name in names)
-    own = {"COMPOSE_PROJECT_NAME": PROJECT, "QUORATE_IMAGE": IMAGE, "COMPOSE_FILE": files, "TORCH_BUILD": "cuda"}
-    return {name: value for name, value in os.environ.items() if name not in SECRETS} | own | ports
-
-
-def run(*command: str, timeout_s: float = 300, check: bool = True) -> str:
-    """Standard output of a command in the clone; what it said is in the failure."""
-    done = subprocess.run(
-        command,
-        check=False,
-        cwd=CLONE,
-        env=environment(),
-        capture_output=True,
-        text=True,
-        timeout=timeout_s,
-    )
-    if check and done.returncode:
-        pytest.fail(f"{' '.join(command)}: exit {done.returncode}\n{done.stdout[-4000:]}\n{done.stderr[-8000:]}")
-    return done.stdout
-
-
-def compose(*arguments: str, timeout_s: float = 300) -> str:
-    return run("docker", "compose", *arguments, timeout_s=timeout_s)
-
-
-def containers(service: str) -> list[str]:
-    return compose("ps", "--all", "--quiet", service).split()
-
-
-def inspected(ids: list[str]) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = json.loads(run("docker", "inspect", *ids)) if ids else []
-    return found
-
-
-def left_over() -> list[str]:
-    """Every container, volume and network of this project."""
-    kinds = (("ps", "-a"), ("volume", "ls"), ("network", "ls"))
-    return [line for kind in kinds for line in run("docker", *kind, "-q", "--filter", LABEL).split()]
-
-
-def page(path: str, password: str | None) -> tuple[int, str]:
-    """Status and text of one of Celery Flower's pages."""
-    request = urllib.request.Request(f"http://{compose('port', 'flower', '5555').strip()}{path}")
-    if password is not None:
-        request.add_header("Authorization", "Basic " + b64encode(f"ops:{password}".encode()).decode())
-    try:
-        with urllib.request.urlopen(request, timeout=300) as answer:
-            return answer.status, answer.read().decode()
-    except urllib.error.HTTPError as e:
-        return e.code, e.read().decode()
-
-
-def missing(what: str) -> None:
-    if os.environ.get("CI"):
-        pytest.fail(what)
-    pytest.skip(what)
-
-
-def kept_secrets() -> dict[str, str]:
-    """What the volumes hold."""
-    script = "cd /secrets && awk 1 " + " ".join(SECRETS.values())
-    lines = compose("run", "--rm", "--no-deps", "-T", "secrets", "sh", "-c", script).split()
-    return dict(zip(SECRETS, lines, strict=True))
-
-
-def wait_for_result() -> None:
-    """Wait until the run has ended well and has been copied to the host."""
-    statuses = run("docker", "wait", *containers("orchestrator"), *containers("results"), timeout_s=600).split()
-    assert statuses == ["0", "0"], compose("logs", "--no-color", "--tail", "60", "orchestrator", "worker", "results")
-
-
-def report_of(name: str) -> dict[str, Any]:
-    """report.json of a run on the host."""
-    found: dict[str, Any] = json.loads((CLONE / "results" / name / "report.json").read_text())
-    return found
-
-
-@pytest.fixture(scope="module", autouse=True)
-def clone() -> Iterator[None]:
-    """The files of this checkout that the containers use, without .env and without results."""
-    for probe in (("docker", "compose", "version"), ("docker", "info")):
-        try:
-            subprocess.run(probe, capture_output=True, timeout=60, check=True)
-        except (OSError, subprocess.SubprocessError):
-            missing(f"`{' '.join(probe)}` fails: no Docker engine")
-    for name in ("quorate", "schemas", "infra", "workers", "orchestrator", "experiments", "requirements"):
-        shutil.copytree(ROOT / name, CLONE / name, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
-    for file in (*ROOT.glob("compose*.yaml"), ".dockerignore", "pyproject.toml", "README.md", "LICENSE"):
-        shutil.copy(ROOT / file, CLONE)
-    for path in (CLONE, *CLONE.rglob("*")):
-        os.lchown(path, *USER)
-    try:
-        yield
-    finally:
-        run("docker", "compose", "down", "--volumes", "--remove-orphans", "--timeout", "1", timeout_s=180, check=False)
-        run("docker", "volume", "rm", f"{PROJECT}_keys", f"{PROJECT}_pool-key", f"{PROJECT}_submitted", check=False)
-        run("docker", "image", "rm", IMAGE, check=False)
-        shutil.rmtree(CLONE)
+pytestmark = [pytest.mark.compose, pytest.mark.timeout(3600), pytest.mark.usefixtures("fresh_clone")]
 
 
 @pytest.fixture(scope="module")
@@ -200,6 +93,15 @@ def test_the_first_start_makes_random_secrets_and_says_how_to_open_flower(
     assert "the result is in results/demo, and its page is results/demo/report.html" in first_log
 
 
+def test_the_log_shows_the_run_and_ends_with_the_result_and_the_page(first_log: str, passwords: dict[str, str]) -> None:
+    lines = re.findall(r"([a-z-]+)-\d +\| (.*)", first_log)
+    assert sum(service == "orchestrator" for service, _ in lines) > 2 * sum(s != "orchestrator" for s, _ in lines)
+    result, address, password = (line.strip() for _, line in lines[-3:])
+    assert result.startswith("the result is in results/demo") and "/federation" in address
+    assert run("sh", "-c", password.removeprefix("its password: ")).strip() == passwords["FLOWER_PASSWORD"]
+    assert not re.search(r"(?<!--rm )(?<!exec service )\bquorate [a-z]", "\n".join(line for _, line in lines))
+
+
 def test_the_profile_metrics_resolves_and_is_left_out_by_default() -> None:
     """The images of Prometheus and Grafana are not pulled here: this is about what Compose makes of the file."""
     with_metrics = json.loads(compose("--profile", "metrics", "config", "--format", "json"))["services"]
@@ -226,7 +128,7 @@ def test_slow_clients_are_closed_without(report: dict[str, Any]) -> None:
 
 def test_flower_asks_for_the_password_and_shows_the_run(passwords: dict[str, str]) -> None:
     assert page("/tasks", None)[0] == 401
-    assert page("/tasks", "wrong")[0] == 401
+    assert page("/tasks", "wrong")[0] == page("/metrics", None)[0] == 401
     assert page("/tasks", passwords["FLOWER_PASSWORD"])[0] == 200
     status, text = page("/api/tasks?limit=1000", passwords["FLOWER_PASSWORD"])
     assert status == 200
@@ -240,16 +142,6 @@ def test_the_live_page_shows_the_ended_demo_and_leads_to_its_report(passwords: d
     shown = live_page(passwords["FLOWER_PASSWORD"], 'id="run-demo"')
     assert 'title="version 40: counted"' in shown and 'href="federation/demo"' in shown
     assert "finished, version 40" in page("/federation/demo", passwords["FLOWER_PASSWORD"])[1]
-
-
-def live_page(password: str, text: str) -> str:
-    """The live page, once it has this text. It must then be complete."""
-    deadline = time.monotonic() + 300
-    while text not in (shown := page("/federation", password)[1]):
-        assert time.monotonic() < deadline, shown[-3000:]
-        time.sleep(1)
-    assert "Some information is missing" not in shown, shown[-3000:]
-    return shown
 
 
 def test_no_other_secret_and_no_grant_is_in_the_logs_or_in_flower(passwords: dict[str, str]) -> None:
@@ -272,7 +164,10 @@ def test_containers_are_confined_and_published_on_loopback_alone(report: dict[st
     assert len(everything) == len(LONG_RUNNING) + 2 + len(ONE_SHOT)  # there are three workers
     for container in everything:
         host = container["HostConfig"]
-        if container["Config"]["Labels"]["com.docker.compose.service"] == "results":  # it becomes the clone's owner
+        if container["Config"]["Labels"]["com.docker.compose.service"] in (
+            "results",
+            "copier",
+        ):  # they become the owner
             assert {name.removeprefix("CAP_") for name in host["CapAdd"]} == {"CHOWN", "SETGID", "SETUID"}
             assert host["NetworkMode"] == "none"
         else:
@@ -285,8 +180,8 @@ def test_containers_are_confined_and_published_on_loopback_alone(report: dict[st
 
 
 def test_every_long_running_service_becomes_healthy(report: dict[str, Any]) -> None:
-    for service in LONG_RUNNING:
-        deadline = time.monotonic() + 300  # a worker is pinged once a minute, and may be too busy to answer at once
+    for service in CHECKED:
+        deadline = time.monotonic() + 300
         while "starting" in (found := {c["State"]["Health"]["Status"] for c in inspected(containers(service))}):
             assert time.monotonic() < deadline, service
             time.sleep(1)
@@ -307,20 +202,22 @@ def test_workers_scale_down_without_being_killed(report: dict[str, Any]) -> None
     assert len(containers("worker")) == 2
 
 
+def test_the_health_check_notices_a_worker_that_hangs(report: dict[str, Any]) -> None:
+    worker = containers("worker")[0]
+    check = inspected([worker])[0]["Config"]["Healthcheck"]["Test"][-1]
+    age = "touch -d '-1 minute' /tmp/heartbeat"
+    parent = "$(grep -ls '^PPid:.1$' /proc/*/status | cut -d / -f 3)"  # the child of the container's init
+
+    def passes(before: str) -> bool:
+        return "alive" in run("docker", "exec", worker, "sh", "-c", f"{before}; {check} && echo alive", check=False)
+
+    assert not passes(f"kill -STOP {parent}; {age}")
+    eventually(lambda: passes(f"kill -CONT {parent}"), "a new heartbeat")
+
+
 def test_later_starts_keep_the_secrets(passwords: dict[str, str]) -> None:
     compose("run", "--rm", "--no-deps", "secrets")
     assert kept_secrets() == passwords
-
-
-def draw_icons(folder: Path) -> None:
-    """Twelve circles and twelve squares for each of two owners."""
-    for number, (owner, shape, size) in enumerate(product(("north", "south"), ("circle", "square"), range(20, 56, 3))):
-        image, left = Image.new("RGB", (64, 64), "white"), 1 + number % 7
-        draw = ImageDraw.Draw(image)
-        outline = draw.ellipse if shape == "circle" else draw.rectangle
-        outline((left, 4, left + size, 4 + size), outline="black", width=2 if owner == "north" else 5)
-        (folder / owner / shape).mkdir(parents=True, exist_ok=True)
-        image.save(folder / owner / shape / f"{size}.png")
 
 
 @pytest.fixture(scope="module")
@@ -376,12 +273,6 @@ def valkey_cli(words: str) -> str:
     )
 
 
-def mounted(service: str) -> set[str]:
-    """The volumes of a service."""
-    mounts = [mount for container in inspected(containers(service)) for mount in container["Mounts"]]
-    return {mount["Name"].removeprefix(f"{PROJECT}_") for mount in mounts if mount["Type"] == "volume"}
-
-
 def test_the_private_experiment_runs_with_noise_masks_and_signatures(signed: None) -> None:
     compose("up", "--detach", "--no-build", "--scale", "worker=1", timeout_s=300)
     wait_for_result()
@@ -389,7 +280,9 @@ def test_the_private_experiment_runs_with_noise_masks_and_signatures(signed: Non
     assert found["status"] == "finished" and 0 < found["privacy"]["epsilon"] <= 8
     assert compose("logs", "--no-color", "key-holder").count("masks summed") == found["version"] > 0
     assert "cmdstat_xdel" in valkey_cli("info commandstats")  # of the inboxes
-    assert mounted("worker") == {"cache", "pool-key", "redis-secret"} and "key-holder" not in mounted("orchestrator")
+    assert mounted("worker") == {"cache", "copies", "pool-key", "redis-secret"} and "key-holder" not in mounted(
+        "orchestrator"
+    )
 
 
 def test_the_user_of_a_site_outlasts_a_restart_of_redis(signed: None) -> None:
