@@ -1,5 +1,5 @@
 # A coordinator for sites on other machines: TLS on one public port, and a service that owns submitted runs
-# (docs/compose-sites.md). Set PUBLIC in .env, then:
+# (docs/deploy.md). Set PUBLIC in .env, then:
 # docker compose -f compose.yaml -f compose.signed.yaml -f compose.public.yaml up --detach
 # Windows sets PUBLIC itself, and that wins over .env. Set PUBLIC_ADDRESS there.
 x-sites: &public ${PUBLIC_ADDRESS:-${PUBLIC:?is not set. Add PUBLIC=HOST:PORT, as sites see this machine, to .env}}

@@ -1,4 +1,4 @@
-# One site in a container (docs/compose-sites.md). It opens no port. Put the invitation into the folder SITE as
+# One site in a container (docs/deploy.md). It opens no port. Put the invitation into the folder SITE as
 # site.invitation, then: IMAGES=/path/to/images SITE_USER=$(id -u):$(id -g) docker compose -f compose.site.yaml up --detach
 # With rootless Docker, set SITE_USER=0:0: root in the container is then your own user.
 name: quorate-site

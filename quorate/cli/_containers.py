@@ -95,8 +95,8 @@ def submit(experiment: Path, proposed: Path, host_folder: str, owners_command: s
     from quorate.cli.compose import runs  # noqa: PLC0415
 
     logs.setup("error")
-    copy = (proposed / COPY).read_text(encoding="utf-8") if exists(proposed / COPY) and not owners_command else ""
-    click.echo(runs.submit(experiment, runs.service_of(host_folder, owners_command), Path(copy) if copy else None))
+    copy = (proposed / COPY).read_text(encoding="utf-8") if exists(proposed / COPY) else ""
+    click.echo(runs.submit(experiment, runs.service_of(host_folder, owners_command), Path(copy or data_copy.DATA)))
 
 
 @steps.command()

@@ -115,6 +115,7 @@ def _command(program: str, folder: Path, own: int, loop: int, flower: int) -> li
     asked["global"] = {"scrape_interval": "1s", "scrape_timeout": "1s"}
     for job, port in zip(asked["scrape_configs"], (loop, flower), strict=True):
         job.pop("dns_sd_configs", None)
+        job.pop("basic_auth", None)  # its file is in a volume, and this Flower's /metrics is open
         job["static_configs"] = [{"targets": [f"127.0.0.1:{port}"]}]
     path = folder / "prometheus.yml"
     path.write_text(yaml.safe_dump(asked))
@@ -179,9 +180,13 @@ def _refused(told: RunTimeline) -> set[str]:
     return {g.client for r in told.rounds for g in r.rejected}
 
 
-def test_the_configuration_of_the_profile_is_understood() -> None:
+def test_the_configuration_of_the_profile_is_understood(tmp_path: Path) -> None:
     program = needed(shutil.which("promtool"), "Prometheus")
-    command = [program, "check", "config", str(ROOT / "infra/deploy/prometheus.yml")]
+    shutil.copy(ROOT / "infra/deploy/alerts.yml", tmp_path)
+    (tmp_path / "password").write_text("secret")
+    text = (ROOT / "infra/deploy/prometheus.yml").read_text().replace("/secrets/flower", str(tmp_path))
+    (tmp_path / "prometheus.yml").write_text(text)
+    command = [program, "check", "config", str(tmp_path / "prometheus.yml")]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=HANGS_S)
     assert done.returncode == 0, done.stderr
 

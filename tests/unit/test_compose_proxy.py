@@ -3,7 +3,6 @@
 import os
 import re
 import subprocess
-import sys
 import threading
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -18,7 +17,7 @@ SERVICES = {
     name: service
     for file in Path(__file__).parents[2].glob("compose*.yaml")
     for name, service in yaml.safe_load(file.read_text())["services"].items()
-    if "http://" in str(service.get("healthcheck"))
+    if re.search("http://|HTTP/", str(service.get("healthcheck")))
 }
 
 
@@ -52,11 +51,11 @@ def proxy(monkeypatch):
 
 @pytest.mark.parametrize("name", ["key-holder", "flower", "serve"])
 def test_a_health_check_tells_the_state_of_its_own_server(name, proxy):
-    *start, program = SERVICES[name]["healthcheck"]["test"]
-    assert start == ["CMD", "python", "-c"]
+    *start, program, _, path = SERVICES[name]["healthcheck"]["test"]
+    assert start == ["CMD", "bash", "-c"]
     for status in (200, 503):
         with answering(status) as url:
-            command = [sys.executable, "-S", "-c", re.sub(r"http://127.0.0.1:\d+", url, program)]
+            command = ["bash", "-c", program.replace("$$", "$"), url.rpartition(":")[2], path]
             done = subprocess.run(command, env=os.environ, capture_output=True, check=False)
         assert (done.returncode == 0) == (status == 200)
 

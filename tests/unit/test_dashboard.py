@@ -87,7 +87,10 @@ def test_datasource_dashboard_and_scraping_fit_together() -> None:
     compose = yaml.safe_load((ROOT / "compose.yaml").read_text())["services"]
     (loop, flower) = yaml.safe_load((ROOT / "infra/deploy/prometheus.yml").read_text())["scrape_configs"]
     (found,) = loop["dns_sd_configs"]
-    assert found["names"] == ["orchestrator"]
+    assert found["names"] == ["service", "orchestrator"]
+    assert f"QUORATE_METRICS=0.0.0.0:{found['port']}" in compose["service"]["command"]
+    assert flower["basic_auth"]["password_file"].startswith("/secrets/flower/")
+    assert "flower-secret:/secrets/flower:ro" in compose["prometheus"]["volumes"]
     assert compose["orchestrator"]["environment"]["QUORATE_METRICS"] == f"0.0.0.0:{found['port']}"
     assert loop["job_name"] == "quorate" and flower["static_configs"] == [{"targets": ["flower:5555"]}]
 
@@ -105,7 +108,10 @@ def test_the_services_of_the_profile_are_confined_pinned_and_on_loopback_alone()
         assert tag.lstrip("v").count(".") == 2, "a whole version"
         for mount in (v for v in service["volumes"] if v.startswith("./")):
             assert (ROOT / mount.split(":")[0]).exists() and mount.endswith(":ro")
-    assert [name for name, service in services.items() if "profiles" in service] == ["prometheus", "grafana"]
+    assert [name for name, service in services.items() if "metrics" in service.get("profiles", ())] == [
+        "prometheus",
+        "grafana",
+    ]
 
 
 def test_compose_demands_no_variable_and_has_no_default_for_a_secret() -> None:

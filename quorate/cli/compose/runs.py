@@ -44,18 +44,18 @@ def needed_copies(spool: Spool) -> set[str]:
     return needed
 
 
-def submit(file: Path, service: Service, copy: Path | None) -> str:
+def submit(file: Path, service: Service, images: Path) -> str:
     """Submit an experiment, unless the same one is still open; the name of its run. Raises QuorateError.
 
-    It does not ask for the service, which Compose may be replacing just now. copy: of DATA.
+    It does not ask for the service, which Compose may be replacing just now. images: DATA, or its copy.
     """
     from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
     from quorate.orchestrator.service import submission  # noqa: PLC0415
 
     spool, environment = Spool(), settings.read()
     plan = submission.checked(read_experiment(file), service)
-    if copy:
-        plan = replace(plan, experiment=_reading(plan.experiment, copy))
+    if plan.experiment.data:
+        plan = replace(plan, experiment=_reading(plan.experiment, images))
     for warning in plan.warnings:
         print_warning(warning)
     stored = with_retries(lambda: RunCatalog(environment).names(), environment.patience_s)
@@ -66,11 +66,11 @@ def submit(file: Path, service: Service, copy: Path | None) -> str:
     return job.name
 
 
-def _reading(experiment: Experiment, copy: Path) -> Experiment:
-    """The experiment with its images in the copy."""
+def _reading(experiment: Experiment, images: Path) -> Experiment:
+    """The experiment with this folder in place of DATA."""
     unset = {"defaults"} - experiment.model_fields_set
     values = experiment.model_dump(mode="json", exclude=unset)
-    moved = {part: data_copy.in_copy(values[part], copy) for part in ("data", "public") if part in values}
+    moved = {part: data_copy.in_copy(values[part], images) for part in ("data", "public") if part in values}
     return Experiment.model_validate(values | moved)
 
 

@@ -1,0 +1,216 @@
+"""The steps of the Compose files, on folders instead of volumes."""
+
+import html
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+from quorate.cli.app import COMMANDS
+from quorate.cli.compose import data_copy, delivery, owner_folders, owners_file, proposal
+from quorate.cli.compose.owner_folders import OwnerFolder
+from quorate.cli.compose.runs import service_of
+from quorate.infra.sites.gateway import _lookup
+from quorate.infra.terminal.host_commands import HostCommands
+from quorate.orchestrator.service.follower import obstacle
+from quorate.orchestrator.service.spool import Spool, Submission
+from quorate.orchestrator.service.supervisor import Supervisor
+from quorate.schemas.errors import ConfigError, DataError, SettingsError
+from quorate.schemas.experiment import Experiment
+from tests.support.site_images import write_site_images
+
+ROOT = Path(__file__).parents[2]
+FILES = ("compose.yaml", "compose.public.yaml", "compose.site.yaml", "compose.serve.yaml", owners_file.TEMPLATES)
+SERVICES = {file: yaml.safe_load((ROOT / file).read_text())["services"] for file in FILES}
+RULES = SERVICES["compose.yaml"]["service"]["environment"]["QUORATE_COMMANDS"]
+EXEC, RUN = "docker compose exec service quorate", "docker compose run --rm quorate"
+
+
+@pytest.mark.parametrize(
+    ("text", "shown"),
+    [
+        ("continue with: quorate run --resume a", f"continue with: {EXEC} submit --resume a"),
+        ("`quorate cancel a` or `quorate site list`", f"`{EXEC} cancel a` or `{EXEC} site list`"),
+        ("quorate report a.b-2 --html", f"{RUN} report a.b-2 --html"),
+        ("quorate report a --verbose", f"{EXEC} report a --verbose"),
+        ("(quorate runs lists them)", f"({EXEC} runs lists them)"),
+        ("quorate key-holder serve", f"{EXEC} key-holder serve"),
+        ("quorate init YOUR_FOLDER", "DATA=YOUR_FOLDER docker compose up"),
+        ("start `quorate up` or `quorate service`", "start `docker compose up --detach service`"),
+        *((same, same) for same in ("quorate: no", "quorate is", "/bin/quorate run", "quorate join", f"{EXEC} runs")),
+    ],
+)
+def test_a_command_in_a_text_becomes_that_of_the_host(text, shown):
+    assert HostCommands.parse(RULES, COMMANDS).shown(text) == shown
+
+
+def test_a_command_stays_text_in_a_page_and_a_wrong_rule_is_refused():
+    assert HostCommands.parse("*: a <b> {}", COMMANDS).shown("quorate runs", html.escape) == "a &lt;b&gt; runs"
+    with pytest.raises(SettingsError, match="QUORATE_COMMANDS"):
+        HostCommands.parse("docker compose", COMMANDS)
+
+
+def test_the_program_prints_the_commands_of_the_host(tmp_path):
+    command, env = [sys.executable, "-m", "quorate", "watch", "a"], os.environ | {"QUORATE_COMMANDS": RULES}
+    done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+    assert done.returncode == 2 and done.stderr.startswith("quorate: ") and f"({EXEC} runs lists" in done.stderr
+
+
+def test_all_stacks_have_rules_for_the_same_commands_and_no_health_check_starts_python():
+    def starts(rules):
+        return [line.partition(":")[0] for line in rules.splitlines()]
+
+    for file in ("compose.public.yaml", owners_file.TEMPLATES):
+        assert starts(SERVICES[file]["flower"]["environment"]["QUORATE_COMMANDS"]) == starts(RULES)[1:]  # no demo
+    checks = [str(service.get("healthcheck")) for services in SERVICES.values() for service in services.values()]
+    assert not re.search("python|celery|quorate", "".join(checks))
+
+
+def test_a_copy_is_made_once_for_each_state_of_a_folder_and_becomes_a_link(tmp_path):
+    data, copies = tmp_path / "data", tmp_path / "copies"
+    write_site_images(data)
+    copies.mkdir()
+    first = data_copy.copy_of(data, copies, 10**6)
+    assert data_copy.copy_of(data, copies, 10**6) == first and data_copy.copy_of(data, copies, 10**4) is None
+    (data / "red/0.png").unlink()
+    second = data_copy.copy_of(data, copies, 10**6)
+    data_copy.release(copies, {str(first)}, data)
+    assert (first / "red/0.png").read_bytes() and not first.is_symlink() and second.readlink() == data
+    assert data_copy.copy_of(data, copies, 10**6) == second and not second.is_symlink()
+
+
+def test_an_experiment_names_the_copy_in_place_of_data_or_an_earlier_copy():
+    values = {"root": "/proposed/../data/a", "tables": ["/copies/old/b.csv", "/database", "data"], "n": 1}
+    moved = data_copy.in_copy(values, Path("/copies/new"))
+    assert moved == {"root": "/copies/new/a", "tables": ["/copies/new/b.csv", "/database", "data"], "n": 1}
+    assert data_copy.roots_in(values) == {"/data", "/copies/old"}
+
+
+@pytest.mark.parametrize(
+    ("source", "command"),
+    [
+        ({"data": {"name": "folder", "params": {"root": "/data/x"}}}, "DATA='a b' docker compose up --detach service"),
+        ({"data": {"name": "folder", "params": {"root": "/copies/1"}}}, None),
+        ({"data": {"name": "icons"}}, None),
+    ],
+)
+def test_only_a_run_that_reads_data_itself_waits_for_its_folder(source, command, tmp_path):
+    need = service_of("a b").need_of(Experiment.model_validate({"name": "r", "method": {"name": "ridge"}, **source}))
+    spool, other = Spool(tmp_path), service_of("other")
+    spool.job("r").submit(Submission(need=need), is_first=True)
+    supervisor = Supervisor(spool, 1, ("true",), other.lacks)
+    supervisor.step(0.0)
+    assert bool(supervisor.loops) == (command is None)
+    supervisor.stop()
+    with spool.as_service(other):
+        assert obstacle(spool, spool.job("r")).partition("it goes on after: ")[2] == (command or "")
+    assert service_of("a b/").lacks(Submission(need=need)) is None
+    assert service_of("a b", "up").lacks(Submission(need=need)), "a stack of sites has no pool"
+
+
+@pytest.fixture
+def copier(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("quorate.reports.html.file.write_page", lambda *_: None)
+    monkeypatch.setattr("quorate.reports.run_catalog.saved_timeline", lambda _: None)
+    for folder in ("runs/a", "results", "record"):
+        Path(folder).mkdir(parents=True)
+    Path("runs/a/journal.jsonl").touch()
+    Path("runs/a/report.json").write_text("first")
+    return lambda: list(delivery.Copier(Path("results"), Path("record")).deliver_new())
+
+
+def test_each_result_is_delivered_once_and_replaces_none(copier):
+    assert (copier(), copier()) == ([("a", "a")], [])
+    Path("runs/a/report.json").write_text("with more versions")
+    assert copier() == [("a", "a-2")] and Path("results/a/report.json").read_text() == "first"
+    shutil.rmtree("results/a-2")
+    assert copier() == []
+
+
+def test_a_result_that_an_earlier_release_has_delivered_is_not_copied_again(copier):
+    shutil.copytree("runs/a", "results/a-3")
+    assert copier() == [] and os.listdir("results") == ["a-3"]
+
+
+def owners_in(folder, *names):
+    for name in names:
+        (folder / name).mkdir(parents=True)
+    return owner_folders.find_owners(folder, "images")
+
+
+def test_folders_become_sites_and_other_files_do_not(tmp_path, capsys):
+    data = tmp_path / "data"
+    data.mkdir()
+    (data / "notes.txt").touch()
+    (data / "linked").symlink_to(tmp_path / "elsewhere")
+    found = owners_in(data, "St. Jürgen", "a", "a.b", '$x: "y"', "素描", ".git", "__MACOSX")
+    assert [owner.site for owner in found[:-1]] == ["x_y", "St-_Jurgen", "a", "a-b", "linked"]
+    assert [owner.folder for owner in found if not owner.is_visible] == ["linked"] and found[-1].site.isalnum()
+    assert "images/notes.txt is no folder" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("names", "problem"),
+    [((), "has no folders"), (("Süd", "sud"), "would both be the site"), (("a\nb",), "cannot be printed")],
+)
+def test_folders_that_cannot_be_sites_are_refused(names, problem, tmp_path):
+    with pytest.raises(DataError, match=problem):
+        owners_in(tmp_path, *names)
+
+
+def test_a_link_to_another_owner_is_refused(tmp_path):
+    (tmp_path / "b").symlink_to("a")
+    with pytest.raises(DataError, match="images/b is a link to images of another owner"):
+        owners_in(tmp_path, "a")
+
+
+@pytest.mark.parametrize(("folders", "problem"), [([""], "are classes"), (["train", "test"], "are parts of a split")])
+def test_classes_and_splits_are_not_owners(folders, problem, tmp_path):
+    for seed, folder in enumerate(folders):
+        write_site_images(tmp_path / folder, seed)
+    with pytest.raises(DataError, match=problem):
+        owner_folders.refuse_other_folders(tmp_path, "images", owners_in(tmp_path))
+
+
+def test_an_owner_without_images_is_named_as_on_the_host(tmp_path):
+    (owner,) = owners_in(tmp_path, "empty")
+    with pytest.raises(DataError, match=r"owner empty: .*images/empty.*move it out of images"):
+        owner_folders.check_images(tmp_path, "images", owner, ())
+
+
+@pytest.mark.parametrize(("data", "source"), [("a $b", "./a $$b"), ("/srv", "/srv"), ("~/a", "~/a"), ("../a", "../a")])
+def test_a_name_stays_text_in_the_compose_file(data, source, tmp_path):
+    owners_file.write(tmp_path / "f", owners_file.stack([OwnerFolder("X", "${X}: #'")], data, "", (), "up"))
+    mounts = yaml.safe_load((tmp_path / "f").read_text())["services"]["site-x"]["volumes"]
+    assert mounts[0] == {"type": "bind", "source": f"{source}/$${{X}}: #'", "target": "/images", "read_only": True}
+
+
+def test_the_next_command_keeps_the_files_of_the_user():
+    start = "docker compose -f compose.yaml -f compose.owners.yaml"
+    assert owners_file.up_command("", has_gpus=False, has_override=True) == f"{start} -f compose.override.yaml up"
+    again = owners_file.up_command(
+        "compose.yaml:compose.gpu.yaml:compose.owners.yaml:a b", has_gpus=True, has_override=True
+    )
+    assert again == f"{start} -f compose.gpu.owners.yaml -f 'a b' up"
+
+
+def test_options_are_divided_between_the_coordinator_and_the_sites():
+    training, reading = proposal.split_options("--method fedclip --layout '{class}/a b' --backbone=small")
+    assert (training, reading) == ({"--method": "fedclip", "--backbone": "small"}, ["--layout", "{class}/a b"])
+    for wrong in ("--method", "'"):
+        with pytest.raises(ConfigError, match="INIT_OPTIONS"):
+            proposal.split_options(wrong)
+
+
+def test_the_gateway_follows_only_the_addresses_of_containers(tmp_path):
+    (tmp_path / "hosts").write_text("127.0.0.1 localhost\n")
+    (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.11\n")
+    assert [bool(_lookup(host, tmp_path)) for host in ("redis", "localhost", "10.0.0.1")] == [True, False, False]
+    (tmp_path / "resolv.conf").write_text("nameserver 10.0.0.2\n")
+    assert not _lookup("redis", tmp_path)
