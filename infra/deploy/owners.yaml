@@ -53,8 +53,8 @@ services:
       HF_HUB_OFFLINE:
     networks: [sites] # it reaches Redis and the store only through the gateway
     volumes: ["weights:/weights:ro"]
-    depends_on:
-      invite: {condition: service_completed_successfully}
+    depends_on: # not on `invite`, or a new owner would make Compose replace all sites
+      gateway: {condition: service_healthy}
       relay: {condition: service_started}
     stop_grace_period: 25s
     healthcheck:
@@ -130,6 +130,8 @@ services:
       - keys:/keys:ro
       - redis-secret:/secrets/redis:ro
       - weights:/weights
+    depends_on:
+      invite: {condition: service_completed_successfully}
 
   service:
     environment: &loop

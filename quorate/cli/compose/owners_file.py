@@ -34,8 +34,9 @@ def stack(owners: Sequence[OwnerFolder], host_folder: str, options: str, reading
     services: dict[str, Any] = {name: _extending(name) for name in SHARED}
     sites = " ".join(owner.site for owner in owners)
     setup = {"HOST_FOLDER": host_folder, "OWNERS": sites, "OWNERS_OPTIONS": options, "OWNERS_COMMAND": up}
-    for name in ("invite", "init", "service", "orchestrator"):
+    for name in ("invite", "init", "orchestrator"):
         services[name]["environment"] = {key: _literal(value) for key, value in setup.items()}
+    services["service"]["environment"] = {key: _literal(setup[key]) for key in ("HOST_FOLDER", "OWNERS_COMMAND")}
     services["results"] = {"environment": {"OWNERS_REQUEST": _literal(" ".join(setup.values()))}}  # to be replaced too
     services["invite"]["volumes"] = [f"{_service(o)}.invitation:/invitations/{o.site}" for o in owners]
     services["init"]["depends_on"] = {_service(owner): {"condition": "service_healthy"} for owner in owners}

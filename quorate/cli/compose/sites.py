@@ -1,6 +1,7 @@
 """Invites the sites of a stack with one container per owner, starts one, and gives them all their model."""
 
 import os
+import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NoReturn
@@ -13,6 +14,7 @@ from quorate.infra.disk.files import write_whole
 from quorate.workers.governance.site_file import SITE_FILE
 
 INVITATION = "site.invitation"
+POLL_S = 0.5
 READ_AS = Path(".read-as")
 """In a site's folder: the host's folder and the options for which its site.yaml was written."""
 
@@ -30,12 +32,14 @@ def invite(sites: Sequence[str], folders: Path) -> None:
 
 
 def join(invitation: Path, images: Path, host_folder: str, options: str) -> NoReturn:
-    """Become `quorate join`. site.yaml is written again only for another folder or other options."""
+    """Become `quorate join` when invited. site.yaml is written again only for another folder or other options."""
     read_as = f"{host_folder}\n{options}".encode()
     proposal.require_readable(images, host_folder)
     if not (exists(SITE_FILE) and exists(READ_AS) and READ_AS.read_bytes() == read_as):
         proposal.init(str(images), "--site", *proposal.words_of(options))
         write_whole(READ_AS, read_as)
+    while not exists(invitation):
+        time.sleep(POLL_S)
     if settings.read().log not in ("debug", "info"):  # problems go to stderr
         os.dup2(os.open("join.log", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), 1)
     os.execvp("quorate", ["quorate", "join", str(invitation)])
