@@ -44,7 +44,7 @@ SITES = {"north": "north", "Süd $HOME: 'a'": "Sud_HOME_a", "west.2": "west-2"}
 if PHOTOS:
     SITES = {path.name: path.name for path in sorted(Path(PHOTOS).iterdir())}
 PAUSED, HEALTHY, KILLED = SITES.values()
-BACKBONE = "" if PHOTOS else "--backbone tiny"
+BACKBONE = "" if PHOTOS else "--backbone small"
 
 
 def start(options: str, variables: str = "", *up_options: str) -> None:

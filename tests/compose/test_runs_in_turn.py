@@ -31,7 +31,7 @@ pytestmark = [pytest.mark.compose, pytest.mark.timeout(3600), pytest.mark.usefix
 ENDLESS = """\
 name: endless
 data: {name: folder, params: {root: /data}, partition: by_domain}
-model: {backbone: tiny}
+model: {backbone: small}
 method: fedclip
 rounds: {versions: 100000, in_flight: 2, quorum: 2, floor: 2}
 evaluate: {every: 100000}
@@ -39,7 +39,7 @@ simulate: {latency: {name: lognormal, params: {median_s: 1, sigma: 0.1}}, time_s
 """
 """It goes on until a test ends it, and mostly waits."""
 FIRST = "DATA='first one' EXPERIMENT=experiments/endless.yaml docker compose up --detach"
-SECOND = "DATA=second INIT_OPTIONS='--method ridge --backbone tiny' docker compose up --detach"
+SECOND = "DATA=second INIT_OPTIONS='--method ridge --backbone small' docker compose up --detach"
 RESULTS = CLONE / "results"
 
 
