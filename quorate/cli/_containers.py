@@ -6,9 +6,9 @@ They are not commands of `quorate`, because they only make sense with the mounts
 import os
 import sys
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 import click
 
@@ -16,7 +16,7 @@ from quorate.cli.app import program
 from quorate.cli.compose import data_copy, host_files, proposal
 from quorate.cli.compose.delivery import PAGE, Copier, copy_with_page, holding, saved_runs
 from quorate.cli.compose.host_user import as_container_user, become_owner
-from quorate.cli.options import FILE
+from quorate.cli.options import FILE, F
 from quorate.infra import logs
 from quorate.infra.disk.file_status import exists
 from quorate.infra.terminal.formatting import counted, plain, print_note
@@ -29,7 +29,7 @@ COPY = "copy"
 """The file beside the proposed experiment that names the copy of DATA."""
 
 
-def _variable(name: str, text: str) -> Any:
+def _variable(name: str, text: str) -> Callable[[F], F]:
     """An option that a service can also get as the variable of the same name."""
     return click.option(f"--{name}", default="", envvar=name.upper().replace("-", "_"), help=text)
 

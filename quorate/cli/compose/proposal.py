@@ -17,6 +17,9 @@ from quorate.schemas.errors import ConfigError, DataError
 TRAINING = ("--method", "--backbone")
 """The options of `quorate init` that are the coordinator's. The others say how images are read."""
 
+_NOT_IN_COMPOSE = re.compile(r"(?m)^(next: .*|look at .*|backbone \S+\s+each\s+site[^`]*`quorate weights`)\n")
+"""Compose takes the next step and downloads the backbone, and the host cannot see the page."""
+
 
 def words_of(options: str) -> list[str]:
     """The words of INIT_OPTIONS. Raises ConfigError."""
@@ -71,9 +74,8 @@ def proposing(experiment: Path, host_folder: Path) -> Iterator[None]:
 
     with contextlib.redirect_stdout(io.StringIO()) as said:
         yield
-    for line in said.getvalue().splitlines():
-        if not line.startswith(("next: ", "look at ")):  # Compose takes the next step, and the host cannot see the page
-            click.echo(line.replace("repeat with --force --role", "put --role into INIT_OPTIONS"))
+    found = _NOT_IN_COMPOSE.sub("", said.getvalue())
+    click.echo(found.replace("repeat with --force --role", "put --role into INIT_OPTIONS"), nl=False)
     name, text = json.dumps(run_name(host_folder)), experiment.read_text(encoding="utf-8")
     experiment.write_text(re.sub(r"(?m)^name: .*$", f"name: {name}", text, count=1), encoding="utf-8")
 

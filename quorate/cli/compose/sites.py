@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NoReturn
 
+import click
+
 from quorate.cli.compose import proposal
 from quorate.cli.keys import folder_and_users, operator_settings
 from quorate.infra import logs, settings
@@ -56,4 +58,5 @@ def share_model(experiment: Path) -> None:
     name = str(params.get("repo") or ("{model}:{pretrained}".format_map(params) if is_tag else ""))
     model = name.partition("@")[0]
     if name and not exists(_local_copies.folder_of(root, model)):  # sites download another revision themselves
+        click.echo(f"downloading {model}, once for all sites")
         _local_copies.write(root, model, *open_clip._published_files(name))
