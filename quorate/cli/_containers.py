@@ -16,7 +16,7 @@ from quorate.cli.app import program
 from quorate.cli.compose import data_copy, host_files, proposal
 from quorate.cli.compose.delivery import PAGE, Copier, copy_with_page, holding, saved_runs
 from quorate.cli.compose.host_user import as_container_user, become_owner
-from quorate.cli.options import FILE, F
+from quorate.cli.options import F
 from quorate.infra import logs
 from quorate.infra.disk.file_status import exists
 from quorate.infra.terminal.formatting import counted, plain, print_note
@@ -24,6 +24,8 @@ from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.schemas.errors import ConfigError
 
+FILE = click.Path(path_type=Path, readable=False)
+"""A step may read it only after it has become another user."""
 POLL_S = 1.0
 COPY = "copy"
 """The file beside the proposed experiment that names the copy of DATA."""
@@ -147,12 +149,14 @@ def deliver(results: Path, *, owner_of: Path, host_folder: str, record: Path | N
 def owners(images: Path, clone: Path, *, host_folder: str, options: str, compose_files: str, gpus: bool) -> None:
     """Write Compose files into CLONE that give each owner in IMAGES a site."""
     from quorate.cli.compose import owner_folders, owners_file  # noqa: PLC0415
+    from quorate.discovery.show.new_experiment import Training  # noqa: PLC0415
 
     if not host_folder:
         raise ConfigError("DATA is not set", hint="run DATA=/path/to/images docker compose run --rm owners")
     logs.setup("error")
-    reading = proposal.split_options(options)[1]
+    training, reading = proposal.split_options(options)
     with as_container_user():
+        Training(training.get("--method"), training.get("--backbone"))  # refuses wrong names
         found = owner_folders.find_owners(images, host_folder)
         if not reading:
             owner_folders.refuse_other_folders(images, host_folder, found)

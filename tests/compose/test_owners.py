@@ -44,6 +44,8 @@ SITES = {"north": "north", "Süd $HOME: 'a'": "Sud_HOME_a", "west.2": "west-2"}
 if PHOTOS:
     SITES = {path.name: path.name for path in sorted(Path(PHOTOS).iterdir())}
 PAUSED, HEALTHY, KILLED = SITES.values()
+VERSIONS = 28 if PHOTOS else 84
+"""The faults need 12 versions, and the run goes on while the test looks. Rounds on icons are short."""
 BACKBONE = "" if PHOTOS else "--backbone small"
 
 
@@ -125,8 +127,9 @@ def after_faults(two_owners: None) -> dict[str, Any]:
     proposed = compose("exec", "-T", "service", "cat", "/proposed/experiment.yaml")
     text = re.sub(r"(?m)^name: .*", "name: faults", proposed.partition("rounds:")[0])
     text = re.sub(r"(?m)^sites: .*", f"sites: {json.dumps(list(SITES.values()))}", text).replace("ridge", "fedclip")
-    rounds = "rounds: {versions: 28, min_updates: 1, keep_latest: true, deadline_s: 30}\nevaluate: {every: 2}\n"
-    (CLONE / "experiments/faults.yaml").write_text(text + rounds)
+    rounds = {"versions": VERSIONS, "min_updates": 1, "keep_latest": True, "deadline_s": 30}
+    text += f"rounds: {json.dumps(rounds)}\nevaluate: {{every: {VERSIONS // 14}}}\n"
+    (CLONE / "experiments/faults.yaml").write_text(text)
     before = containers(f"site-{PAUSED}")
     start("", "EXPERIMENT=experiments/faults.yaml")
     assert containers(f"site-{PAUSED}") == before
@@ -156,7 +159,7 @@ def _restart_stores() -> None:
 
 
 def test_the_run_ends_in_spite_of_the_faults_and_nothing_counts_twice(after_faults: dict[str, Any]) -> None:
-    assert (after_faults["status"], after_faults["version"]) == ("finished", 28)
+    assert (after_faults["status"], after_faults["version"]) == ("finished", VERSIONS)
     assert set(after_faults["ledger"]) == set(SITES.values())
     audit = compose("exec", "-T", "service", "quorate", "audit", "faults")
     assert "none missing (finished)" in audit and "counted once" in audit

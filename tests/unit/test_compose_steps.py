@@ -133,6 +133,14 @@ def test_each_result_is_delivered_once_and_replaces_none(copier):
     assert copier() == []
 
 
+def test_a_run_that_cannot_be_copied_holds_no_other_back_and_leaves_nothing(copier):
+    shutil.copytree("runs/a", "runs/b")
+    Path("runs/a/gone").symlink_to("nowhere")
+    with pytest.raises(OSError, match="gone"):
+        copier()
+    assert os.listdir("results") == ["b"]
+
+
 def test_a_result_that_an_earlier_release_has_delivered_is_not_copied_again(copier):
     shutil.copytree("runs/a", "results/a-3")
     assert copier() == [] and os.listdir("results") == ["a-3"]

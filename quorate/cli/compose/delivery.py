@@ -53,15 +53,24 @@ class Copier:
     _seen: set[tuple[str, int]] = field(default_factory=set)
 
     def deliver_new(self) -> Iterator[tuple[str, str]]:
-        """Deliver what is missing, and yield each run with its folder's name. Raises OSError if results/ fails."""
+        """Deliver what is missing, and yield each run with its folder's name.
+
+        One run does not hold the others back. If a later attempt may succeed, OSError is raised at the end.
+        """
+        failure = None
         for name, written in sorted(saved_runs().items() - self._seen, key=lambda run: run[1]):
             try:
                 folder, is_new = self.deliver(name)
-            except QuorateError as e:  # one damaged run must not hold the others back
+            except OSError as e:
+                failure = e
+                continue
+            except QuorateError as e:
                 print_warning(f"run {name} is not copied: {e}")
             else:
                 yield from [(name, folder)] if is_new else ()
             self._seen.add((name, written))
+        if failure:
+            raise failure
 
     def deliver(self, run: str) -> tuple[str, bool]:
         """The name of the folder with the run's result, and whether it was copied now. Raises OSError, QuorateError."""
@@ -95,5 +104,8 @@ def copy_with_page(run: Path, results: Path) -> Path:
     target = next(results / name for name in names if not os.path.lexists(results / name))
     with atomic_folder(target) as part:
         shutil.copytree(run, part, dirs_exist_ok=True)
-        write_page(saved_timeline(run), read_journal(run), part / PAGE)
+        try:
+            write_page(saved_timeline(run), read_journal(run), part / PAGE)
+        except QuorateError as e:
+            print_warning(f"run {run.name} has no page: {e}")
     return target
