@@ -60,10 +60,14 @@ def quorate(*words: str) -> str:
     return compose("exec", "-T", "service", "quorate", *words)
 
 
+def owners_of(result: str) -> set[str]:
+    return {client.removesuffix("-0") for client in report_of(result)["ledger"]}
+
+
 def test_a_run_goes_on_when_the_next_command_gives_the_workers_another_folder() -> None:
     paste(f"{FIRST} && {SECOND}")  # the first has not even read its images
     wait_for_result()
-    assert set(report_of("second")["ledger"]) == {"east", "west"}
+    assert owners_of("second") == {"east", "west"}
     assert hint(logs("orchestrator"), "follow it with:") == "docker compose exec service quorate watch endless"
     wait_for_versions("endless", 2)
 
@@ -86,7 +90,7 @@ def test_the_same_command_follows_the_open_run_which_is_delivered_although_the_c
     assert not (RESULTS / "endless").exists()
     compose("start", "copier")
     eventually(lambda: "copied run endless" in logs("copier"), "the copy")
-    assert set(report_of("endless")["ledger"]) == {"north", "south"}
+    assert owners_of("endless") == {"north", "south"}
     assert os.listdir(RESULTS) == ["endless"], "a result that the user has deleted does not come back"
     assert "none missing (finished)" in quorate("audit", "endless")
 
@@ -104,7 +108,7 @@ def test_a_run_without_a_copy_waits_for_its_folder_and_names_the_command() -> No
     (RESULTS / "endless-2").mkdir()  # of the user
     quorate("finish", "endless-2")
     eventually(lambda: "copied run endless-2 to results/endless-2-2" in logs("copier"), "the copy")
-    assert set(report_of("endless-2-2")["ledger"]) == {"north", "south"} and not os.listdir(RESULTS / "endless-2")
+    assert owners_of("endless-2-2") == {"north", "south"} and not os.listdir(RESULTS / "endless-2")
     assert not inspected(containers("worker"))[0]["RestartCount"]
 
 
