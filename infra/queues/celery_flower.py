@@ -196,8 +196,9 @@ class _Flower(Flower):  # type: ignore[misc]
     def __init__(self, pages: Pages, has_ended: Callable[[str], bool], **settings: Any) -> None:
         if not (options.basic_auth or options.auth):
             raise ConfigError("Celery Flower needs a password", hint="set FLOWER_BASIC_AUTH=ops:PASSWORD")
+        routes = _routes(pages, options.url_prefix)  # before Flower creates its database, or no set-up would be new
         super().__init__(template_loader=_MenuLoader(settings["template_path"]), **settings)
-        self.add_handlers(".*", _routes(pages, options.url_prefix))
+        self.add_handlers(".*", routes)
         tasks = TaskStates(self.events.state, has_ended)
         self.events.on_event = partial(self.io_loop.add_callback, tasks.take)
         PeriodicCallback(tasks.sweep, 1000 * SWEEP_S).start()

@@ -130,9 +130,12 @@ def deliver(results: Path, *, owner_of: Path, host_folder: str, record: Path | N
     earlier = saved_runs()
     with holding(FOLDER):  # the orchestrator has this lock for as long as it lives
         ended = sorted(saved_runs().items() - earlier.items(), key=lambda run: run[1])
-    for run, _ in ended:
-        folder = Copier(results, record).deliver(run)[0] if record else copy_with_page(FOLDER / run, results).name
-        shown = Path(host_folder, folder)
+    folders = [
+        Copier(results, record).deliver(run)[0] if record else copy_with_page(FOLDER / run, results).name
+        for run, _ in ended
+    ]
+    time.sleep(POLL_S)  # the copier's own line comes first
+    for shown in (Path(host_folder, folder) for folder in folders):
         click.echo(f"the result is in {shown}, and its page is {shown / PAGE}")
     path = "/".join(filter(None, (prefix.strip("/"), "federation")))
     click.echo(f"the live page is http://127.0.0.1:{port}/{path}, for the user ops")

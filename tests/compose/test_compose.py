@@ -96,7 +96,7 @@ def test_the_first_start_makes_random_secrets_and_says_how_to_open_flower(
 def test_the_log_shows_the_run_and_ends_with_the_result_and_the_page(first_log: str, passwords: dict[str, str]) -> None:
     lines = re.findall(r"([a-z-]+)-\d +\| (.*)", first_log)
     assert sum(service == "orchestrator" for service, _ in lines) > 2 * sum(s != "orchestrator" for s, _ in lines)
-    result, address, password = (line.strip() for _, line in lines[-3:])
+    result, address, password = (line.strip() for _, line in [line for line in lines if line[0] != "copier"][-3:])
     assert result.startswith("the result is in results/demo") and "/federation" in address
     assert run("sh", "-c", password.removeprefix("its password: ")).strip() == passwords["FLOWER_PASSWORD"]
     assert not re.search(r"(?<!--rm )(?<!exec service )\bquorate [a-z]", "\n".join(line for _, line in lines))
