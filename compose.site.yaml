@@ -23,6 +23,10 @@ services:
       TORCH_HOME: /site/cache/torch
       QUORATE_PROXY: ${QUORATE_PROXY:-} # for the coordinator
       QUORATE_DEVICE: ${QUORATE_DEVICE:-auto}
+      QUORATE_LOG: ${QUORATE_LOG:-warning}
+      QUORATE_HEARTBEAT: /tmp/heartbeat # it is touched only while the site is connected
+      QUORATE_COMMANDS: |
+        approve, cache, check, delete, init, ledger: docker compose -p quorate-site exec site quorate {}
       HTTPS_PROXY: # this and the next two are for the download of a model; they stay unset unless the host sets them
       HF_ENDPOINT:
       HF_HUB_OFFLINE:
@@ -36,8 +40,8 @@ services:
     tmpfs: [/tmp]
     stop_grace_period: 25s
     healthcheck:
-      test: [CMD, quorate, join, --health]
-      interval: 30s
-      timeout: 20s
+      test: [CMD-SHELL, "find /tmp/heartbeat -newermt '-30 seconds' | grep -q ."]
+      interval: 5s
+      timeout: 5s
       start_period: 10m # the first start checks every image
     restart: unless-stopped
