@@ -16,10 +16,11 @@ from quorate.cli.app import program
 from quorate.cli.compose import data_copy, host_files, proposal
 from quorate.cli.compose.delivery import PAGE, Copier, copy_with_page, holding, saved_runs
 from quorate.cli.compose.host_user import as_container_user, become_owner
-from quorate.cli.options import F
+from quorate.cli.options import EXPERIMENT, F
 from quorate.infra import logs
 from quorate.infra.disk.file_status import exists
-from quorate.infra.terminal.formatting import counted, plain, print_note
+from quorate.infra.terminal.formatting import counted, plain
+from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.schemas.errors import ConfigError
@@ -67,13 +68,18 @@ def prepare(
             click.echo(proposal.init(str(images), "--to", str(experiment), *proposal.words_of(options)), nl=False)
         proposal.download_model(experiment)
     if copy_mb is not None:
-        from quorate.cli.compose.runs import needed_copies  # noqa: PLC0415
+        from quorate.cli.compose import runs  # noqa: PLC0415
 
-        copy = data_copy.copy_of(images, data_copy.COPIES, copy_mb * 10**6) if host_folder else None
+        logs.setup("error")
+        file = _own_file(unless) or experiment
+        copy = runs.copy_for(file, host_folder, copy_mb * 10**6) if host_folder else None
         experiment.with_name(COPY).write_text(str(copy or ""), encoding="utf-8")
-        data_copy.release(data_copy.COPIES, {str(copy), *needed_copies(Spool())})
-        if host_folder and not copy:
-            print_note(f"the run has no copy of {host_folder}, so it waits whenever the stack has another DATA")
+        data_copy.release(data_copy.COPIES, {str(copy), *runs.needed_copies(Spool())}, data_copy.DATA)
+
+
+def _own_file(name: str) -> Path | None:
+    """The file that EXPERIMENT means, if it is set. As for `quorate run`, it may name an example."""
+    return shipped(name) or Path(name) if name else None
 
 
 @steps.command()
@@ -88,7 +94,7 @@ def serve(host_folder: str, owners_command: str) -> None:
 
 
 @steps.command()
-@click.argument("experiment", type=FILE)
+@click.argument("experiment", type=EXPERIMENT)
 @click.argument("proposed", type=FILE)
 @HOST_FOLDER
 @OWNERS_COMMAND
@@ -218,7 +224,7 @@ def prepare_sites(
         training = before | now
         with proposal.proposing(experiment, Path(host_folder)):
             write_experiment(experiment, training.get("--backbone"), training.get("--method"), only=owners.split())
-    sites.share_model(Path(unless) if unless else experiment)
+    sites.share_model(_own_file(unless) or experiment)
 
 
 @steps.command(context_settings={"ignore_unknown_options": True, "help_option_names": []})

@@ -7,10 +7,13 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import yaml
+from click.testing import CliRunner
 
+from quorate.cli import _containers
 from quorate.cli.app import COMMANDS
 from quorate.cli.compose import data_copy, delivery, owner_folders, owners_file, proposal
 from quorate.cli.compose.owner_folders import OwnerFolder
@@ -76,12 +79,75 @@ def test_a_copy_is_made_once_for_each_state_of_a_folder_and_becomes_a_link(tmp_p
     write_site_images(data)
     copies.mkdir()
     first = data_copy.copy_of(data, copies, 10**6)
-    assert data_copy.copy_of(data, copies, 10**6) == first and data_copy.copy_of(data, copies, 10**4) is None
+    assert data_copy.copy_of(data, copies, 10**6) == first
+    with pytest.raises(DataError, match="larger than COPY_MB"):
+        data_copy.copy_of(data, copies, 10**4)
     (data / "red/0.png").unlink()
     second = data_copy.copy_of(data, copies, 10**6)
     data_copy.release(copies, {str(first)}, data)
     assert (first / "red/0.png").read_bytes() and not first.is_symlink() and second.readlink() == data
     assert data_copy.copy_of(data, copies, 10**6) == second and not second.is_symlink()
+
+
+@pytest.fixture
+def step(tmp_path, monkeypatch):
+    """Runs a step in a folder that has `data` and `copies` for the mounts, and returns what it prints."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(data_copy, "DATA", tmp_path / "data")
+    monkeypatch.setattr(data_copy, "COPIES", tmp_path / "copies")
+    write_site_images(data_copy.DATA)
+    data_copy.COPIES.mkdir()
+
+    def run(*words):
+        done = CliRunner().invoke(_containers.steps, words, catch_exceptions=False)
+        assert done.exit_code == 0, done.output
+        return done.output
+
+    return run
+
+
+def prepare(step, data):
+    """What `init` says of an experiment with these data, and the copies that it keeps."""
+    Path("mine.yaml").write_text(yaml.safe_dump({"name": "r", "method": "ridge", "data": data}))
+    said = step("prepare", "data", "proposed.yaml", "--host-folder=photos", "--unless=mine.yaml", "--copy-mb=1")
+    kept = [str(copy) for copy in data_copy.COPIES.iterdir() if not copy.is_symlink()]
+    assert Path("copy").read_text() == "".join(kept)
+    return said, kept
+
+
+def test_the_user_learns_of_the_copy_and_only_a_run_that_reads_data_gets_one(step):
+    assert prepare(step, {"name": "icons"}) == ("", [])
+    said, kept = prepare(step, {"params": {"root": "data"}})
+    assert kept and "reads a copy of photos" in said and "DATA= docker compose run --rm --no-deps init" in said
+    step("prepare", "data", "proposed.yaml", "--host-folder=", "--copy-mb=1")
+    assert Path(kept[0]).is_symlink()
+
+
+@pytest.mark.parametrize("way", ["table", "corrections", "link"])
+def test_a_run_gets_no_copy_if_it_would_find_other_files_or_labels_there(way, step):
+    image, data = data_copy.DATA / "red/0.png", {"params": {"root": "data"}}
+    if way == "table":
+        Path("data/labels.csv").write_text(f"path,label\n{image},red\n{data_copy.DATA}/blue/0.png,blue\n")
+        data = {"name": "csv", "params": {"file": "data/labels.csv"}}
+    elif way == "corrections":
+        Path("review.csv").write_text("path,label\ndata/red/0.png,blue\n")
+        data["corrections"] = "review.csv"
+    else:
+        Path("data/red/link.png").symlink_to(image)
+    said, kept = prepare(step, data)
+    assert not kept and "no copy of photos (a table or a link leads to" in said
+
+
+def test_a_full_disk_is_named_and_keeps_the_link_of_an_earlier_run(step, monkeypatch):
+    _, (copy,) = prepare(step, {"params": {"root": "data"}})
+    data_copy.release(data_copy.COPIES, (), data_copy.DATA)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=0))
+    said, kept = prepare(step, {"params": {"root": "data"}})
+    assert not kept and "too little room" in said and Path(copy, "red/0.png").exists()
+
+
+def test_the_experiment_may_be_the_name_of_an_example_as_for_quorate_run(step):
+    assert step("submit", "ridge", ".").split()[-1] == Spool().jobs()[0].name
 
 
 def test_an_experiment_names_the_copy_in_place_of_data_or_an_earlier_copy():

@@ -12,6 +12,7 @@ from typing import Any
 
 from quorate.infra.disk.files import whole_folder
 from quorate.schemas.base import digest
+from quorate.schemas.errors import DataError
 
 DATA, COPIES = Path("/data"), Path("/copies")
 
@@ -19,32 +20,28 @@ BLOCK = 4096
 """Bytes that even the smallest file takes."""
 
 
-def copy_of(folder: Path, copies: Path, largest: int) -> Path | None:
+def copy_of(folder: Path, copies: Path, largest: int) -> Path:
     """The copy of the folder as it is now, which is made if necessary. largest: in bytes.
 
-    None if the folder is larger than that or than half the free room, or if a part of it cannot be read.
+    Raises DataError if the folder is larger than that or than half the free room, and OSError.
     """
-    try:
-        total, state = 0, []
-        for path, status in _files(folder):
-            total += max(status.st_size, BLOCK)
-            if total > largest:
-                return None
-            state.append(f"{path.relative_to(folder)}\0{status.st_size}\0{status.st_ctime_ns}\0")
-        copy = copies / digest(os.fsencode("".join(sorted(state))))[:12]
-        if copy.is_symlink():
-            copy.unlink()
-        if not os.path.isdir(copy):
-            if 2 * total > shutil.disk_usage(copies).free:
-                return None
-            with whole_folder(copy) as part:
-                _copy(folder, part)
-    except OSError:
-        return None
+    total, state = 0, []
+    for path, status in _files(folder):
+        total += max(status.st_size, BLOCK)
+        if total > largest:
+            raise DataError("it is larger than COPY_MB")
+        state.append(f"{path.relative_to(folder)}\0{status.st_size}\0{status.st_ctime_ns}\0")
+    copy = copies / digest(os.fsencode("".join(sorted(state))))[:12]
+    if copy.is_symlink() or not os.path.isdir(copy):
+        if 2 * total > shutil.disk_usage(copies).free:
+            raise DataError("Docker's disk has too little room")
+        with whole_folder(copy) as part:
+            _copy(folder, part)
+            copy.unlink(missing_ok=True)  # a link serves earlier runs until the copy is complete
     return copy
 
 
-def release(copies: Path, needed: Collection[str], folder: Path = DATA) -> None:
+def release(copies: Path, needed: Collection[str], folder: Path) -> None:
     """Replace the copies that are not needed by links to the folder. needed: their paths."""
     for copy in list(copies.iterdir()):
         if not copy.is_symlink() and str(copy) not in needed:

@@ -1,5 +1,6 @@
 """Hands the run of `docker compose up` to the service, and says what a stack has to offer to its runs."""
 
+import os
 import shlex
 from contextlib import suppress
 from dataclasses import replace
@@ -11,12 +12,14 @@ from quorate.infra.terminal.formatting import print_note, print_warning
 from quorate.orchestrator.service.spool import Need, Service, Spool
 from quorate.orchestrator.storage.outages import with_retries
 from quorate.reports.run_catalog import RunCatalog
-from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.errors import ConfigError, DataError, QuorateError
+from quorate.schemas.experiment import Data, Experiment
 
 MAX_RUNS = 4
 START = "docker compose up --detach service"
 """It starts the service and the workers, and no new run."""
+RELEASE = "DATA= docker compose run --rm --no-deps init"
+"""It deletes the copies of DATA that no open run reads."""
 
 
 def service_of(host_folder: str, owners_command: str = "") -> Service:
@@ -29,6 +32,40 @@ def service_of(host_folder: str, owners_command: str = "") -> Service:
         images = Need(what=f"the images in {Path(host_folder or 'experiments')}", command=data + START)
         offers = {str(data_copy.DATA): images, "pool": Need(what="the workers of the pool", command=START)}
     return Service(bus="redis", max_runs=MAX_RUNS, offers=offers)
+
+
+def copy_for(file: Path, host_folder: str, largest: int) -> Path | None:
+    """A copy of DATA that gives the experiment in a file the same images as DATA does, or None. Says which.
+
+    largest: in bytes.
+    """
+    from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+
+    experiment = None
+    with suppress(QuorateError):  # the orchestrator reports it
+        experiment = read_experiment(file)
+    if not (experiment and experiment.data and data_copy.roots_in(_sources(experiment))):
+        return None
+    try:
+        copy = data_copy.copy_of(data_copy.DATA, data_copy.COPIES, largest)
+        if _images(experiment, copy) != data_copy.in_copy(_images(experiment, data_copy.DATA), copy):
+            raise DataError(f"a table or a link leads to {data_copy.DATA} itself")
+    except (QuorateError, OSError) as e:
+        reason = e.message if isinstance(e, QuorateError) else f"{e.filename}: {e.strerror}"
+        print_note(f"the run has no copy of {host_folder} ({reason}), so it waits whenever the stack has another DATA")
+        return None
+    print_note(
+        f"the run reads a copy of {host_folder} in the volume `copies`; after the run, delete it with: {RELEASE}"
+    )
+    return copy
+
+
+def _images(experiment: Experiment, folder: Path) -> list[object]:
+    """The files and the labels that the experiment finds with this folder in place of DATA. Raises QuorateError."""
+    from quorate.data.splitting.owners import read_images  # noqa: PLC0415
+
+    images = read_images(_reading(experiment, folder).data or Data(), settings.read().cache)
+    return [list(map(os.path.realpath, images.paths)), images.labels.tolist(), images.classes, images.texts]
 
 
 def needed_copies(spool: Spool) -> set[str]:
@@ -70,8 +107,12 @@ def _reading(experiment: Experiment, images: Path) -> Experiment:
     """The experiment with this folder in place of DATA."""
     unset = {"defaults"} - experiment.model_fields_set
     values = experiment.model_dump(mode="json", exclude=unset)
-    moved = {part: data_copy.in_copy(values[part], images) for part in ("data", "public") if part in values}
-    return Experiment.model_validate(values | moved)
+    return Experiment.model_validate(values | data_copy.in_copy(_sources(experiment), images))
+
+
+def _sources(experiment: Experiment) -> dict[str, object]:
+    """The parts of an experiment that name images."""
+    return experiment.model_dump(mode="json", include={"data", "public"})
 
 
 def _note_others(spool: Spool, service: Service, own: str) -> None:
