@@ -6,27 +6,34 @@ fits applies:
 
     predict, report * --html: docker compose run --rm quorate {}
     *: docker compose exec service quorate {}
+
+Names of the user stay as they are: paths, what is in single quotes, and the texts that the user has given.
 """
 
 import re
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from typing import IO, Any
 
 from quorate.schemas.errors import SettingsError
 
 _WORD = r"[\w.-]*\w"
+_END = r"(?![\w/-]|\.\w)"
 
 
 @dataclass(frozen=True)
 class HostCommands:
-    """rules: the pattern of each, and its command. names: of Quorate's commands; other text stays as it is."""
+    """rules: the pattern of each, and its command. names: of Quorate's commands; other text stays as it is.
+
+    given: texts of the user, such as a folder `my quorate data`.
+    """
 
     rules: tuple[tuple[str, str], ...]
     names: Collection[str]
+    given: tuple[str, ...] = ()
 
     @classmethod
-    def parse(cls, text: str, names: Collection[str]) -> "HostCommands":
+    def parse(cls, text: str, names: Collection[str], given: Iterable[str] = ()) -> "HostCommands":
         """The rules in a text. Raises SettingsError."""
         rules = []
         for line in filter(str.strip, text.splitlines()):
@@ -34,7 +41,7 @@ class HostCommands:
             if not (starts and command):
                 raise SettingsError("QUORATE_COMMANDS: a line looks like `*: docker compose exec service quorate {}`")
             rules += [(re.escape(start.strip()).replace(r"\*", _WORD), command) for start in starts.split(",")]
-        return cls(tuple(rules), names)
+        return cls(tuple(rules), names, tuple(text for text in given if "quorate " in text))
 
     def shown(self, text: str, escape: Callable[[str], str] = str) -> str:
         """The text with the host's commands. escape: makes a command fit into the text, such as HTML."""
@@ -43,10 +50,13 @@ class HostCommands:
         starts = "|".join(f"({start})" for start, _ in self.rules)
         # After another word of a host's command, such as `--rm` or `service`, it has been replaced already.
         done = "".join(f"(?<!{re.escape(before)})" for before in self._prefixes())
-        pattern = rf"(?<![\w/.-]){done}quorate (?=(?:{'|'.join(self.names)})(?![\w-]))(?:{starts})(?![\w-])"
+        hint = rf"(?<![\w/.-]){done}quorate (?=(?:{'|'.join(self.names)}){_END})(?:{starts}){_END}"
+        quote = re.escape(escape("'"))
+        pattern = "|".join([*map(re.escape, self.given), rf"(?<!\w){quote}.*?{quote}", hint])
 
         def replaced(found: re.Match[str]) -> str:
-            rule = found.lastindex or 1
+            if not (rule := found.lastindex):
+                return found[0]
             return str(escape(self.rules[rule - 1][1])).replace("{}", found[rule])
 
         text = re.sub(pattern, replaced, text)

@@ -157,14 +157,15 @@ def program(command: click.Command) -> None:
 
 
 def _show_host_commands() -> None:
-    """From now on, print commands as QUORATE_COMMANDS says. JSON is for programs, and stays as it is."""
+    """From now on, print commands as QUORATE_COMMANDS says. JSON and predictions are data, and stay as they are."""
     if not any(name.startswith("QUORATE_COMMANDS") for name in os.environ):
         return
     from quorate.infra import settings  # noqa: PLC0415  it imports pydantic
 
-    commands = HostCommands.parse(settings.host_commands(), COMMANDS)
+    given = [*(word.split("=", 1)[-1] for word in sys.argv[1:]), os.getenv("HOST_FOLDER", "")]
+    commands = HostCommands.parse(settings.host_commands(), COMMANDS, given)
     sys.stderr = HostStream(sys.stderr, commands)
-    if "--json" not in sys.argv:
+    if "--json" not in sys.argv and sys.argv[1:2] != ["predict"]:
         sys.stdout = HostStream(sys.stdout, commands)
 
 

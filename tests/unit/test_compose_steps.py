@@ -14,7 +14,7 @@ import yaml
 from click.testing import CliRunner
 
 from quorate.cli import _containers
-from quorate.cli.app import COMMANDS
+from quorate.cli.app import COMMANDS, _show_host_commands
 from quorate.cli.compose import data_copy, delivery, owner_folders, owners_file, proposal
 from quorate.cli.compose.owner_folders import OwnerFolder
 from quorate.cli.compose.runs import service_of
@@ -50,6 +50,32 @@ EXEC, RUN = "docker compose exec service quorate", "docker compose run --rm quor
 )
 def test_a_command_in_a_text_becomes_that_of_the_host(text, shown):
     assert HostCommands.parse(RULES, COMMANDS).shown(text) == shown
+
+
+@pytest.mark.parametrize("escape", [str, html.escape])
+@pytest.mark.parametrize(
+    "text",
+    ["DATA='my quorate data' up", "class 'quorate demo'", "quorate data/1.png", "a quorate demo.png", "quorate run 2"],
+)
+def test_a_name_of_the_user_is_no_command(text, escape):
+    commands = HostCommands.parse(RULES, COMMANDS, ["quorate run 2", "runs", ""])
+    around = "the owner's {} ({} runs lists the owners' runs)".format
+    assert commands.shown(escape(around(text, "quorate")), escape) == escape(around(text, EXEC))
+
+
+@pytest.mark.parametrize(
+    ("words", "folder"),
+    [(["predict"], ""), (["runs", "--json"], ""), (["runs"], "quorate data"), (["a", "--b=quorate data"], "")],
+)
+def test_data_and_the_folder_of_the_user_are_printed_as_they_are(words, folder, monkeypatch, capsys):
+    monkeypatch.setenv("QUORATE_COMMANDS", RULES)
+    monkeypatch.setenv("HOST_FOLDER", folder)
+    with monkeypatch.context() as patch:
+        for name, value in (("argv", ["quorate", *words]), ("stdout", sys.stdout), ("stderr", sys.stderr)):
+            patch.setattr(sys, name, value)
+        _show_host_commands()
+        sys.stdout.write("quorate data")
+    assert capsys.readouterr().out == "quorate data"
 
 
 def test_a_command_stays_text_in_a_page_and_a_wrong_rule_is_refused():
