@@ -190,7 +190,8 @@ services:
         TORCH_REQUIREMENTS: ${TORCH_REQUIREMENTS:-}
     command: ["true"]
     network_mode: none
-    volumes: ["blobs:/blobs", "home:/home/user"] # `down --volumes` leaves those that no started service names
+    # `down --volumes` leaves those that no started service names.
+    volumes: ["blobs:/blobs", "home:/home/user", "copies:/copies:ro"]
 
   # With DATA: writes the experiment as `quorate init` does, unless EXPERIMENT names one, and downloads its model. It
   # also copies a folder of up to COPY_MB for the run, which then goes on when the workers get another DATA.

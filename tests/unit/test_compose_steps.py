@@ -100,6 +100,14 @@ def test_all_stacks_have_rules_for_the_same_commands_and_no_health_check_starts_
     assert not re.search("python|celery|quorate", "".join(checks))
 
 
+def test_a_stack_of_owners_still_names_the_copies_of_images_so_that_down_deletes_them():
+    def names_copies(service):
+        return any(str(mount).startswith("copies:") for mount in service.get("volumes", ()))
+
+    hiding = {name for name, service in SERVICES[owners_file.TEMPLATES].items() if "/copies" in str(service)}
+    assert {name for name, service in SERVICES["compose.yaml"].items() if names_copies(service)} - hiding
+
+
 def test_a_copy_is_made_once_for_each_state_of_a_folder_and_becomes_a_link(tmp_path):
     data, copies = tmp_path / "data", tmp_path / "copies"
     write_site_images(data)
