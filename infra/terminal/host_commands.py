@@ -52,7 +52,7 @@ class HostCommands:
         done = "".join(f"(?<!{re.escape(before)})" for before in self._prefixes())
         hint = rf"(?<![\w/.-]){done}quorate (?=(?:{'|'.join(self.names)}){_END})(?:{starts}){_END}"
         quote = re.escape(escape("'"))
-        pattern = "|".join([*map(re.escape, self.given), rf"(?<!\w){quote}.*?{quote}", hint])
+        pattern = "|".join([*map(re.escape, self.given), rf"(?<!\w){quote}[^<\n]*?{quote}", hint])
 
         def replaced(found: re.Match[str]) -> str:
             if not (rule := found.lastindex):

@@ -80,6 +80,8 @@ def test_data_and_the_folder_of_the_user_are_printed_as_they_are(words, folder, 
 
 def test_a_command_stays_text_in_a_page_and_a_wrong_rule_is_refused():
     assert HostCommands.parse("*: a <b> {}", COMMANDS).shown("quorate runs", html.escape) == "a &lt;b&gt; runs"
+    page = "<b>a</b>&#x27;s task<p>{} runs</p>b&#x27;s".format
+    assert HostCommands.parse(RULES, COMMANDS).shown(page("quorate"), html.escape) == page(EXEC)
     with pytest.raises(SettingsError, match="QUORATE_COMMANDS"):
         HostCommands.parse("docker compose", COMMANDS)
 
