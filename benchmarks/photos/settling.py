@@ -92,6 +92,7 @@ def with_slow_owners(run: Run, counts: tuple[int, ...]) -> Figures:
         for arm, changes in arms.items():
             report = run(simulate={"latency": {"name": "trace", "params": {"file": "trace.json"}}}, **changes)
             yield arm, 100 * (report.accuracy.final[owner] or 0.0)
+        yield "all owners", 100 * (report.accuracy.mean or 0.0)
         yield "its updates", report.ledger[owner].accepted + report.ledger[owner].late
         yield "versions", report.version
 

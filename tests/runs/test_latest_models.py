@@ -106,7 +106,7 @@ def test_a_run_beside_a_slow_site_takes_a_fraction_of_the_time(images, tmp_path)
 
 def from_init():
     text, _ = joint_experiment("r", SITES, "tiny", masks=False, method="fedclip")
-    return yaml.safe_load(text)["rounds"] | {"versions": 8}
+    return yaml.safe_load(text)["rounds"]
 
 
 @pytest.mark.parametrize("usual_s", [0.25, 10])
@@ -116,19 +116,20 @@ def test_what_init_writes_goes_on_beside_a_slow_site_however_long_a_task_takes(s
     first, second = (e.facts for e in events(outcome.events, "closed")[:2])
     assert first["grace_s"] == pytest.approx(0.1 + first["quorum_s"]) and first["without"] == ["south"]
     assert second["grace_s"] == pytest.approx(0.1)  # south has missed a round
-    assert outcome.report.ledger["south"].accepted == 0 < outcome.report.ledger["south"].late
+    south = outcome.report.ledger["south"]
+    assert (outcome.report.version, south.accepted + south.late) == (20, 10)
 
 
 @pytest.mark.parametrize(("usual_s", "deadline_s"), [(0.25, 60), (10, 60), (10, 8)])
 def test_what_init_writes_waits_for_a_site_that_is_a_little_slower(sites, usual_s, deadline_s):
     sites.seconds = {"east": usual_s, "north": usual_s, "south": 1.4 * usual_s}
     outcome = sites.run(joint(from_init() | {"deadline_s": deadline_s}, method=HALFWAY))
-    assert outcome.report.ledger["south"].accepted == 8
+    assert outcome.report.ledger["south"].accepted == 20
 
 
 def test_a_late_update_does_not_close_a_round_without_the_fast_site(sites):
     sites.seconds = {"east": 10, "north": 25}
-    assert sites.run(joint(from_init(), method=HALFWAY, sites=["east", "north"])).report.ledger["east"].accepted == 8
+    assert sites.run(joint(from_init(), method=HALFWAY, sites=["east", "north"])).report.ledger["east"].accepted == 20
 
 
 def test_a_pause_does_not_lengthen_the_wait_for_a_dead_site(sites):

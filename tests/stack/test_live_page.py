@@ -1,7 +1,4 @@
-"""The live page and Celery Flower in a browser, while three sites await an approval, are slow, die and return.
-
-Leaves docs/images/live-page.png when QUORATE_SCREENSHOTS is set (`make screenshots`).
-"""
+"""The live page and Celery Flower in a browser, while three sites await an approval, are slow, die and return."""
 
 import os
 import re
@@ -181,22 +178,3 @@ def test_the_page_says_when_it_is_stale(federation: Federation, page: Page, part
     finally:
         federation.signal(part, signal.SIGCONT)
     expect(page.locator(".alarm:visible")).to_have_count(0)
-
-
-@pytest.mark.skipif(not os.environ.get("QUORATE_SCREENSHOTS"), reason="it only takes the picture for the manual")
-def test_the_picture_of_a_slow_and_a_dead_site(federation: Federation, page: Page) -> None:
-    rounds = {"versions": 20, "in_flight": 3, "quorum": 2, "floor": 2, "max_staleness": 20, "grace_s": 1.5}
-    tell = federation.orders.tell
-    with tell("wait", "east", 4) as slow, tell("wait", "south", 10), tell("wait", "north", 13):
-        federation.submit("march", rounds=rounds, model="small")
-        expect(page.locator("#to-do")).to_contain_text("approve or refuse")
-        federation.type("approve", "march", "--yes", where="east")
-        federation.orders.trains("north", 6)
-        slow.unlink()
-        federation.orders.trains("south", 10)
-        federation.orders.trains("north", 11)
-        os.killpg(federation.workers["south"].process.pid, signal.SIGKILL)
-        expect(cells(page, "south", "lost", "march")).to_have_count(1)
-        expect(page.locator("#sites")).to_contain_text("offline")
-        page.set_viewport_size({"width": 1000, "height": 720})
-        page.screenshot(path=ROOT / "docs/images/live-page.png", full_page=True)
