@@ -127,7 +127,8 @@ class Evaluate(Frozen):
 
     per_class: owners also report how many test images of each class are taken for which class. With `privacy`
     the default is false.
-    patience: stop after so many evaluations in a row without a better validation score; null never stops early.
+    patience: stop after so many evaluations in a row without a better validation score, once each live owner has its
+    `rounds.min_updates`; null never stops early.
     score: what picks the best version and the thresholds. With another one than `accuracy`, all classes count the same
     for `alone` and `personal`. thresholds: choose above which probability an image gets each label. `true` chooses on
     the validation images, by `score`. `auto` is for several labels, and their default with `logistic`. It also takes

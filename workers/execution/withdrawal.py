@@ -1,8 +1,9 @@
 """Stops a task that its run has withdrawn (see `schemas.withdrawals`).
 
 The work stops itself at its next `activity.check`, between two steps, so the process stays fit for the next task. Work
-that reaches no such point, such as a plugin's own loop, ends with its process once the run has ended. The run gets no
-answer: one that has been resumed, or has taken over the name, would take it for the answer to its own task.
+that reaches no such point, such as a plugin's own loop, ends with its process. If its run was still going on at the
+withdrawal, that happens only at the task's deadline. The run gets no answer: one that has been resumed, or has taken
+over the name, would take it for the answer to its own task.
 """
 
 import time

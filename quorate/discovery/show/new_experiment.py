@@ -84,7 +84,7 @@ UNTIL_SETTLED = f"""\
   tolerance: {TOLERANCE}  # end when a version changes the model by less than this; 0 makes all versions
   min_updates: {MIN_UPDATES}  # the others go on while an owner is slow, but it must count this often"""
 KEEPING_LATEST = """
-  min_updates: 10  # each owner answers this often, however slow it is; fewer save time and cost accuracy
+  min_updates: 10  # even a slow owner must answer this often; fewer are faster, but less accurate
   keep_latest: true  # the others go on while it works, and its latest model stays in the mean; not with masks"""
 NARROW_GATE = "method: {name: fedclip, params: {preset: narrow}}  # others: quorate list method"
 ONE_SHOT = ("gda", "ridge")
