@@ -111,7 +111,8 @@ def test_a_run_of_0_7_outlasts_the_upgrade_of_its_coordinator_and_of_its_site(
 
     coordinator.source = ROOT
     up = until(coordinator.keep_running("up", "--move-store"), "Ctrl-C stops")
-    assert "objects to SeaweedFS" in up.text and "warning" not in up.text
+    assert "objects to SeaweedFS" in up.text
+    assert up.text.count("warning") == up.text.count("warning: Celery Flower's /metrics") == 1  # it stays open
     until(site, f"[joint:v{reached + 4}-north")  # the old site works for the new loop, without a restart
     site.stop()  # it is killed if it hangs, as one of 0.7 can when the signal arrives together with a task
     assert re.search(r"(?s)north .* 0\.7\.0 .*to do at north: upgrade", coordinator.type("site", "list"))
