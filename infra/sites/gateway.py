@@ -166,8 +166,9 @@ def _server(url: str, scheme: str, default_port: int) -> HostPort:
 def _lookup(host: str, etc: Path = Path("/etc")) -> str:
     """What makes HAProxy follow the address of a host, if that is another container."""
     with suppress(OSError, UnicodeDecodeError):
-        is_service = re.fullmatch(r"[a-z][\w-]*", host) and host not in (etc / "hosts").read_text("utf-8").split()
-        if is_service and DOCKER_DNS in (etc / "resolv.conf").read_text("utf-8").split():
+        fixed = (etc / "hosts").read_text(encoding="utf-8").split()
+        is_service = re.fullmatch(r"[a-z][\w-]*", host) and host not in fixed
+        if is_service and DOCKER_DNS in (etc / "resolv.conf").read_text(encoding="utf-8").split():
             return " resolvers docker resolve-prefer ipv4"
     return ""
 
