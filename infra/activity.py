@@ -19,6 +19,7 @@ class _Latest:
     is_tracked: bool = False
     is_stopped: bool = False
     report: tuple[Work, int, int] | None = None
+    batches: int = 0
 
 
 _LATEST = _Latest()
@@ -43,6 +44,16 @@ def check() -> None:
     """Raise Withdrawn if the work was stopped. Long loops call this where they can end without harm."""
     if _LATEST.is_stopped:
         raise Withdrawn
+
+
+def advance() -> None:
+    """Count a finished batch or step, from any thread. While a GPU is busy, only this shows that it does not hang."""
+    _LATEST.batches += 1
+
+
+def batches() -> int:
+    """A number that grows with each `advance`."""
+    return _LATEST.batches
 
 
 def report(work: Work, done: int = 0, total: int = 0) -> None:
