@@ -35,21 +35,31 @@ def memory_limit() -> float:
         return inf
     limits = [resource.getrlimit(kind)[0] for kind in (resource.RLIMIT_DATA, resource.RLIMIT_AS)]
     physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    return min((limit for limit in (physical, *limits, *_cgroup_limits()) if limit > 0), default=inf)
+    limits += _cgroup_limits("", "memory.max") + _cgroup_limits("memory", "memory.limit_in_bytes")
+    return min((limit for limit in (physical, *limits) if limit > 0), default=inf)
 
 
 def swap_bytes() -> float:
-    """The size of the swap space. Without /proc it is infinite, because a Mac adds swap as needed."""
+    """The swap space of this machine, or the lower limit of its container. Infinite on a Mac, which adds swap."""
     found = re.search(r"^SwapTotal:\s*(\d+) kB", _text(PROC / "meminfo"), re.MULTILINE)
-    return 1024 * int(found[1]) if found else inf
+    with_memory = _cgroup_limits("memory", "memory.memsw.limit_in_bytes")
+    limits = [*_cgroup_limits("", "memory.swap.max"), *(max(0, both - memory_limit()) for both in with_memory)]
+    return min([1024 * int(found[1]) if found else inf, *limits])
 
 
-def _cgroup_limits() -> Iterator[int]:
-    """Those of this process's cgroup and all above it, in version 2 or 1."""
-    for controller, group in re.findall(r"^\d+:(memory)?:/(.*)$", _text(PROC / "self/cgroup"), re.MULTILINE):
-        name = "memory.limit_in_bytes" if controller else "memory.max"
-        texts = (_text(CGROUPS / controller / folder / name) for folder in (Path(group), *Path(group).parents))
-        yield from (int(text) for text in texts if text.isdecimal())
+def cgroup_values(controller: str, file: str) -> Iterator[str]:
+    """The text of a file in this process's cgroup and in each one above it; empty where there is no such file.
+
+    controller: its name in version 1 of cgroups, or empty for version 2.
+    """
+    for controllers, group in re.findall(r"^\d+:([^:\n]*):/(.*)$", _text(PROC / "self/cgroup"), re.MULTILINE):
+        if controller in controllers.split(","):
+            for mount in sorted({controller, controllers}):  # such as `cpu`, or `cpu,cpuacct`
+                yield from (_text(CGROUPS / mount / folder / file) for folder in (Path(group), *Path(group).parents))
+
+
+def _cgroup_limits(controller: str, file: str) -> list[int]:
+    return [int(text) for text in cgroup_values(controller, file) if text.isdecimal()]
 
 
 def _text(file: Path) -> str:

@@ -13,7 +13,7 @@ import sys
 import click
 
 from quorate import __version__
-from quorate.infra import memory
+from quorate.infra import cores, memory
 from quorate.infra.terminal.formatting import print_error
 from quorate.infra.terminal.host_commands import HostCommands, HostStream
 from quorate.schemas.errors import QuorateError
@@ -121,6 +121,7 @@ def main() -> None:
 
 def program(command: click.Command) -> None:
     """Run a command as a program of its name: an error is one line on stderr and an exit code."""
+    cores.limit_threads()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):

@@ -1,6 +1,5 @@
 """Features and pixels for `predict` and `evaluate`: in order, decoded ahead, and without padding of a lone image."""
 
-import os
 import threading
 from contextlib import closing
 from itertools import cycle, islice
@@ -103,7 +102,7 @@ def test_pixels_are_decoded_while_the_caller_has_the_ones_before(paths, tmp_path
 def test_an_endless_stream_is_read_only_a_little_ahead_and_keeps_no_other_process_waiting(paths, tmp_path, monkeypatch):
     monkeypatch.setattr(features, "MAX_CHUNK", 2)
     monkeypatch.setattr(features, "MANY_FILES", 4)
-    monkeypatch.setattr(os, "cpu_count", lambda: 2)
+    monkeypatch.setattr("quorate.data.encoding.prefetch.usable_cores", lambda: 2)
     taken = []
     with closing(toy(tmp_path).stream(taken.append(path) or path for path in cycle(paths))) as stream:
         assert len(list(islice(stream, 6))) == 6
@@ -115,7 +114,7 @@ def test_many_files_of_an_iterator_are_decoded_in_other_processes(paths, tmp_pat
     expected = tiny(tmp_path / "here").images(paths[:3]).features
     monkeypatch.setattr(features, "MANY_FILES", 2)
     monkeypatch.setattr(features, "FEW_CORES", 0)
-    monkeypatch.setattr(os, "cpu_count", lambda: 1)
+    monkeypatch.setattr("quorate.data.encoding.prefetch.usable_cores", lambda: 1)
     monkeypatch.setattr(Image, "open", lambda *_, **__: pytest.fail("decoded here"))
     assert torch.equal(torch.stack(list(tiny(tmp_path / "there").stream(iter(paths[:3])))), expected)
 

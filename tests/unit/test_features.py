@@ -51,7 +51,7 @@ def test_many_files_are_decoded_in_other_processes_with_the_same_features(
     tiny = load("quorate.models", Choice(name="tiny"))
     here = Features(tiny, tmp_path / "here").images(paths)
     monkeypatch.setattr(features, "MANY_FILES", len(paths))
-    monkeypatch.setattr(os, "cpu_count", lambda: 3)
+    monkeypatch.setattr("quorate.data.encoding.prefetch.usable_cores", lambda: 3)
     monkeypatch.setattr(Image, "open", lambda *_, **__: pytest.fail("decoded here"))
     there = Features(tiny, tmp_path / "there").images(paths)
     assert there.encodes == here.encodes == len(paths) and torch.equal(there.features, here.features)
@@ -63,7 +63,7 @@ def test_on_two_cores_threads_decode_many_files(
     tiny = load("quorate.models", Choice(name="tiny"))
     few = Features(tiny, tmp_path / "few").images(paths)
     monkeypatch.setattr(features, "MANY_FILES", len(paths))
-    monkeypatch.setattr(os, "cpu_count", lambda: 2)
+    monkeypatch.setattr("quorate.data.encoding.prefetch.usable_cores", lambda: 2)
     monkeypatch.setattr(subprocess, "Popen", lambda *_, **__: pytest.fail("a process was started"))
     assert torch.equal(Features(tiny, tmp_path / "many").images(paths).features, few.features)
 

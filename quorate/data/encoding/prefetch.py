@@ -1,7 +1,6 @@
 """Threads that prepare the next images while the present ones are encoded."""
 
 import contextvars
-import os
 import threading
 from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -10,6 +9,7 @@ from typing import TypeVar
 import torch
 
 from quorate.compute.lasting_threads import run_all, use_torch_threads
+from quorate.infra.cores import usable_cores
 
 T = TypeVar("T")
 
@@ -66,4 +66,4 @@ def decoders() -> ThreadPoolExecutor:
 
 def decoder_count() -> int:
     """How many images to decode at a time."""
-    return min(MAX_DECODERS, os.cpu_count() or 1)
+    return min(MAX_DECODERS, usable_cores())

@@ -14,6 +14,7 @@ from torch import nn
 from quorate.data.shapes import generator
 from quorate.data.shapes.styles import PAINTERS
 from quorate.data.shapes.things import THINGS
+from quorate.infra.cores import usable_cores
 from quorate.learning.inference.classifier import Classifier
 from quorate.models import _export
 from quorate.models._weights import one_line
@@ -90,7 +91,9 @@ def _difference(model: nn.Module, images: torch.Tensor, path: Path) -> float:
     """Compares batches of other sizes than the exported one. Embeddings count relative to their largest value."""
     import onnxruntime  # noqa: PLC0415
 
-    session = onnxruntime.InferenceSession(path, providers=["CPUExecutionProvider"])
+    options = onnxruntime.SessionOptions()
+    options.intra_op_num_threads = usable_cores()
+    session = onnxruntime.InferenceSession(path, options, providers=["CPUExecutionProvider"])
     found = [torch.from_numpy(session.run(None, {"images": x.numpy()})[0]) for x in (images[:1], images[1:])]
     expected = model(images)[0]
     return float((torch.cat(found) - expected).abs().max() / expected.abs().max().clamp(min=1))
