@@ -47,7 +47,7 @@ def check() -> None:
 
 
 def advance() -> None:
-    """Count a finished batch or step, from any thread. While a GPU is busy, only this shows that it does not hang."""
+    """Count a finished batch or step, from any thread. It shows that the GPU does not hang."""
     _LATEST.batches += 1
 
 
@@ -59,6 +59,7 @@ def batches() -> int:
 def report(work: Work, done: int = 0, total: int = 0) -> None:
     """Note that this work goes on, until the next report. total: 0 if it is not known. Raises Withdrawn."""
     check()
+    advance()
     _LATEST.report = work, done, total
 
 

@@ -56,6 +56,10 @@ class TaskHandler(Protocol):
     is_confined: bool
     """Whether it has the Redis user of a site, which may use neither Celery's remote control nor its channels."""
 
+    @property
+    def has_child_per_gpu(self) -> bool:
+        """If so, a child that fails before its first task is not replaced, because two would then share a GPU."""
+
     def start(self, child: int) -> bool:
         """Called once in each child process, before its first task. Returns whether it can work. child: its number."""
 

@@ -185,6 +185,7 @@ class Settings(BaseSettings):
     patience_s: seconds that the loop waits for a server that does not answer.
     serve_token: the secret that clients of `quorate serve` must send.
     device: `cpu` keeps all work of this process off the GPUs; `auto` uses a GPU if there is one.
+    worker_gpu: a worker uses only the GPU with this number, modulo the count of visible GPUs; None: all.
     heartbeat: a file that a worker touches every two seconds while it is connected, for health checks.
     commands: how this host calls `quorate`, for the commands in messages; see `terminal/host_commands.py`.
     """
@@ -215,6 +216,7 @@ class Settings(BaseSettings):
     patience_s: float = Field(default=300.0, ge=0, le=86_400, allow_inf_nan=False)
     serve_token: SecretStr = SecretStr("")
     device: Annotated[str, AfterValidator(_device)] = "auto"
+    worker_gpu: int | None = Field(default=None, ge=0)
     heartbeat: str = Field(default="", max_length=4096)
     commands: str = Field(default="", max_length=4096)
 
@@ -222,6 +224,11 @@ class Settings(BaseSettings):
     @classmethod
     def _lower(cls, value: object) -> object:
         return value.lower() if isinstance(value, str) else value
+
+    @field_validator("worker_gpu", mode="before")
+    @classmethod
+    def _unset_if_empty(cls, value: object) -> object:
+        return None if value == "" else value
 
     @field_validator("cache", "keys", "tensorboard", "weights", mode="before")
     @classmethod

@@ -42,9 +42,7 @@ from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.site_file import read_site_file
 
 if TYPE_CHECKING:
-    import torch
-
-    from quorate.compute.device import DeviceProblem
+    from quorate.workers.child_device import ChildDevice
     from quorate.workers.execution.worker import Worker
 
 
@@ -67,6 +65,7 @@ class Process:
 
     site, data: the owner's name and the path of its site.yaml, which each child reads, so that it is not pickled.
     faults: by child, when the machine last failed during a task, and how long the child pauses after that. Seconds.
+    processes: how many children it starts; 0 for one per GPU.
     """
 
     node: str
@@ -76,6 +75,8 @@ class Process:
     child: int = 0
     faults: dict[int, tuple[float, float]] = field(default_factory=dict)
     is_confined: bool = False
+    processes: int = field(default=0, kw_only=True)
+    _device: "ChildDevice | None" = field(default=None, repr=False, kw_only=True)
     _worker: "Worker | None" = field(default=None, repr=False)
     _answers: LastAnswer | None = field(default=None, repr=False)
     _events: EventWriter | None = field(default=None, repr=False)
@@ -90,6 +91,12 @@ class Process:
         settings = read()
         logs.setup(settings.log, json=settings.log_json)
 
+    def share_out(self, gpus: tuple[str, ...], concurrency: int | None, only: int | None) -> None:
+        """Plan a child for each GPU. only: the number of the one GPU to use; the others are spares then."""
+        first = only % len(gpus) if only and gpus else 0
+        self.gpus = gpus[first:] + gpus[:first]
+        self.processes = concurrency or (len(gpus) if gpus and only is None else 1)
+
     def start(self, child: int) -> bool:
         """Prepare this child: its GPU, one torch thread, the plugins, the connections. Whether it can work."""
         self.child, self._stores = child, None  # a fork has the parent's connections
@@ -99,9 +106,10 @@ class Process:
         self._pause()
         try:
             with warn_if_slow("still loading torch: is this disk slow?"), loading_torch():
-                from quorate.compute import device  # noqa: PLC0415
+                from quorate.workers import child_device  # noqa: PLC0415
 
-            if not self._may_use(gpu, *device.tested()):
+            self._device = child_device.prepare(gpu, is_only_gpu=len(set(self.gpus)) == 1)
+            if self._device is None:
                 return False
             self._ready()
         except StoreError as e:
@@ -134,6 +142,11 @@ class Process:
         return bool(others)
 
     @property
+    def has_child_per_gpu(self) -> bool:
+        """Whether each GPU has its child already, so that none takes the place of one whose GPU has failed its test."""
+        return self.processes in (0, len(self.gpus))
+
+    @property
     def name(self) -> str:
         """The name of this child in manifests."""
         return f"{self.node}.{self.child}"
@@ -155,7 +168,8 @@ class Process:
         except ValidationError:
             structlog.contextvars.clear_contextvars()  # the worker reports what is wrong with it
         worker = self._ready()
-        worker.handle(text, sender)
+        with self._device.used_by(worker) if self._device else contextlib.nullcontext():
+            worker.handle(text, sender)
         if worker.fault:
             log.error("stopping this process, because its machine failed", error=str(worker.fault))
         return worker.fault is None
@@ -189,7 +203,7 @@ class Process:
     def send_event(self, type: str, **fields: Any) -> None:
         """Pass one of Celery's events on to the coordinator, which shows it to monitors."""
         if self._events is None:
-            device = f"GPU x{len(set(self.gpus))}" if self.gpus else "CPU"
+            device = f"GPU x{len(set(self.gpus[: self.processes or None]))}" if self.gpus else "CPU"
             self._events = EventWriter(read().state_url, self.site or "", self.node, device)
         self._events.send(type, **fields)
 
@@ -204,25 +218,6 @@ class Process:
         if (left_s := at + pause_s - time.monotonic()) > 0:
             log.warning("pausing, because this machine failed again", seconds=round(left_s))
             time.sleep(left_s)
-
-    def _may_use(self, gpu: str | None, device: "torch.device", problem: "DeviceProblem | None") -> bool:
-        """Log the device of this child; whether it can work. It is the CPU if torch does not support the only GPU."""
-        import torch  # noqa: PLC0415
-
-        if gpu is None:
-            log.info("Apple's GPU, used" if device.type == "mps" else "no GPU is used: this process runs on the CPU")
-            return True
-        name = f"GPU {gpu}: {torch.cuda.get_device_name()}" if torch.cuda.is_available() else f"GPU {gpu}"
-        if device.type != "cpu":
-            log.info(f"{name}, used")
-            return True
-        reason, only_gpu = problem.why if problem else "torch does not find it", len(set(self.gpus)) == 1
-        if problem is None or problem.broken:
-            hint = "restart the machine or repair the GPU; CUDA_VISIBLE_DEVICES selects others, QUORATE_DEVICE=cpu none"
-            log.error(f"{name}, not used: {reason} ({hint})")
-            return False
-        log.warning(f"{name}, not used: {reason}" + ("; this process runs on the CPU" if only_gpu else ""))
-        return only_gpu
 
     def _ready(self) -> "Worker":
         if self._worker is None:
@@ -273,7 +268,7 @@ def main(
     process = Process(node or default_node(site, data), site, data.absolute() if data else None)
     process.is_confined = site is not None and worker_key(site) is not None
     process.log()
-    process.gpus = gpus = visible_gpus()
+    process.share_out(visible_gpus(), concurrency, settings.worker_gpu)
     load()
     from quorate.infra.celery_app import make_app, run_worker  # noqa: PLC0415
     from quorate.infra.queues.celery_bus import check_broker  # noqa: PLC0415
@@ -285,7 +280,7 @@ def main(
     with claim:
         if site and process.is_confined:  # only with the claim is it clear that these are the site's data
             announce_classes(settings.state_url, site, checked, classes, objective)
-        return run_worker(app, name=process.node, queue=queue(site), processes=concurrency or max(1, len(gpus)))
+        return run_worker(app, name=process.node, queue=queue(site), processes=process.processes)
 
 
 def default_node(site: str | None, data: Path | None = None) -> str:

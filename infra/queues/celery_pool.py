@@ -2,14 +2,16 @@
 
 The parent takes a task from the queue only if a child is free for it; a child that is still loading would keep the task
 from other workers. A child exits when its machine has failed, after its task or before the first one, and when a
-withdrawn task does not stop. A shutdown does not wait for a child that has only half of a task.
+withdrawn task does not stop. A shutdown does not wait for a child that cannot hear it.
 """
 
 import os
 import signal
 import sys
+import time
 from collections.abc import Callable
 from functools import partial
+from itertools import count
 from typing import Any, NoReturn
 
 from billiard.connection import Connection, Pipe
@@ -27,6 +29,9 @@ AFTER_TASK, BEFORE_TASKS = 75, 69
 """Exit statuses of a child whose machine has failed (sysexits.h: EX_TEMPFAIL, EX_UNAVAILABLE)."""
 STOPPED = 79
 """That of a child that ends with a withdrawn task. Nothing is wrong with its machine."""
+
+EXIT_S = 2.0
+"""Seconds in which a child must end after a shutdown has cancelled its task."""
 
 
 def exit_child(status: int) -> NoReturn:
@@ -58,12 +63,17 @@ class Children(AsynPool):  # type: ignore[misc]
     def __init__(self, *arguments: Any, **options: Any) -> None:
         self._causes_in, causes_out = Pipe(duplex=False)
         self._causes: dict[str, str] = {}
+        self._retired: set[int] = set()
         options["initializer"] = partial(_start_child, causes_out, options["initializer"])
         super().__init__(*arguments, **options)
 
     def ready(self) -> int:
         """How many children have loaded."""
         return len(self._fileno_to_inq)
+
+    def did_start_ok(self) -> bool:
+        """Always. Celery would end the whole worker if one GPU fails its test before the parent has connected."""
+        return True
 
     def mark_as_worker_lost(self, job: Any, exitcode: int) -> None:
         """As Celery's, except for a task that was answered or withdrawn before its child ended."""
@@ -80,12 +90,19 @@ class Children(AsynPool):  # type: ignore[misc]
             job._set(None, (True, (1, ExceptionInfo(), 0.0)))  # as if the task had raised it
 
     def join(self) -> None:
-        """As Celery's, but first kill the children to which a task is being written.
+        """As Celery's, but first kill the children that would not end. A task that one of them has comes again.
 
-        Celery shuts down inside the signal handler, so the rest of that task would never be written. The child would
-        take the request to exit for a part of it, and wait for ever. The task is not acknowledged, so it comes again.
+        - One that pauses after faults, or is still loading, does not read the request to exit.
+        - One to which a task is being written would take that request for the rest of the task. Celery shuts down
+          inside the signal handler, so that rest would never come.
+        - One that waits for a hung GPU never gets to handle the signal that has cancelled its task.
         """
-        waiting = [child for fd, child in self._fileno_to_inq.items() if fd in self._active_writes]
+        listening = [child for fd, child in self._fileno_to_inq.items() if fd not in self._active_writes]
+        cancelled = [child for child in listening if getattr(child, "_job_terminated", False)]
+        until = time.monotonic() + EXIT_S
+        for child in cancelled:
+            child.join(max(0.0, until - time.monotonic()))
+        waiting = [child for child in self._pool if child.is_alive() and (child in cancelled or child not in listening)]
         for child in waiting:
             self.terminate_job(child.pid, signal.SIGKILL)
             child.join()
@@ -98,10 +115,21 @@ class Children(AsynPool):  # type: ignore[misc]
             if child.exitcode in (AFTER_TASK, BEFORE_TASKS, STOPPED):
                 child._controlled_termination = True  # not an error that Celery should log
             if child.exitcode in (AFTER_TASK, BEFORE_TASKS):
-                deadline_s = self._deadline_at(child) if child.exitcode == AFTER_TASK else None
-                if not self._initargs[0].handler.child_failed(child.index, deadline_s):
-                    state.should_stop = EX_FAILURE
+                self._note_failure(child)
         return super()._join_exited_workers(shutdown)
+
+    def _note_failure(self, child: Any) -> None:
+        handler = self._initargs[0].handler
+        deadline_s = self._deadline_at(child) if child.exitcode == AFTER_TASK else None
+        if not handler.child_failed(child.index, deadline_s):
+            state.should_stop = EX_FAILURE
+        elif deadline_s is None and handler.has_child_per_gpu:
+            self._retired.add(child.index)
+            self._processes -= 1
+
+    def _avail_index(self) -> int:
+        taken = self._retired | {child.index for child in self._pool}
+        return next(index for index in count() if index not in taken)
 
     def _deadline_at(self, child: Any) -> float:
         """The deadline of the child's task; 0 if it had none."""

@@ -104,7 +104,7 @@ class Stack:
 
 
 @click.command()
-@click.option("--workers", type=click.IntRange(0, 64), help="Workers for simulations: 2, or none with --public.")
+@click.option("--workers", type=click.IntRange(0, 64), help="Workers for simulations: 2, 1 with GPUs, 0 with --public.")
 @click.option(
     "--site", "sites", type=SiteName(), multiple=True, metavar="NAME", help="Let this site join from its own machine."
 )
@@ -131,7 +131,7 @@ def up(
             raise ConfigError("with --workers 0 and no sites, nobody would work", hint="add --public or --site")
         federation = Federation.prepare(FOLDER, sites, options) if has_keys else None
         if workers is None:
-            workers = 0 if federation and federation.gateway else 2
+            workers = _default_workers(federation)
         if move_store and not _move_store(out, lock, stopped):
             return
         stack = Stack(FOLDER, lock)
@@ -148,6 +148,13 @@ def up(
         disk = DiskWatch(FOLDER, s3, [lock], partial(print_lines, out, wrap=out.is_terminal), stopped)
         if not _watch(stack, stopped, out, flower, disk):
             sys.exit(1)
+
+
+def _default_workers(federation: Federation | None) -> int:
+    """A worker has a process for each GPU, so a second one would compete for their memory."""
+    if federation and federation.gateway:
+        return 0
+    return 1 if celery_worker.visible_gpus() else 2
 
 
 def _remembered(given: dict[str, str | Path | None]) -> dict[str, str]:

@@ -19,8 +19,9 @@ class Sgd:
         self.lr, self.weight_decay = lr, weight_decay
 
     def zero_grad(self) -> None:
-        """Delete the gradients. Every step begins with this, so a withdrawn task stops here."""
+        """Delete the gradients. Every step begins with this, so steps are counted here, and a withdrawn task stops."""
         activity.check()
+        activity.advance()
         for p in self.parameters:
             p.grad = None
 

@@ -116,6 +116,7 @@ def test_the_file_for_gpus_gives_them_to_every_site(two_owners: None, monkeypatc
     plain, with_gpus, worker = services(), services("compose.gpu.owners.yaml"), services("compose.gpu.yaml")["worker"]
     for name in (f"site-{PAUSED.lower()}", f"site-{HEALTHY.lower()}"):
         with_gpus[name].pop("build", None)
+        assert with_gpus[name]["environment"].pop("QUORATE_WORKER_GPU").isdecimal()
         assert with_gpus[name] == plain[name] | {key: worker[key] for key in ("deploy", "image")}
     assert with_gpus["worker"]["deploy"]["replicas"] == 0
 

@@ -201,5 +201,7 @@ class Moody(Logistic):
             while experiment.name == "endless":
                 activity.check()
                 time.sleep(0.05)
+            if experiment.name == "spins":
+                torch.ones(1, device="cuda").item()
             time.sleep(FORGOTTEN_S if experiment.name == "hangs" else 0)
         return super().train(client)

@@ -30,15 +30,15 @@ class Sites:
         self.env = environment(redis, s3, folder / "cache") | {"PYTHONPATH": str(Path(__file__).parents[2])}
         self.blobs, self.images = connect(settings(redis, s3, folder / "cache")).blobs, painted(folder / "images")
 
-    def command(self, *words):
+    def command(self, *words, program=CLI, **env):
         name = f"{words[0]}-{len(self.children)}"
-        self.children.append(start(name, [*CLI, *words], self.folder, env=self.env, cwd=self.folder))
+        self.children.append(start(name, [*program, *words], self.folder, env=self.env | env, cwd=self.folder))
         return self.children[-1]
 
-    def worker(self, name):
+    def worker(self, name, **how):
         site = {"data": {"params": {"root": str(self.images / name)}}, "private": name, "plugins": [BACKBONE, METHOD]}
         (self.folder / f"{name}.yaml").write_text(yaml.safe_dump(site))
-        child = self.command("worker", "--site", name, "--data", f"{name}.yaml")
+        child = self.command("worker", "--site", name, "--data", f"{name}.yaml", **how)
         wait_for(lambda: '"event": "ready"' in child.log.read_text(), child, WITHIN_S)
         return child
 
@@ -78,6 +78,22 @@ def test_a_site_has_more_than_a_deadline_while_it_computes_but_not_while_it_hang
     hung = sites.ended("hangs")
     assert hung.final().reason == SETTLED and not hung.last().ledger["south"].lost, "its task has not run out of time"
     assert [e.facts["site"] for e in events(hung.journal(), "offline")] == ["south"]
+
+
+def test_a_run_waits_for_a_site_with_a_healthy_gpu_and_goes_on_without_one_whose_gpu_spins(sites):
+    sites.south.stop()
+    hang = sites.folder / "hang"
+    program = [sys.executable, "-m", "tests.stack.simulated_cards"]
+    south = sites.worker("south", program=program, HANG=str(hang))
+    sites.run("computes", deadline_s=5)  # for longer than its GPU may be silent, and without a batch
+    assert not events(sites.ended("computes").journal(), "resent", "lost", "offline")
+
+    hang.touch()
+    sites.run("spins", deadline_s=5)
+    hung = sites.ended("spins")
+    assert hung.final().reason == SETTLED and not hung.last().ledger["south"].lost, "its task has not run out of time"
+    assert [e.facts["site"] for e in events(hung.journal(), "offline")] == ["south"]
+    assert "the GPU hangs" in south.log.read_text()
 
 
 def test_a_site_stops_training_after_the_last_version_and_scores_it(sites):

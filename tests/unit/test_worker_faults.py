@@ -27,6 +27,7 @@ from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import BlobRef, TaskFailure
 from quorate.workers import celery_worker
 from quorate.workers.celery_worker import Process
+from quorate.workers.child_device import may_use
 from quorate.workers.execution import worker as execute
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import failure_code, public_message, task_failure
@@ -385,7 +386,7 @@ def test_a_process_says_what_it_runs_on(
     monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
     monkeypatch.setattr(torch.cuda, "get_device_name", lambda: "NVIDIA H100")
     with capture_logs() as lines:
-        may = Process("w", gpus=gpus)._may_use(gpus[0] if gpus else None, torch.device(found[0]), found[1])
+        may = may_use(gpus[0] if gpus else None, torch.device(found[0]), found[1], is_only_gpu=len(gpus) == 1)
     assert may == used
     assert lines[0]["event"].startswith(said)
 

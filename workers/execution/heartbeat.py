@@ -53,7 +53,8 @@ def repeating(call: Callable[[], object], interval_s: float) -> Iterator[None]:
 class StallDetector:
     """Tells whether a task still advances: its process has used the processor within the last `limit_s` seconds.
 
-    Only the thread of the heartbeats may ask, because it leaves out its own work.
+    Only the thread of the heartbeats may ask, because it leaves out its own work. A GPU that hangs uses the
+    processor too, so `gpu_watch` looks for that.
     """
 
     def __init__(self, limit_s: float = inf) -> None:

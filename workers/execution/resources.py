@@ -120,6 +120,11 @@ class Resources:
             lambda: Features(load("quorate.models", backbone, allowed=self.allowed), self.cache),
         )
 
+    def unload_backbones(self) -> None:
+        """Drop the backbones, which are loaded again when needed. The owners' features stay."""
+        self._features.clear()
+        self._settings.clear()
+
     def begin(self, setting: SentSetting, run: str) -> tuple[Owners, SplitRecord | None, SplitChanges | None]:
         """Read and split the data for a run that begins: its owners, and what `RunData.begin` returns.
 

@@ -8,7 +8,7 @@ import contextlib
 import socket
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -37,7 +37,6 @@ from quorate.schemas.errors import BlobError, ConfigError, ConnectionTooSlow, Da
 from quorate.schemas.messages import (
     STARTING,
     Address,
-    BlobRef,
     ClientResult,
     ClientSlot,
     Manifest,
@@ -56,6 +55,7 @@ from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.description import describe
 from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
 from quorate.workers.execution.freed_memory import returning_freed_memory
+from quorate.workers.execution.gpu_watch import GpuWatch
 from quorate.workers.execution.heartbeat import StallDetector, beating, report
 from quorate.workers.execution.merge_inputs import client_models
 from quorate.workers.execution.needed_features import needs_of
@@ -66,34 +66,12 @@ from quorate.workers.execution.site_capacity import check_capacity
 from quorate.workers.execution.site_result import keep_early_result, keep_result
 from quorate.workers.execution.task_document import MAX_DOCUMENT as MAX_DOCUMENT  # noqa: PLC0414  a released name
 from quorate.workers.execution.task_document import fetch_task as fetch_task  # noqa: PLC0414
+from quorate.workers.execution.task_output import TaskOutput as TaskOutput  # noqa: PLC0414
 from quorate.workers.execution.withdrawal import Withdrawal
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.withheld_scores import Message
 
 log = structlog.get_logger()
-
-
-@dataclass(frozen=True)
-class TaskOutput:
-    """What a task produced, for each client and as a whole.
-
-    encodes: images encoded besides those of the clients. device: where it trained, evaluated or merged.
-    exact: the results of an evaluation again, for programs of earlier releases. The gate has not reduced either yet.
-    image_variant: that of the backbone whose features the clients used.
-    """
-
-    results: tuple[ClientResult, ...] = ()
-    outputs: dict[str, BlobRef] = field(default_factory=dict)
-    encodes: int = 0
-    device: torch.device = device.CPU
-    exact: tuple[ClientResult, ...] = ()
-    image_variant: str = ""
-
-    @property
-    def device_name(self) -> str:
-        """What the run records of the device and the variant."""
-        name = device.name(self.device)
-        return f"{name} with {self.image_variant} features" if self.image_variant else name
 
 
 class Worker:
@@ -109,6 +87,7 @@ class Worker:
     error_type: type[Exception] | None = None  # of the error that ended the last task
     stopped = ""  # why the last task was stopped without an answer
     end_process: Callable[[], None] | None = None  # as in Withdrawal
+    on_hung_gpu: Callable[[str], None] | None = None  # as `give_up` in GpuWatch; None if no GPU is watched
 
     def __init__(
         self, *, name: str, stream: StreamWriter, state: StateStore, cache: Path, site: Site | None = None,
@@ -140,6 +119,7 @@ class Worker:
         if self._gate:
             self._gate.begin(task)
         self._stall, self._sender = StallDetector(), sender
+        self._gpu = GpuWatch(task.deadline_s / 2, self._give_up)  # in time for another worker to get the task
         mark = mark_id(self.site.name if self.site else None, text)
         self._withdrawal = Withdrawal(task, mark, self.state, self._gate, self.end_process)
         try:
@@ -150,8 +130,24 @@ class Worker:
         if self.error_type is ConnectionTooSlow and self.shared:
             self._pause(task, started)
 
+    def unload_backbones(self) -> None:
+        """Free their weights, between two tasks."""
+        self._resources.unload_backbones()
+        self._filler = CacheFiller()
+
+    def _watch(self) -> None:
+        self._withdrawal.watch()
+        if self.on_hung_gpu:
+            self._gpu.look()
+
+    def _give_up(self, reason: str) -> None:
+        """End without an answer. The run then sends the task again, and does not wait long for this site to take it."""
+        replace(self._withdrawal, reason=reason).record()
+        if self.on_hung_gpu:
+            self.on_hung_gpu(reason)
+
     def _answer(self, task: Task | TaskReference, started: float, sender: str | None) -> None:
-        heartbeats = beating(self.state, task, self._stall, self._withdrawal.watch)
+        heartbeats = beating(self.state, task, self._stall, self._watch)
         with structlog.contextvars.bound_contextvars(**logs.facts(task)), heartbeats:
             with queries_announced_to(self._gate.query if self._gate else None):
                 author, body = self._attempt(task, started, sender)
@@ -233,7 +229,7 @@ class Worker:
         if task.kind == "merge":
             return self._refine(task, setting, method)
         if task.deadline_s > setting.experiment.rounds.deadline_s:  # the extra time is only for work that advances
-            self._stall.limit_s = setting.experiment.rounds.deadline_s
+            self._stall.limit_s = self._gpu.limit_s = setting.experiment.rounds.deadline_s
         run = self._by_variant if method.traits.mixed else self._clients
         output = run(task, setting, method) if task.clients else TaskOutput()  # such a task only brings the model
         if task.kind != "evaluate":

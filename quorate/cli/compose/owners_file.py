@@ -49,7 +49,10 @@ def with_gpus(owners: Sequence[OwnerFolder]) -> Any:
     """The content of GPU_FILE. Only one service builds the image, or Compose would take the others for outdated."""
     first, *others = map(_service, owners)
     builder = {"extends": {"file": "compose.gpu.yaml", "service": "worker"}}
-    return {"services": {first: builder, **{name: _extending("gpu") for name in others}}}
+    services: dict[str, Any] = {first: builder, **{name: _extending("gpu") for name in others}}
+    for number, service in enumerate(services.values()):  # or each site would have a process on each GPU
+        service["environment"] = {"QUORATE_WORKER_GPU": str(number)}
+    return {"services": services}
 
 
 def write(path: Path, content: Any) -> None:

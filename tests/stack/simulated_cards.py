@@ -1,0 +1,59 @@
+"""The command line on a machine with simulated GPUs, which these variables describe.
+
+CARDS: their numbers, with commas. BROKEN: the one that fails its test. HANG: while this file exists, a card hangs as
+soon as it trains. PATIENCE: seconds for which it may do so.
+"""
+
+import ctypes
+import os
+from pathlib import Path
+from threading import Event
+from typing import Any
+
+import torch
+
+from quorate.cli import app
+from quorate.compute import device
+from quorate.infra import activity
+from quorate.workers import celery_worker
+from quorate.workers.execution import gpu_watch, worker
+from tests.support.simulated_gpu import SimulatedGpu, simulated_gpu
+
+COMPUTE = SimulatedGpu.__torch_function__
+HUNG = Event()
+
+
+def spin() -> None:
+    """Wait as CUDA does: use a core, release the GIL, and handle no signal."""
+    libc, lock = ctypes.CDLL(None), ctypes.byref(ctypes.c_int())
+    libc.pthread_spin_init(lock, 0)
+    libc.pthread_spin_lock(lock)
+    libc.pthread_spin_lock(lock)
+
+
+def compute_or_hang(gpu: SimulatedGpu, *call: Any, **named: Any) -> Any:
+    found, busy, order = COMPUTE(gpu, *call, **named), activity.current(), Path(os.environ["HANG"])
+    is_due = HUNG.is_set() or (busy and busy.work == "training" and order.exists())
+    if is_due and torch.is_tensor(found) and COMPUTE(gpu, torch.Tensor.device.__get__, (), (found,)).type == "cuda":
+        HUNG.set()
+        order.with_suffix(".begun").touch()
+        spin()
+    return found
+
+
+def tested() -> tuple[torch.device, device.DeviceProblem | None]:
+    if os.environ.get("CUDA_VISIBLE_DEVICES", "") == os.environ.get("BROKEN"):
+        return device.CPU, device.DeviceProblem("it fails a test")
+    return torch.device("cuda"), None
+
+
+if __name__ == "__main__":
+    celery_worker.visible_gpus = lambda: tuple(os.environ.get("CARDS", "0").split(","))
+    gpu_watch.QUIET_S = gpu_watch.LEAST_S = 1.0
+    if "PATIENCE" in os.environ:
+        worker.GpuWatch = lambda _, give_up: gpu_watch.GpuWatch(float(os.environ["PATIENCE"]), give_up)
+    if "HANG" in os.environ:
+        SimulatedGpu.__torch_function__ = compute_or_hang
+    with simulated_gpu():
+        device.tested = tested
+        app.main()

@@ -1,0 +1,66 @@
+"""Real workers on simulated GPUs that hang or fail their test."""
+
+import json
+import sys
+
+import pytest
+
+from tests.stack.field import SYNC, Field, stage
+from tests.stack.processes import Process, sessions
+from tests.stack.servers import eventually
+
+__all__ = ["stage"]
+pytestmark = [pytest.mark.stack, pytest.mark.faults]
+RUN = {"method": {"name": "fedclip"}, "device": "cuda", "versions": 1, "rounds": SYNC | {"retries": 0}}
+
+
+@pytest.fixture(autouse=True)
+def without_earlier_workers(stage: Field) -> None:
+    stage.staff(0)
+
+
+def worker(stage: Field, **cards: str) -> Process:
+    command = [sys.executable, "-m", "tests.stack.simulated_cards", "worker", "--pool"]
+    return stage.begin("worker", command, stage.env | cards)
+
+
+def ends_at_sigterm(process: Process) -> None:
+    process.child.process.terminate()
+    process.leaves(within_s=120)  # a task and a pause last 600 s
+    assert process.child.process.pid not in sessions() and "Traceback" not in process.text
+
+
+def test_a_hung_gpu_loses_its_task_and_its_pausing_worker_ends_at_sigterm(stage: Field, tmp_path) -> None:
+    (tmp_path / "hang").touch()
+    hung, loop = worker(stage, HANG=str(tmp_path / "hang"), PATIENCE="2"), stage.run("hung", **RUN)
+    eventually(lambda: "pausing, because this machine failed again" in hung.text, "it hangs twice")
+    assert "the GPU hangs" in hung.text
+    worker(stage)
+    loop.leaves()
+    assert {(share.accepted, share.lost) for share in stage.outcome("hung").report.ledger.values()} == {(1, 0)}
+    assert len(stage.events("hung", "resent")) == 2
+    ends_at_sigterm(hung)
+
+
+def test_a_worker_that_waits_for_a_hung_gpu_ends_at_sigterm_and_gives_its_task_back(stage: Field, tmp_path) -> None:
+    (tmp_path / "hang").touch()
+    hung, loop = worker(stage, HANG=str(tmp_path / "hang")), stage.run("stopped", **RUN)
+    eventually((tmp_path / "hang.begun").exists, "it hangs")
+    ends_at_sigterm(hung)
+    worker(stage)
+    loop.leaves()
+    assert {share.lost for share in stage.outcome("stopped").report.ledger.values()} == {0}
+
+
+def test_each_gpu_keeps_one_process_when_one_fails_its_test_and_another_hangs(stage: Field, tmp_path) -> None:
+    def ready() -> list[str]:
+        return [line["gpu"] for line in map(json.loads, cards.text.splitlines()) if line["event"] == "ready"]
+
+    (tmp_path / "hang").touch()
+    cards = worker(stage, CARDS="0,1", BROKEN="0", HANG=str(tmp_path / "hang"), PATIENCE="2")
+    loop = stage.run("one-left", **RUN)
+    eventually((tmp_path / "hang.begun").exists, "it hangs")
+    (tmp_path / "hang").unlink()
+    loop.leaves()
+    assert ready() == ["1", "1"] and len(sessions()[cards.child.process.pid]) == 2
+    ends_at_sigterm(cards)

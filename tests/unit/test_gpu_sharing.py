@@ -1,0 +1,96 @@
+"""One process per GPU, which gives its memory back, and gives up a GPU that finishes nothing."""
+
+import weakref
+from concurrent.futures import Future
+from queue import SimpleQueue
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+import torch
+
+from quorate.cli import up
+from quorate.cli.compose import owners_file
+from quorate.infra import activity, settings
+from quorate.learning.optimiser import Sgd
+from quorate.schemas.errors import SettingsError
+from quorate.workers import celery_worker
+from quorate.workers.child_device import ChildDevice
+from quorate.workers.execution import gpu_watch, idle_gpu
+from tests.support.worker_bench import CLASSES, Bench
+
+CUDA = torch.device("cuda")
+
+
+@pytest.mark.parametrize(("gpus", "workers"), [((), 2), (("0",), 1), (("0", "1"), 1)])
+def test_up_starts_one_worker_beside_gpus(gpus, workers, monkeypatch):
+    monkeypatch.setattr(celery_worker, "visible_gpus", lambda: gpus)
+    assert up._default_workers(None) == workers
+
+
+def test_the_sites_of_one_machine_get_the_gpus_in_turn(monkeypatch):
+    used = []
+    for service in owners_file.with_gpus([SimpleNamespace(site=name) for name in "abc"])["services"].values():
+        monkeypatch.setenv(*service["environment"].popitem())
+        process = celery_worker.Process("w")
+        process.share_out(("0", "1"), None, settings.read().worker_gpu)
+        used += process.gpus[: process.processes]
+    assert used == ["0", "1", "0"]
+    assert process.child_failed(0, None) and not process.has_child_per_gpu and process.gpus[0] == "1"
+
+
+@pytest.mark.parametrize("value", ["-1", "0,1", "first"])
+def test_a_wrong_number_of_a_gpu_is_refused(value, monkeypatch):
+    monkeypatch.setenv("QUORATE_WORKER_GPU", value)
+    with pytest.raises(SettingsError, match="QUORATE_WORKER_GPU"):
+        settings.read()
+
+
+@pytest.mark.slow
+def test_an_idle_process_frees_its_batches_and_then_its_backbone_and_works_on(tmp_path, monkeypatch):
+    bench, emptied, child = Bench(tmp_path, model={"backbone": {"name": "tiny"}}), SimpleQueue(), ChildDevice(CUDA)
+    with child.used_by(bench.worker):
+        backbone = bench.worker._resources.features(bench.office.asked.model.backbone).backbone
+        bench.office.agree(CLASSES, backbone.fingerprint)
+        model = bench.model()
+        bench.do(bench.office.task("encode", "e"))
+        before = bench.do(bench.office.task("train", "t", ["flat-0"], model=model)).results[0].update
+        weights = weakref.ref(next(backbone._model.parameters()))
+        del backbone
+        monkeypatch.setattr(idle_gpu, "BATCHES_S", 0)
+        monkeypatch.setattr(idle_gpu, "WEIGHTS_S", 0)
+        monkeypatch.setattr(torch.cuda, "empty_cache", lambda: emptied.put(weights() is None))
+    assert [emptied.get(timeout=120), emptied.get(timeout=120)] == [False, True]
+    after = bench.do(bench.office.task("train", "t", ["flat-0"], model=model))
+    assert (after.results[0].update, after.encodes) == (before, 0)
+
+
+def test_a_task_that_follows_at_once_keeps_the_memory(monkeypatch):
+    monkeypatch.setattr(idle_gpu, "BATCHES_S", 600)
+    monkeypatch.setattr(torch.cuda, "empty_cache", release := Mock())
+    idle_gpu.IdleGpu(CUDA, release).end()
+    release.assert_not_called()
+
+
+@pytest.mark.parametrize(
+    ("limit_s", "answers_after_s", "work", "given_up_at_s"),
+    [
+        (60, None, activity.check, 10 + 60),
+        (2, None, activity.check, 10 + 30),
+        (60, 1, activity.check, None),  # a download, or a solve on the CPU
+        (60, 59, activity.check, None),  # a plugin's own loop with very slow batches
+        (60, None, Sgd([], lr=1).zero_grad, None),
+        (60, None, lambda: activity.report("encoding images"), None),
+    ],
+)
+def test_only_a_gpu_that_finishes_nothing_is_given_up(limit_s, answers_after_s, work, given_up_at_s, monkeypatch):
+    probes, ends = {}, []
+    thread = Mock(submit=lambda _: probes.setdefault(second, Future()))
+    monkeypatch.setattr(gpu_watch, "ThreadPoolExecutor", lambda *_: thread)
+    watch = gpu_watch.GpuWatch(limit_s, lambda _: ends.append(second))
+    for second in range(1, 600):
+        if answers_after_s and (due := probes.get(second - answers_after_s)):
+            due.set_result(None)
+        work()
+        watch.look()
+    assert min(ends, default=None) == given_up_at_s
