@@ -4,7 +4,7 @@ import hashlib
 import json
 from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, StringConstraints
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, StringConstraints
 
 from quorate.schemas.names import alike as alike  # noqa: PLC0414  plugins import it from here
 from quorate.schemas.names import normalise_name
@@ -56,6 +56,19 @@ class Choice(Frozen):
 
     name: str
     params: dict[str, Any] = {}
+
+
+class CompletedChoice(Choice):
+    """A choice that has inherited parameters from an earlier run. written: as the user gave it."""
+
+    written: Choice = Field(exclude=True)
+
+
+def resumed_choice(asked: Choice, stored: Choice) -> Choice:
+    """The stored choice if the user asks for it again. A run that began without inherited parameters stays so."""
+    if isinstance(asked, CompletedChoice) and canonical(stored) in (canonical(asked), canonical(asked.written)):
+        return stored
+    return asked
 
 
 _CANONICAL = json.JSONEncoder(sort_keys=True, separators=(",", ":"), ensure_ascii=False, allow_nan=False)

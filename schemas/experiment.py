@@ -21,7 +21,7 @@ from pydantic import (
     model_validator,
 )
 
-from quorate.schemas.base import Choice, Frozen, Label, TypedName
+from quorate.schemas.base import Choice, Frozen, Label, TypedName, resumed_choice
 from quorate.schemas.bool_or_auto import BoolOrAuto
 from quorate.schemas.earlier_defaults import Release, as_stored
 from quorate.schemas.names import alike, difference
@@ -251,7 +251,7 @@ class Experiment(Frozen):
 
     def continuing(self, stored: "Experiment") -> Self:
         """This experiment as it continues a stored one, which decides the unset keys whose defaults have changed."""
-        model, evaluate = self.model, self.evaluate
+        model, evaluate, method = self.model, self.evaluate, resumed_choice(self.method, stored.method)
         if self.start_from:
             model = with_default(model, "prompts", stored.model.prompts)
             model = with_default(model, "inner_blocks", stored.model.inner_blocks)
@@ -263,8 +263,8 @@ class Experiment(Frozen):
         if self.privacy:
             evaluate = with_default(evaluate, "per_class", stored.evaluate.per_class)
         rounds = with_default(self.rounds, "floor", FLOOR) if stored.rounds.floor == FLOOR else self.rounds
-        continued = with_default(self, "defaults", stored.defaults)
-        return continued.model_copy(update={"model": model, "evaluate": evaluate, "rounds": rounds})
+        changes = {"model": model, "evaluate": evaluate, "rounds": rounds, "method": method}
+        return with_default(self, "defaults", stored.defaults).model_copy(update=changes)
 
     @property
     def is_protected(self) -> bool:

@@ -130,7 +130,7 @@ class Report(Frozen):
     )
     benefit: Benefit | None = Field(None, exclude_if=operator.not_, description="against each owner alone")
     not_compared: str = Field("", exclude_if=operator.not_, description="why there is no `benefit`")
-    change: Change | None = Field(None, exclude_if=operator.not_, description="with `start_from`: against version 0")
+    change: Change | None = Field(None, exclude_if=operator.not_, description="against the model of `start_from`")
     trust: Trust | None = Field(None, exclude_if=operator.not_, description="near copies, contradicting labels")
     review: Review | None = Field(None, exclude_if=operator.not_, description="if one has or may have shaped the test")
     untested: Untested | None = Field(None, exclude_if=operator.not_, description="owners and classes without a test")

@@ -191,7 +191,7 @@ class Commit(Frozen):
     revealed: how often a client was in a sum that was unmasked but never committed; it costs privacy budget too.
     refused: why sites do not take part, whether they have refused or the run has.
     own_models: by client, the models that sites have sent for the other sites to score.
-    earlier_models: in version 0, by group, the model of `start_from` if its classes differ (see EARLIER_MODEL).
+    earlier_models: in version 0, the model of `start_from` by `<input>/<group>`; before release 0.25 by group.
     offline: sites that show no sign of life. failures: by client, its tasks in a row without an update that counts.
     changes: by client, how much the version with its last update has changed the model (see `Method.model_change`).
     since: only in the store: the version of the complete commit that this one is a difference from; null if it is

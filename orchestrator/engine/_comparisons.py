@@ -1,19 +1,24 @@
-"""What an evaluation needs for the verdict, beside the model: other sites' own models, and version 0.
+"""What an evaluation needs for the verdict, beside the model: other sites' own models, and the earlier model.
 
 An owner's own model does not depend on the run. So a site that allows it sends one with its first evaluation, and later
 evaluations bring it to the other sites. That takes no further task. The pool has all its clients' models at hand.
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from random import Random
 
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.experiment import starting_model
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.start_differences import Differences
 from quorate.orchestrator.storage import keys, personal_models
 from quorate.schemas.base import derive
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import _EARLIER, _MOST_VISITING, _OWN_MODEL, ALL, BlobRef, ClientResult
 from quorate.schemas.run_records import Commit, OpenTask
-from quorate.schemas.scores.class_changes import EARLIER_MODEL
+from quorate.schemas.scores.class_changes import AS_TRAINED, EARLIER_MODEL
 
 
 def with_models(task: OpenTask, state: RunState, experiment: Experiment, first: Commit | None) -> OpenTask:
@@ -39,10 +44,24 @@ def unusable_own_model(result: ClientResult, task: OpenTask, run: str) -> str:
     return "the own model is too large" if model and model.size > personal_models.LARGEST else ""
 
 
-def _earlier_model(first: Commit, group: str) -> dict[str, BlobRef]:
+def with_earlier_models(first: Commit, plan: Plan) -> Commit:
+    """Version 0 with its earlier models by `<input>/<group>`.
+
+    Releases before 0.25 stored no facts of them, so such a run compares only if its own method can stand in.
+    """
+    if any("/" in key for key in first.earlier_models):
+        return first
     name, models = (EARLIER_MODEL, first.earlier_models) if first.earlier_models else (_EARLIER, first.models[0])
-    model = models.get(group) or models.get(ALL)
-    return {name: model} if model else {}
+    with suppress(ConfigError):  # the file may be gone
+        found = Differences(starting_model.read(str(plan.experiment.start_from)), plan.experiment, plan.method)
+        if found.why_not_compared(first.assignment) or not found.keeps_meaning():
+            models = {}
+    return first.model_copy(update={"earlier_models": {f"{name}/{group}": blob for group, blob in models.items()}})
+
+
+def _earlier_model(first: Commit, group: str) -> dict[str, BlobRef]:
+    models, names = first.earlier_models, (AS_TRAINED, EARLIER_MODEL, _EARLIER)
+    return {name: blob for name in names if (blob := models.get(f"{name}/{group}") or models.get(f"{name}/{ALL}"))}
 
 
 def _sample(clients: Sequence[str], seed: int) -> list[str]:

@@ -6,16 +6,17 @@ from functools import cached_property
 
 from quorate.compute.tensors import pack
 from quorate.infra.clock import Clock
-from quorate.learning.inference.adapter_file import Adapter
+from quorate.learning.inference.adapter_file import Adapter, by_group
 from quorate.learning.method import Method, State
 from quorate.orchestrator.experiment import _earlier_classes, starting_model
 from quorate.orchestrator.experiment.renamed_classes import Renames
+from quorate.orchestrator.experiment.start_differences import Differences
 from quorate.orchestrator.storage import _lineage
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.experiment import Setting
-from quorate.schemas.messages import BlobRef, Description
-from quorate.schemas.scores.class_changes import EARLIER_MODEL, ClassChanges, EarlierClasses
+from quorate.schemas.messages import _EARLIER, ALL, BlobRef, Description
+from quorate.schemas.scores.class_changes import AS_TRAINED, EARLIER_MODEL, ClassChanges, EarlierClasses, EarlierFacts
 
 
 @dataclass(frozen=True)
@@ -34,12 +35,25 @@ class Continuation:
         return replace(self._started, server=server)
 
     def put_earlier_models(self) -> dict[str, BlobRef]:
-        """Store the earlier model of each group for the comparison, if the run has other classes."""
-        if self._differs or not self._changes.has_other_classes:
+        """Store the earlier model for the comparison. Returns it by `<input>/<group>`."""
+        if self._differs:
             return {}
-        models = starting_model.unchanged_models(self.initial, self._adapter, self.agreed.experiment)
-        facts = {EARLIER_MODEL: self._places.model_dump_json()}
-        return {group: self.commits.put_earlier_model(pack(tensors, facts)) for group, tensors in models.items()}
+        stored, suits_all = {}, self._differences.keeps_meaning()
+        for group, model in starting_model.unchanged_models(
+            self.initial, self._adapter, self.agreed.experiment
+        ).items():
+            stored[f"{AS_TRAINED}/{group}"] = blob = self.commits.put_earlier_model(pack(model, self._metadata(group)))
+            if suits_all and not self._changes.has_other_classes:  # older workers apply the run's method to these
+                stored[f"{_EARLIER}/{group}"] = self.commits.put_model(0, self._started.tensors[group])
+            elif suits_all and not self.method.traits.mixed:
+                stored[f"{EARLIER_MODEL}/{group}"] = blob
+        return stored
+
+    def _metadata(self, group: str) -> dict[str, str]:
+        facts = self._adapter.facts
+        own = facts.group or (group if group in by_group(self._adapter) else ALL)
+        needed = EarlierFacts.model_validate(facts.model_dump(include=set(EarlierFacts.model_fields)) | {"group": own})
+        return {AS_TRAINED: needed.model_dump_json(), EARLIER_MODEL: self._places.model_dump_json()}
 
     def record(self, journal: Journal, clock: Clock) -> None:
         """Record where the run starts, what has become of the classes, and the warnings."""
@@ -47,6 +61,8 @@ class Continuation:
         facts = earlier.model_dump(mode="json", include={"run", "version", "sha256"})
         if self._differs:
             facts["differs"] = self._differs
+        elif not self._differences.keeps_meaning():
+            facts["other_settings"] = True
         if self._changes.has_other_classes:
             facts["class_changes"] = self._changes.model_dump(mode="json")
         if earlier.thresholds and experiment.objective == "multi_label":
@@ -61,10 +77,10 @@ class Continuation:
 
     def _warnings(self) -> Iterator[str]:
         adapter, experiment, method = self._adapter, self.agreed.experiment, self.method
-        yield from starting_model.warnings(adapter, experiment.seed, method, experiment.model.prompts)
-        yield from starting_model._lost_inner_blocks(adapter, experiment, method)
+        yield from self._differences.warnings()
+        yield from self._differences.renamed_texts(self._changes)
         yield from starting_model.lost_gate(self.initial, adapter, method)
-        yield from starting_model._lost_folds(adapter, experiment)
+        yield from starting_model.lost_folds(adapter, experiment)
         yield from _earlier_classes.warnings(adapter.facts.run, self._renames, method, lacks_sums=self._stored is None)
 
     @cached_property
@@ -83,9 +99,11 @@ class Continuation:
     @cached_property
     def _differs(self) -> str:
         """Why the run cannot be compared with the earlier model; empty if it can."""
-        if self._changes.has_other_classes and self.method.traits.mixed:
-            return "the classes have changed, and the owners have different backbones"
-        return starting_model._why_another_model(self._started, self._adapter, self.agreed.experiment, self.method)
+        return self._differences.why_not_compared(self._started.assignment)
+
+    @cached_property
+    def _differences(self) -> Differences:
+        return Differences(self._adapter, self.agreed.experiment, self.method)
 
     @property
     def _classes(self) -> tuple[str, ...]:

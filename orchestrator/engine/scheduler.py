@@ -10,7 +10,7 @@ from math import inf
 from random import Random
 
 from quorate.infra.clock import Clock
-from quorate.orchestrator.engine._comparisons import with_models
+from quorate.orchestrator.engine._comparisons import with_earlier_models, with_models
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.round_rule import Progress
 from quorate.orchestrator.engine.run_state import RunState
@@ -100,7 +100,7 @@ class Scheduler:
         if not self.plan.experiment.start_from:
             return None
         commits = self.decisions.versions.commits
-        return Commits(commits.run, commits.blobs).read(keys.version(commits.run, 0))
+        return with_earlier_models(Commits(commits.run, commits.blobs).read(keys.version(commits.run, 0)), self.plan)
 
     def failed(self, group: str) -> QuorumError:
         """The error for a round with too few updates: what was needed, who was asked, and what became of it."""

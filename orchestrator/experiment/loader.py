@@ -25,6 +25,7 @@ from quorate.orchestrator.experiment.following import (
     with_protected_quorum,
     with_thresholds,
 )
+from quorate.orchestrator.experiment.inherited_params import inheriting
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.privacy_rules import privacy_conflicts
@@ -81,9 +82,9 @@ def parse_experiment(document: Document, folder: Path) -> Experiment:
         experiment = experiment.model_copy(update={"data": data})
     start = Path.cwd() if "start_from" in changed else folder
     experiment = presets.for_its_method(experiment, _class(FAMILIES["method"], experiment.method).Params.model_fields)
-    experiment = presets.for_its_settings(_with_start(with_params(experiment, parsed), start))
+    experiment = presets.for_its_settings(_with_start(_with_owner_ids(with_params(experiment, parsed)), start))
     experiment = _with_private_counts(_with_inspection(experiment))
-    experiment = with_thresholds(following_unit(_with_owner_ids(experiment)))
+    experiment = with_thresholds(following_unit(experiment))
     return _with_shared_tasks(_following_plugins(experiment, changed))
 
 
@@ -142,9 +143,9 @@ def _refuse_fit(model: Model) -> None:
 
 
 def _with_start(experiment: Experiment, folder: Path) -> Experiment:
-    """The experiment with the file of the adapter that it starts from, and by default that adapter's kind of features.
+    """The experiment with the file of the adapter that it starts from, and by default that adapter's settings.
 
-    These are its prompts, its fit and its inner blocks.
+    These are its prompts, its fit, its inner blocks and the parameters of its model.
     Raises ConfigError.
     """
     if experiment.start_from is None:
@@ -154,6 +155,7 @@ def _with_start(experiment: Experiment, folder: Path) -> Experiment:
         facts = starting_model.read(file).facts
         model = _with_fit_of(facts, with_default(model, "prompts", facts.prompts))
         model = with_default(model, "inner_blocks", facts.inner_blocks)
+        experiment = experiment.model_copy(update={"method": inheriting(experiment.method, facts.method)})
     return experiment.model_copy(update={"start_from": str(file), "model": model})
 
 

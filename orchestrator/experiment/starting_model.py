@@ -14,14 +14,14 @@ import torch
 
 from quorate.compute.tensors import Tensors
 from quorate.infra.disk.file_status import is_file
-from quorate.infra.plugins import load, plugin_class
+from quorate.infra.plugins import load
 from quorate.learning.inference.adapter_file import Adapter, by_group, of_group
 from quorate.learning.linear.folds import left_out_name, next_fold
 from quorate.learning.linear.model_tensors import ModelTensors, needs_statistics
 from quorate.learning.method import INNER, Method, State
 from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.model_lookup import Wanted, find_model
-from quorate.schemas.errors import ConfigError, PluginError
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.names import reading, unknown_names
@@ -127,7 +127,7 @@ def with_model(
     """
     if problem := _mismatch(adapter, agreed, method) or _uncertifiable(adapter, agreed.experiment):
         raise ConfigError(f"start_from: the model of run {adapter.facts.run} {problem}")
-    if _drops_inner_blocks(adapter, agreed.experiment, method):
+    if drops_inner_blocks(adapter, agreed.experiment, method):
         adapter = of_group(adapter, VISITORS)
     places = EarlierClasses.among(agreed.classes or (), adapter.facts.classes, renamed).places
     models = _models(state, adapter, agreed, method, places)
@@ -138,11 +138,11 @@ def with_model(
 
 
 def unchanged_models(state: State, adapter: Adapter, experiment: Experiment) -> dict[str, Tensors]:
-    """For each group the tensors that `with_model` takes over, still with the earlier classes."""
+    """For each group of version 0 the learned tensors of the earlier model, still with the earlier classes."""
 
     def learned(of: Adapter, group: str) -> Tensors:
         tensors = ModelTensors(_model_for(group, by_group(of))).learned()
-        return {name: tensor.clone() for name, tensor in tensors.items() if name in state.tensors[group]}
+        return {name: tensor.clone() for name, tensor in tensors.items()}
 
     models = {group: learned(adapter, group) for group in state.tensors}
     for prefix, without in _left_out(adapter, experiment):
@@ -230,13 +230,14 @@ def warnings(adapter: Adapter, seed: int, method: Method, prompts: Sequence[str]
         yield "start_from takes only the shared model, so personal ones start again (more rounds.versions keep them)"
 
 
-def _drops_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method) -> bool:
+def drops_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method) -> bool:
+    """Whether the earlier model takes inner blocks, and version 0 does not."""
     return adapter.facts.inner_blocks and not (method.traits.inner_blocks and experiment.model.inner_blocks)
 
 
-def _lost_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method) -> Iterator[str]:
+def lost_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method) -> Iterator[str]:
     """A warning if version 0 is only the earlier run's head for visitors."""
-    if _drops_inner_blocks(adapter, experiment, method):
+    if drops_inner_blocks(adapter, experiment, method):
         yield (
             f"run {adapter.facts.run} used inner blocks and this run does not, so it starts from the head for "
             f"visitors, which may be weaker (keep model.inner_blocks and method {adapter.facts.method.name})"
@@ -253,7 +254,7 @@ def lost_gate(state: State, adapter: Adapter, method: Method) -> Iterator[str]:
         )
 
 
-def _lost_folds(adapter: Adapter, experiment: Experiment) -> Iterator[str]:
+def lost_folds(adapter: Adapter, experiment: Experiment) -> Iterator[str]:
     """A warning if a run with a plain split follows a cross-validated one."""
     is_fair = _has_folds(adapter, experiment) or experiment.evaluate.all_images
     if ModelTensors(adapter.tensors).has_folds and not is_fair:
@@ -261,32 +262,6 @@ def _lost_folds(adapter: Adapter, experiment: Experiment) -> Iterator[str]:
             f"run {adapter.facts.run} has learned from all its folds, so a fair test of this run needs new images "
             "(with its method and use_all_labels, the earlier ones can be tested again)"
         )
-
-
-def _why_another_model(state: State, adapter: Adapter, experiment: Experiment, method: Method) -> str:
-    """Why `state`, which is version 0, may not be the model that the earlier run has reported; empty if it is."""
-    facts, prompts = adapter.facts, experiment.model.prompts
-    earlier: type[Method] = type(method)
-    if facts.method.name != experiment.method.name:
-        try:  # a name in a file must not import code
-            earlier = plugin_class("quorate.learning.methods", facts.method.name, allowed=())
-        except PluginError:
-            return f"run {facts.run} had a method from outside, which may have scored personal models"
-    has_groups = len(by_group(adapter)) > 1
-    reasons = {
-        f"run {facts.run} scored personal models, and version 0 lacks them": earlier.personal is not Method.personal,
-        "this method makes personal models of version 0": type(method).personal is not Method.personal,
-        f"version 0 lacks the inner blocks of run {facts.run}": _drops_inner_blocks(adapter, experiment, method),
-        f"version 0 lacks the variants of run {facts.run}": has_groups and not _keeps_groups(state, adapter),
-        f"run {facts.run} had other prompts": prompts and tuple(prompts) != facts.prompts,
-    }
-    return next((reason for reason, is_true in reasons.items() if is_true), "")
-
-
-def _keeps_groups(state: State, adapter: Adapter) -> bool:
-    """Whether each client of the earlier run begins in the group that it had."""
-    earlier = adapter.facts.groups
-    return bool(earlier) and all(state.assignment.get(client) == group for client, group in earlier.items())
 
 
 def _mismatch(adapter: Adapter, agreed: Setting, method: Method) -> str:

@@ -37,7 +37,7 @@ def topics(report: Report) -> list[Topic]:
 
 
 def earlier(report: Report) -> Change | None:
-    """With `start_from`: the result against version 0, in the run's measure. Only the accuracy has classes."""
+    """With `start_from`: the result against that model, in the run's measure. Only the accuracy has classes."""
     if report.ranking is None:
         return report.change
     return Change(**dict(report.ranking.earlier)) if report.ranking.earlier else None

@@ -9,6 +9,7 @@ from quorate.data.splitting.run_split import Splitter
 from quorate.orchestrator.experiment import _earlier_classes, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.renamed_classes import Holding, Renames
+from quorate.orchestrator.experiment.start_differences import Differences
 from quorate.schemas.scores.class_changes import EarlierClasses
 from quorate.schemas.splits import EarlierRun
 
@@ -23,11 +24,14 @@ def after_earlier_run(
     before = earlier.split or splitter.as_in(earlier).guess(images)
     record, changes = splitter.decide(images, [before])
     findings.warnings += starting_model.split_warnings(changes)
-    owners, known = splitter.owners(images, record), starting_model.read(str(experiment.start_from)).facts.classes
+    adapter = starting_model.read(str(experiment.start_from))
+    owners, known = splitter.owners(images, record), adapter.facts.classes
     changes = changes and with_relabelled(changes, images, before, known)
     renames = Renames(experiment, known, [Holding(owners.classes, changes)])
     classes = starting_model.classes_of(experiment, owners.classes, renames.clear)
-    for sentence in EarlierClasses.among(classes, known, renames.clear).changes(classes).sentences():
+    class_changes = EarlierClasses.among(classes, known, renames.clear).changes(classes)
+    for sentence in class_changes.sentences():
         findings.add_fact(sentence, is_main=True)
+    findings.warnings += Differences(adapter, experiment, plan.method).renamed_texts(class_changes)
     findings.warnings += _earlier_classes.warnings(earlier.run, renames, plan.method)
     return owners, classes

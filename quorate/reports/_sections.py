@@ -148,7 +148,7 @@ def _joining(report: Report, room: Room) -> Section:
 
 def _earlier(report: Report, room: Room) -> Section:
     sentences, details = list(_sentences.against_earlier(report)), list(_tables.change(report, room.rows))
-    note = "Version 0 is the model that this run started from. Both were scored on the same test images."
+    note = "This run started from the earlier model. Both were scored on the same test images."
     if report.change and report.change.added:
         note += " The rows of owners leave out the new classes, which the earlier model never names."
     return Section("earlier", "The earlier model", sentences, details=details, note=note if details else "")

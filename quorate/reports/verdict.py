@@ -10,6 +10,6 @@ __all__ = ["MOST_NAMED", "points", "verdicts"]
 
 
 def verdicts(report: Report) -> Iterator[str]:
-    """What is wrong with the model, then the answers to the three questions, and last the comparison with version 0."""
+    """What is wrong with the model, then the answers to the three questions, and last the change since `start_from`."""
     for section in sections(report):
         yield from section.sentences

@@ -27,7 +27,10 @@ EARLIER_RELEASE = "the workers were of an earlier release"
 SCORES_KEPT = "with this privacy, the sites keep their scores"
 OTHER_CLASSES = (
     "no owner has scored both models on a class that both know (that needs test images of such a class, and at a "
-    "site Quorate 0.21 and scores per class)"
+    "site scores per class and Quorate 0.21, or 0.25 if other settings have changed too)"
+)
+OTHER_SETTINGS = (
+    "no site has scored it (it has other settings, so a site needs Quorate 0.25 and a policy that allows its method)"
 )
 NO_TEST = "the owners that train have no test images"
 NO_TIME = "the owners had no time for it; raise rounds.deadline_s"
@@ -75,7 +78,7 @@ class Answers:
         )
 
     def earlier(self) -> Question | None:
-        """This version against version 0; None unless the run has started from another one."""
+        """This version against the earlier model; None unless the run has started from another one."""
         if not (self.experiment.get("start_from") and self.version):
             return None
         differs = self.evaluations.start_differs
@@ -133,6 +136,7 @@ class Answers:
         if asked == "earlier":
             reasons[NO_TEST] = self._has_no_test
             reasons[OTHER_CLASSES] = self.evaluations.class_changes.has_other_classes and self._reported("accuracy")
+            reasons[OTHER_SETTINGS] = self.evaluations.has_other_settings and experiment.get("sites")
         if asked == "equal_classes":
             reasons["evaluate.per_class is false"] = not self.spec.get("per_class", True)
             reasons["the sites' policies withhold scores per class"] = self._reported("balanced_withheld")
@@ -174,7 +178,7 @@ class Answers:
 
     @cached_property
     def _classes(self) -> dict[int, list[Paired]]:
-        """Version 0 and this one on the images of each class, as each task has reported them."""
+        """The earlier model and this one on the images of each class, as each task has reported them."""
         classes = defaultdict[int, list[Paired]](list)
         for _, changes in sorted(self._reported("class_changes").items()):
             for number, pair in changes.items():

@@ -58,7 +58,8 @@ class Evaluations:
     facts: all that was reported, by version and owner. spec: the keys of `evaluate` in the `experiment`.
     keeps_scores: the run is on sites, and its privacy keeps all scores there.
     sites: all that were asked to take part; none in a site's own copy, which knows nothing of the others.
-    start_differs: why version 0 is not the model that the run of `start_from` has reported; empty if it is.
+    start_differs: why the run cannot be compared with the model of `start_from`; empty if it can.
+    has_other_settings: that model needs its own settings, so older workers cannot score it.
     earlier_thresholds: those of that model, by label. class_changes: what has become of its classes.
     tests: as in the event `described`.
     """
@@ -83,6 +84,7 @@ class Evaluations:
         self.sites: set[str] = set()
         self.keeps_scores = False
         self.start_differs = ""
+        self.has_other_settings = False
         self.earlier_thresholds: dict[str, float] = {}
         self.tests: dict[str, SiteTest] = {}
         self.class_changes = ClassChanges()
@@ -102,6 +104,7 @@ class Evaluations:
             self.sites.update(facts.get("sites", ()))
         if event.event == "continued":
             self.start_differs = facts.get("differs", "")
+            self.has_other_settings = facts.get("other_settings", False)
             self.class_changes = ClassChanges.model_validate(facts.get("class_changes", {}))
             self.earlier_thresholds = {reading(name): p for name, p in facts.get("thresholds", {}).items()}
         if event.event in ("described", "joined"):

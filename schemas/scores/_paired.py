@@ -19,7 +19,7 @@ Asked = Literal[
     "own_images", "equal_classes", "other_owners", "personal", "earlier",
     "auc_own_images", "auc_other_owners", "auc_personal", "auc_earlier",
 ]  # fmt: skip
-"""What an owner can be asked: the three questions, the gain of its personal model, and the gain over version 0."""
+"""What an owner can be asked: the three questions, the gain of its personal model, and the gain since `start_from`."""
 
 BY_AUC: dict[Asked, Asked] = {
     "own_images": "auc_own_images",
@@ -42,7 +42,7 @@ WIDEST = 2.0
 class Paired(Frozen):
     """The accuracies of two models on the test images of one owner. The weights of these images add up to 1.
 
-    before: of a model without the federation, or of version 0. after: of the model that the run has made.
+    before: of a model without the federation, or of the earlier one. after: of the model that the run has made.
     variance: of their difference: the sum over units of the squared, weighted difference.
     cubes: the sum of the cubed weights of the units. models: how many `before` is the mean of, if they are others'.
     """
@@ -58,7 +58,7 @@ class Paired(Frozen):
 class Difference(Frozen):
     """The accuracies or mean AUCs of two models on the same images, and how sure their difference is."""
 
-    before: Share = Field(description="alone, or in `change` version 0, 0 to 1")
+    before: Share = Field(description="alone, or in `change` the earlier model, 0 to 1")
     after: Share = Field(description="the model that the run has made, 0 to 1")
     gain: float = Field(description="after minus before, -1 to 1")
     margin: float | None = Field(

@@ -6,16 +6,30 @@ from typing import Self
 
 from pydantic import Field, NonNegativeInt
 
-from quorate.schemas.base import Frozen, Shown
+from quorate.schemas.base import Choice, Frozen, Shown
 from quorate.schemas.names import reading
 
 MOST_NAMED = 5
 
-EARLIER_MODEL = "earlier_model"
-"""An input of an evaluation. It takes the place of version 0 if the classes have changed, and older workers pass it by.
+AS_TRAINED = "earlier_as_trained"
+"""An input of an evaluation: the learned tensors of the earlier model. Workers before release 0.25 pass it by.
 
-It holds the learned tensors of the earlier model, and EarlierClasses as the metadata of this name.
+Its metadata have EarlierFacts under this name, and EarlierClasses under EARLIER_MODEL.
 """
+
+EARLIER_MODEL = "earlier_model"
+"""The same input for workers that build it with the run's method. It replaces version 0 if the classes have changed."""
+
+
+class EarlierFacts(Frozen):
+    """Those of an adapter file's facts that a worker needs to build its model."""
+
+    method: Choice
+    prompts: tuple[str, ...] = Field(min_length=1)
+    seed: NonNegativeInt
+    group: str
+    inner_blocks: bool = False
+    zero_shot_share: float = Field(default=0.0, ge=0, le=1)
 
 
 class ClassChanges(Frozen):

@@ -34,4 +34,4 @@ class Ranking(Frozen):
     own_images: Question = Field(description="joint against alone on the owner's images")
     other_owners: Question = Field(description="joint against the own models of the other owners")
     personal: Question | None = Field(None, description="with `evaluate.personal`: personal against alone")
-    earlier: Question | None = Field(None, description="with `start_from`: against version 0")
+    earlier: Question | None = Field(None, description="against the model of `start_from`")

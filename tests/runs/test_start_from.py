@@ -19,6 +19,7 @@ from quorate.infra.plugins import load, names
 from quorate.learning.inference.adapter_file import Adapter, flatten_groups
 from quorate.learning.method import SOLVER, Method, State
 from quorate.orchestrator.experiment import preflight, starting_model
+from quorate.orchestrator.experiment.start_differences import Differences
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.run_folder import SPLIT, read_split
 from quorate.schemas.adapter import AdapterFacts
@@ -200,9 +201,9 @@ def test_a_run_knows_when_version_0_is_not_the_reported_model(
         "sha256": fingerprint(tensors),
     }  # fmt: skip
     adapter = Adapter(AdapterFacts.model_validate(facts | changes), tensors)
-    found = starting_model._why_another_model(State({}, assignment=assignment), adapter, experiment, method)
+    found = Differences(adapter, experiment, method).why_not_compared(assignment)
     assert reason in found and bool(found) == bool(reason)
-    assert any(starting_model._lost_inner_blocks(adapter, experiment, method)) == ("inner_blocks" in changes)
+    assert any(starting_model.lost_inner_blocks(adapter, experiment, method)) == ("inner_blocks" in changes)
 
 
 @pytest.mark.parametrize("name", sorted(set(names("quorate.learning.methods")) - {"local_only", "zero_shot"}))

@@ -383,7 +383,7 @@ class ClientTask:
     @cached_property
     def _earlier(self) -> Scorer | None:
         """The model that the run has started from, if the run may end here."""
-        return earlier_scorer(self.task, self.setting, self.method, self.blobs) if self._may_be_last else None
+        return earlier_scorer(self.task, self.setting, self.method, self.resources) if self._may_be_last else None
 
     def _read_private(self, slot: ClientSlot) -> tuple[Tensors, dict[str, float]]:
         """A client's private state, and a metric if it is lost: the client then starts again without it."""
