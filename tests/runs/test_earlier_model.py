@@ -7,6 +7,7 @@ import pytest
 import torch
 
 import quorate
+from quorate.learning.inference.adapter_file import of_group, read_adapter, serialise
 from quorate.orchestrator.engine.continuation import Continuation
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.scores.class_changes import AS_TRAINED, EarlierFacts
@@ -152,6 +153,16 @@ def test_check_says_beforehand_that_personal_models_are_not_compared():
     run("first", method("perada", distilled=0))
     (said,) = on_version_0(quorate.check(asked(**BRIEF, method="fedavg", start_from="first")).warnings)
     assert "will not be compared" in said and "personal models" in said
+
+
+@pytest.mark.slow
+def test_a_model_for_visitors_keeps_its_share_of_zero_shot(scored):
+    first = run("first", method("logistic"), model={"backbone": TOY, "zero_shot_for_visitors": 0.5})
+    mixed = of_group(read_adapter(first.adapter_file), "visitors")
+    Path("mixed.safetensors").write_bytes(serialise(mixed.facts, mixed.tensors))
+    second = run("second", method("logistic"), start_from="mixed.safetensors")
+    assert_as_predicted(scored, quorate.load("first", group="visitors", plugins=[TOY]))
+    assert "mixed with zero-shot" in on_version_0(second.details.warnings)[0]
 
 
 def at_sites(root, after, **keys_of_north):

@@ -280,6 +280,7 @@ def test_masks_cover_the_moments_of_a_narrow_gate(gate):
 def test_a_run_that_starts_from_a_narrow_gate_tests_its_folds_again(gate):
     again = gate_run(versions=1, start_from=str(gate.folder))
     assert again.history[0]["accuracy"] == pytest.approx(gate.accuracy) and again.accuracy > 0.9
+    assert again.details.change.mean.before == pytest.approx(gate.accuracy)
     assert not any("left_out" in name for name in read_adapter(again.adapter_file).tensors)
 
 

@@ -111,6 +111,7 @@ def test_a_run_starts_only_from_one_with_the_same_objective(results, table):
     start = {"start_from": results["captions", "fedclip"].name}
     later = quorate.run(scenes_experiment(table, "captions", "fedclip", 1) | start)
     assert later.history[0]["accuracy"] == results["captions", "fedclip"].accuracy
+    assert later.details.change.mean.before == pytest.approx(results["captions", "fedclip"].accuracy)
     with pytest.raises(ConfigError, match="has the objective captions"):
         quorate.run(scenes_experiment(table, "multi_label", "fedclip") | start)
 
