@@ -110,7 +110,7 @@ def details(report: Report, most: int, *, with_commonest: bool = False) -> Itera
 
 def change(report: Report, most: int) -> Iterator[Rows]:
     """With `start_from`: the earlier model and the result, for the owners and for the classes."""
-    found, versions = earlier(report), ("earlier", f"version {report.version}")
+    found, versions = earlier(report), ("earlier model", f"version {report.version}")
     yield from _of_question(found, f"{measure_of(report)} in %", ("owner", *versions), most)
     if found and found.classes:
         untested = [(name, *_cells(None)) for name in found.untested[:most]]
