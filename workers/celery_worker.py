@@ -137,6 +137,9 @@ class Process:
         if others:
             self.gpus = tuple(others[i % len(others)] if gpu == failed else gpu for i, gpu in enumerate(self.gpus))
             log.warning(f"continuing without GPU {failed}", gpus=sorted(set(others)))
+        elif self.processes == len(self.gpus) > 1:  # it has counted on the others, so it has not tried the CPU
+            self.gpus = self.gpus[:1]
+            return True
         else:
             log.error("stopping, because no process can work here", worker=self.node)
         return bool(others)

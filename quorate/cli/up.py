@@ -131,7 +131,8 @@ def up(
             raise ConfigError("with --workers 0 and no sites, nobody would work", hint="add --public or --site")
         federation = Federation.prepare(FOLDER, sites, options) if has_keys else None
         if workers is None:
-            workers = _default_workers(federation)
+            with Status(out, "looking for GPUs"):
+                workers = _default_workers(federation)
         if move_store and not _move_store(out, lock, stopped):
             return
         stack = Stack(FOLDER, lock)

@@ -1,7 +1,7 @@
 """The command line on a machine with simulated GPUs, which these variables describe.
 
-CARDS: their numbers, with commas. BROKEN: the one that fails its test. HANG: while this file exists, a card hangs as
-soon as it trains. PATIENCE: seconds for which it may do so.
+CARDS: their numbers, with commas. BROKEN: the one that fails its test, or `cudnn` for all.
+HANG: while this file exists, a card hangs as soon as it trains. PATIENCE: seconds for which it may do so.
 """
 
 import ctypes
@@ -44,6 +44,8 @@ def compute_or_hang(gpu: SimulatedGpu, *call: Any, **named: Any) -> Any:
 def tested() -> tuple[torch.device, device.DeviceProblem | None]:
     if os.environ.get("CUDA_VISIBLE_DEVICES", "") == os.environ.get("BROKEN"):
         return device.CPU, device.DeviceProblem("it fails a test")
+    if os.environ.get("BROKEN") == "cudnn":
+        return device.CPU, device.DeviceProblem("it fails a convolution", broken=False)
     return torch.device("cuda"), None
 
 

@@ -64,3 +64,9 @@ def test_each_gpu_keeps_one_process_when_one_fails_its_test_and_another_hangs(st
     loop.leaves()
     assert ready() == ["1", "1"] and len(sessions()[cards.child.process.pid]) == 2
     ends_at_sigterm(cards)
+
+
+def test_a_worker_goes_on_with_the_cpu_if_a_library_fails_on_all_its_gpus(stage: Field) -> None:
+    cards = worker(stage, CARDS="0,1", BROKEN="cudnn")
+    stage.serves(cards)
+    assert cards.text.count("this process runs on the CPU") == 1
