@@ -8,6 +8,7 @@ import ctypes
 import json
 import os
 import re
+import threading
 import warnings
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
@@ -17,6 +18,9 @@ from functools import cache
 import torch
 from torch.nn.attention import SDPBackend, sdpa_kernel
 
+from quorate.compute import self_test
+from quorate.compute.gpu_errors import first_line, lacks_memory, may_lack_memory
+from quorate.infra import activity
 from quorate.infra.settings import forces_cpu
 
 CPU = torch.device("cpu")
@@ -27,10 +31,15 @@ DRIVERS = {"12": 525, "13": 580}
 OLDER = "`make install TORCH_BUILD=cuda12` (for an image, see docs/deploy.md)"
 """How to get the torch for drivers and cards that CUDA 13 does not support."""
 
+REPAIR = "remove other copies of CUDA and cuDNN from LD_LIBRARY_PATH, or install torch again"
+
+PROBE_S = 60.0
+"""How long the search for GPUs waits for a self-test. One card that hangs must not hide the others."""
+
 
 @dataclass(frozen=True)
 class DeviceProblem:
-    """Why a device is not used. broken: a restart or a repair may help. Otherwise torch does not support it."""
+    """Why a device is not used. broken: a restart or a repair may help. Otherwise the installed software fails."""
 
     why: str
     broken: bool = True
@@ -61,19 +70,22 @@ def tested() -> tuple[torch.device, DeviceProblem | None]:
 
 
 def test(device: torch.device) -> DeviceProblem | None:
-    """What is wrong with a device, found by a small matrix product. Running out of memory is not a defect."""
+    """What is wrong with a device or with its libraries. Running out of memory is not a defect."""
     factor = torch.arange(64 * 64).reshape(64, 64) % 7  # small integers, which are exact in every precision
     try:
         product = (factor.float().to(device) @ factor.float().to(device)).cpu()
     except RuntimeError as e:
-        return None if "out of memory" in str(e) else _explained(e)
-    correct = torch.equal(product.long(), factor @ factor)
-    return None if correct else DeviceProblem("it fails a test: a product is wrong")
+        return None if lacks_memory(e) else _explained(e)
+    if not torch.equal(product.long(), factor @ factor):
+        return DeviceProblem("it fails a test: a product is wrong")
+    failure = self_test.first_failure(device, has_bf16=has_fast_bf16(device))
+    return DeviceProblem(f"{failure}; {REPAIR}", broken=False) if failure else None
 
 
 def retest() -> DeviceProblem | None:
     """What is now wrong with the GPU that this process uses; None if it is fine, or if none is used."""
-    return test(torch.device("cuda")) if torch.cuda.is_initialized() else None  # type: ignore[no-untyped-call]
+    is_used = torch.cuda.is_initialized() and tested()[0].type == "cuda"  # type: ignore[no-untyped-call]
+    return test(torch.device("cuda")) if is_used else None
 
 
 def name(device: torch.device) -> str:
@@ -89,10 +101,13 @@ def memory(device: torch.device) -> int:
 def within_memory(module: Callable[[torch.Tensor], torch.Tensor], x: torch.Tensor) -> torch.Tensor:
     """`module(x)`, in smaller batches if a GPU lacks the memory. Raises OutOfMemoryError if one row is too much."""
     try:
-        return module(x)
-    except torch.OutOfMemoryError:
-        if len(x) < 2:
+        found = module(x)
+    except RuntimeError as e:
+        if len(x) < 2 or not may_lack_memory(e):
             raise
+    else:
+        activity.advance()
+        return found
     return torch.cat([within_memory(module, half) for half in x.chunk(2)])  # here the failed attempt is freed
 
 
@@ -163,7 +178,7 @@ def _without_cuda(message: str) -> str:
 
 
 def _explained(error: RuntimeError) -> DeviceProblem:
-    message = str(error).partition("\n")[0]
+    message = first_line(error)
     if "no kernel image" not in message:
         return DeviceProblem(f"it fails a test: {message}")
     major, minor = torch.cuda.get_device_capability()
@@ -183,5 +198,16 @@ def _cure_if_too_old() -> str:
     return f"; try {OLDER}" if _cuda_release() == "13" else ""
 
 
+def _print_gpus() -> None:
+    """A cuDNN that lacks a part aborts its process. If it ends this one, the worker says why, and uses the CPU."""
+    count, why = cuda_gpus()
+    if count and not why:
+        probe = threading.Thread(target=tested, daemon=True)
+        probe.start()
+        probe.join(PROBE_S)
+    print(json.dumps((count, why)), flush=True)
+    os._exit(0)  # a normal exit would wait for a card that hangs
+
+
 if __name__ == "__main__":
-    print(json.dumps(cuda_gpus()))
+    _print_gpus()

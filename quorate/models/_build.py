@@ -16,6 +16,7 @@ import torch
 from torch import nn
 from torch.overrides import TorchFunctionMode
 
+from quorate.compute.gpu_errors import is_gpu_error
 from quorate.compute.tensors import Tensors
 from quorate.models._reproducible import BATCH
 from quorate.models._text_config import text_config
@@ -118,6 +119,9 @@ def build(checkpoint: Checkpoint, device: torch.device) -> nn.Module:
     except ConfigError:
         raise
     except Exception as e:  # open_clip and its libraries raise all kinds of errors
+        if is_gpu_error(e):
+            hint = "QUORATE_DEVICE=cpu works without the GPU"
+            raise ConfigError(f"cannot load the backbone onto the GPU: {one_line(e)}", hint=hint) from e
         raise ConfigError(f"open_clip cannot build {checkpoint.name}: {one_line(e)}") from e
     if is_filled_whole:
         _fill(model, read(checkpoint.weights, of_transformers=checkpoint.of_transformers), checkpoint)

@@ -21,7 +21,7 @@ from quorate.models._base import Backbone
 from quorate.models._build import SHAPES_ONLY, Checkpoint, Precision, build, library
 from quorate.models._module_copies import replaced
 from quorate.models._packed import packed, with_fewer_copies
-from quorate.models._reproducible import BATCH, batch_size, deterministic, encode
+from quorate.models._reproducible import BATCH, Room, batch_size, deterministic, encode
 from quorate.models._tower_shape import NOT_INSPECTED, needs_inspection
 from quorate.models._unavailable import WeightsUnavailable
 from quorate.models._weights import inspect, one_line
@@ -37,7 +37,7 @@ MAX_SPECIAL_TOKENS = 3
 
 TOKENIZER_HINT = "use a folder with the weights, open_clip_config.json and the tokenizer: model.backbone.params.weights"
 
-OF_THIS_MACHINE = ("_uses_autocast", "_uses_int8", "_image_encoder")
+OF_THIS_MACHINE = ("_uses_autocast", "_uses_int8", "_image_encoder", "_image_room", "_text_room")
 
 DTYPES: dict[Precision, torch.dtype] = {"fp32": torch.float32, "bf16": torch.bfloat16, "fp16": torch.float16}
 
@@ -107,7 +107,7 @@ class Clip(Backbone):
     @property
     def image_batch(self) -> int:
         """How many images it encodes together."""
-        return batch_size(self.device, self._cpu_image_batch)
+        return self._image_room.rows or batch_size(self.device, self._cpu_image_batch)
 
     @cached_property
     def scale(self) -> float:
@@ -144,7 +144,7 @@ class Clip(Backbone):
 
         size = self._cpu_image_batch
         up_to = size if self._allows_any_batch("vision_cfg") else 0
-        return encode(tower, batch, self.device, dim, size, up_to=up_to)
+        return encode(tower, batch, self.device, dim, size, up_to=up_to, room=self._image_room)
 
     def encode_texts(self, texts: Sequence[str]) -> torch.Tensor:
         """Features of N texts: float32 (N, D) on CPU, raw, not normalised. Longer texts than the context are cut."""
@@ -152,7 +152,8 @@ class Clip(Backbone):
             return torch.zeros(0, self.dim)
         tower, tokens = self._text_encoder.encode_text, self._tokenizer(list(texts))
         up_to = BATCH if self._allows_any_batch("text_cfg") else 0
-        return encode(tower, tokens, self.device, self.dim, self.checkpoint.cpu_batch, up_to=up_to)
+        size = self.checkpoint.cpu_batch
+        return encode(tower, tokens, self.device, self.dim, size, up_to=up_to, room=self._text_room)
 
     def overlong(self, texts: Sequence[str]) -> list[str]:
         """The texts that are too long for the text tower to read to the end. Builds no model. Raises ConfigError."""
@@ -190,6 +191,18 @@ class Clip(Backbone):
         if trouble:
             log.error("the GPU is not used", reason=trouble.why)
         return device
+
+    def stay_on_cpu(self) -> None:
+        """Keep the towers off the GPU. Call it before their first use."""
+        self._device = devices.CPU
+
+    @cached_property
+    def _image_room(self) -> Room:
+        return Room()
+
+    @cached_property
+    def _text_room(self) -> Room:
+        return Room()
 
     @cached_property
     def _model(self) -> Any:

@@ -3,13 +3,17 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
+from dataclasses import dataclass
 from functools import partial
 from threading import Lock
 
+import structlog
 import torch
 
+from quorate.compute.gpu_errors import may_lack_memory
 from quorate.compute.lasting_threads import run_all
 from quorate.compute.standard_settings import exact_arithmetic
+from quorate.infra import activity
 from quorate.models._any_batch import AnyBatch
 
 _THREAD_SETTING = Lock()
@@ -26,6 +30,19 @@ and two batches of ViT-L/14 at 336 pixels fit into 8 GB."""
 _ONE_BY_ONE = ContextVar("one by one", default=False)
 
 Rows = list[torch.Tensor]
+
+log = structlog.get_logger()
+
+
+@dataclass
+class Room:
+    """The rows that a GPU has memory for in one tower, one batch at a time; 0 as long as it has never run out.
+
+    The tower keeps this size, so the bits of a row again do not depend on the others. A smaller batch rounds
+    differently, as another machine does. Both share the cache, in which the first feature of an image stays.
+    """
+
+    rows: int = 0
 
 
 @contextmanager
@@ -47,42 +64,51 @@ def batch_size(device: torch.device, cpu_batch: int) -> int:
 
 
 def encode(
-    tower: Callable[[torch.Tensor], torch.Tensor],
-    batch: torch.Tensor,
-    device: torch.device,
-    dim: int,
-    cpu_batch: int = BATCH,
-    *,
-    up_to: int = 0,
-) -> torch.Tensor:
+    tower: Callable[[torch.Tensor], torch.Tensor], batch: torch.Tensor, device: torch.device, dim: int,
+    cpu_batch: int = BATCH, *, up_to: int = 0, room: Room | None = None,
+) -> torch.Tensor:  # fmt: skip
     """The output of a tower for N rows, float32 (N, dim) on CPU. The rows are computed in batches of a fixed size.
 
     Each batch runs on one thread, because dividing it among threads would change its bits. The process's torch threads
     compute different batches instead. up_to: for a tower that allows AnyBatch, the most rows in a batch.
+    room: remembers for later calls that a GPU had to halve the size. Raises the GPU's error if one row is too much.
     """
-    size = 1 if _ONE_BY_ONE.get() and device.type != "cpu" else batch_size(device, cpu_batch)
+    if not len(batch):
+        return torch.zeros(0, dim)
+    is_gpu = device.type != "cpu"
+    room = Room(1) if is_gpu and _ONE_BY_ONE.get() else room or Room()
 
-    def run(rows: torch.Tensor) -> torch.Tensor:
+    def run(rows: torch.Tensor, size: int) -> torch.Tensor:
         rows = rows if up_to else _padded(rows, size)
         with torch.no_grad(), AnyBatch(len(rows), size) if len(rows) != size else nullcontext():
-            return tower(_on(device, rows)).float().cpu()
+            found = tower(_on(device, rows)).float().cpu()
+        activity.advance()  # the copy to the CPU has waited for the GPU
+        return found
+
+    def attempt(size: int, parallel: int) -> Rows:
+        length = up_to if up_to and parallel == 1 else size  # two threads must not be in an AnyBatch at the same time
+        jobs = [partial(run, rows, size) for rows in torch.split(batch, length)]
+        return _run_all(jobs, parallel, is_last_try=parallel == 1 and (size == 1 or not is_gpu))
 
     with deterministic() as threads:
-        parallel = PARALLEL.get(device.type, threads)
-        length = up_to if up_to and parallel == 1 else size  # two threads must not be in an AnyBatch at the same time
-        batches = list(torch.split(batch, length)) if len(batch) else []
-        found = _run_all(run, batches, parallel) or _run_all(run, batches, 1)
-    return torch.cat(found)[: len(batch)] if found else torch.zeros(0, dim)
+        first = (room.rows, 1) if room.rows else (batch_size(device, cpu_batch), PARALLEL.get(device.type, threads))
+        size, parallel = first
+        while not (found := attempt(size, parallel)):
+            size, parallel = size if parallel > 1 else size // 2, 1
+        if is_gpu and (size, parallel) != first:
+            room.rows = size
+            log.warning("the GPU is short of memory, so it encodes fewer at a time", batch=size)
+    return torch.cat(found)[: len(batch)]
 
 
-def _run_all(run: Callable[[torch.Tensor], torch.Tensor], batches: Rows, parallel: int) -> Rows:
-    """The results of all batches; none if the device's memory is too small for so many in parallel. Raises for one."""
+def _run_all(jobs: list[partial[torch.Tensor]], parallel: int, *, is_last_try: bool) -> Rows:
+    """The results of all batches; none if the device may lack the memory, and another try follows."""
     try:
-        return run_all([partial(run, rows) for rows in batches], "tower", parallel)
-    except torch.OutOfMemoryError:
-        if parallel == 1:
+        return run_all(jobs, "tower", parallel)
+    except RuntimeError as e:
+        if is_last_try or not may_lack_memory(e):
             raise
-    torch.cuda.empty_cache()
+    torch.cuda.empty_cache()  # only here has the error let go of its tensors
     return []
 
 

@@ -7,6 +7,7 @@ bf16 and the real use of memory need a card (tests/unit/test_on_a_gpu.py).
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import cache
 from types import SimpleNamespace
 from typing import Any
 
@@ -17,17 +18,37 @@ from torch.overrides import TorchFunctionMode
 from quorate.compute import device
 
 CUDA = torch.device("cuda", 0)
+SELF_TEST = device.tested.__wrapped__
 ACROSS_DEVICES = {"copy_", "__set__", "_has_compatible_shallow_copy_type", "_parse_to", "__deepcopy__"}
 UNORDERED = {"index_add", "index_reduce", "scatter_add", "scatter_reduce", "put", "cumsum", "histc", "bincount"}
 """On CUDA these add floats in any order (see `torch.use_deterministic_algorithms`)."""
 UNORDERED_GRADIENT = {"index_select", "repeat_interleave", "interpolate", "adaptive_avg_pool2d", "grid_sample"}
 
+Defect = Callable[[str, Any], Any]
+"""Gets the name and the result of each call on the GPU. It raises, or returns the result that the GPU gives."""
+
+
+def healthy(_: str, result: Any) -> Any:
+    return result
+
+
+def failing(call: str, error: Exception, *, above: int = 0) -> Defect:
+    """This call raises, if its result has more rows than `above`."""
+
+    def defect(name: str, result: Any) -> Any:
+        if name == call and len(result) > above:
+            raise type(error)(*error.args)
+        return result
+
+    return defect
+
 
 class SimulatedGpu(TorchFunctionMode):
     """refused: all errors so far, because the code under test may catch them."""
 
-    def __init__(self) -> None:
+    def __init__(self, defect: Defect = healthy) -> None:
         super().__init__()
+        self.defect = defect
         self.refused: list[str] = []
 
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
@@ -50,20 +71,23 @@ class SimulatedGpu(TorchFunctionMode):
             self.refused.append(f"{name}: {why}")
             raise RuntimeError(self.refused[-1])
         found = func(*args, **kwargs)
-        return _marked(found) if there else found
+        return _marked(self.defect(name, found)) if there else found
 
 
 @contextmanager
-def simulated_gpu() -> Iterator[SimulatedGpu]:
+def simulated_gpu(defect: Defect = healthy) -> Iterator[SimulatedGpu]:
     """In the block this process has a GPU without bf16."""
-    gpu, submit = SimulatedGpu(), ThreadPoolExecutor.submit
+    gpu, submit = SimulatedGpu(defect), ThreadPoolExecutor.submit
 
     def with_gpu(work: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         with gpu:  # a mode of torch holds for one thread only
             return work(*args, **kwargs)
 
     with pytest.MonkeyPatch.context() as patch, gpu:
-        patch.setattr(device, "tested", lambda: (torch.device("cuda"), None))
+        patch.setattr(device, "best", lambda: torch.device("cuda"))
+        patch.setattr(device, "forces_cpu", lambda: False)
+        patch.setattr(device, "tested", cache(SELF_TEST))
+        patch.setattr(torch.cuda, "mem_get_info", lambda _: (2**33, 2**33))
         for name in ("synchronize", "reset_peak_memory_stats", "max_memory_allocated"):
             patch.setattr(torch.cuda, name, lambda _: 0)
         patch.setattr(torch.cuda, "get_device_name", lambda _: "simulated")
@@ -125,7 +149,7 @@ def _storage(t: torch.Tensor) -> Any:
     with torch._C.DisableTorchFunction():
         while torch._C._functorch.is_batchedtensor(t):
             t = torch._C._functorch.get_unwrapped(t)
-        return t.untyped_storage()
+        return t if t.is_mkldnn else t.untyped_storage()  # packed weights of the CPU have no storage
 
 
 def _is_there(t: torch.Tensor) -> bool:

@@ -12,11 +12,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal
 
-import torch
 from pydantic import ValidationError
 
 from quorate import __version__
 from quorate.compute import device
+from quorate.compute.gpu_errors import first_line, is_gpu_error
 from quorate.infra import memory
 from quorate.models._unavailable import WeightsUnavailable
 from quorate.schemas.errors import (
@@ -36,13 +36,7 @@ from quorate.schemas.errors import (
 from quorate.schemas.messages import DISK_FULL, QUOTA_USED, Task, TaskFailure, TaskReference, overdue
 from quorate.workers.execution.site import Site
 
-_GPU_ERROR = re.compile(
-    r"\b(CUDA|cuDNN|CUDNN|cuBLAS|CUBLAS|cuFFT|CUFFT|cusolver|cusparse|HIP|hipBLAS|rocBLAS|MIOpen|MPS)\b.{0,40}?"
-    r"\b(?i:error|failed|failure|out of memory)\b|\b(cuda|hip)Error[A-Z]|\bmiopenStatus[A-Z]|\b[A-Z]+_STATUS_[A-Z]"
-)
-"""Messages of GPU libraries when the GPU fails. "Tensors on cuda:0 and cpu" is a mistake in a program instead."""
-
-_GPU_ERRORS = (torch.OutOfMemoryError, getattr(torch, "AcceleratorError", torch.OutOfMemoryError))  # new in torch 2.8
+GPU_CURE = "run `quorate check --gpu` there, or set QUORATE_DEVICE=cpu"
 
 _MACHINE_ERRORS = {
     errno.ENOSPC: DISK_FULL,
@@ -104,8 +98,13 @@ def machine_fault(error: Exception) -> WorkerFault | None:
     reason = next(filter(None, map(_machine_problem, _causes(error))), "")
     if not reason and (problem := device.retest()):
         reason = problem.why
-    hint = memory.CURE if reason == memory.OUT_OF_MEMORY else ""
+    hint = memory.CURE if reason == memory.OUT_OF_MEMORY else GPU_CURE if gpu_failure(error) else ""
     return WorkerFault(f"the machine {socket.gethostname()} failed: {reason}", hint=hint) if reason else None
+
+
+def gpu_failure(error: BaseException) -> str:
+    """The message of the GPU's error that led to this one; empty if there is none."""
+    return next(map(first_line, filter(is_gpu_error, _causes(error))), "")
 
 
 def version_mismatch(error: BaseException, sender: str | None) -> ConfigError | None:
@@ -137,11 +136,9 @@ def _machine_problem(error: BaseException) -> str:
     """What is wrong with this machine according to an error; empty if the error is about something else."""
     if memory.is_out_of_memory(error):
         return memory.OUT_OF_MEMORY
-    if isinstance(error, OSError):
-        return _MACHINE_ERRORS.get(error.errno or 0, "")
-    message = str(error).partition("\n")[0]
-    is_gpu = isinstance(error, _GPU_ERRORS) or (isinstance(error, RuntimeError) and _GPU_ERROR.search(message))
-    return message if is_gpu else ""
+    if isinstance(error, OSError) and error.errno in _MACHINE_ERRORS:
+        return _MACHINE_ERRORS[error.errno]
+    return first_line(error) if is_gpu_error(error) else ""
 
 
 def _may_leave_site(error: Exception, message: str) -> bool:

@@ -1,0 +1,156 @@
+"""A GPU with broken libraries or little memory stops no run."""
+
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+import torch
+from structlog.testing import capture_logs
+
+import quorate
+from quorate.compute import device, self_test
+from quorate.data.encoding.features import Features
+from quorate.infra import activity
+from quorate.infra.plugins import load
+from quorate.models._reproducible import Room, encode
+from quorate.schemas.base import Choice
+from quorate.workers.execution.failures import failure_code, public_message
+from tests.support.simulated_gpu import CUDA, failing, simulated_gpu
+from tests.support.toys import paint
+
+NO_ENGINE = RuntimeError("GET was unable to find an engine to execute this computation")
+FULL = torch.OutOfMemoryError("CUDA out of memory. Tried to allocate 1.05 GiB.")
+
+
+@pytest.fixture
+def asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+    data = {"name": "folder", "params": {"root": str(paint(tmp_path / "images"))}, "partition": "by_domain"}
+    rounds = {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2}
+    return {"name": "card", "data": data, "model": "tiny", "method": "logistic", "rounds": rounds}
+
+
+@pytest.mark.parametrize("call", ["conv2d", "scaled_dot_product_attention", "linear", "grad", "cholesky_solve"])
+def test_a_broken_library_leaves_the_cpu_with_cause_and_cure(call: str) -> None:
+    with simulated_gpu(failing(call, NO_ENGINE)):
+        used, problem = device.tested()
+    assert used == device.CPU and not problem.broken  # a worker would stop beside a broken card
+    assert str(NO_ENGINE) in problem.why and "LD_LIBRARY_PATH" in problem.why
+
+
+@pytest.mark.parametrize("factor", [0.0, torch.nan])
+def test_the_self_test_finds_wrong_numbers(factor: float) -> None:
+    def defect(name: str, result: Any) -> Any:
+        return factor * result if name == "conv2d" and result.dtype == torch.bfloat16 else result
+
+    with simulated_gpu(defect):
+        assert self_test.first_failure(CUDA, has_bf16=True) == "a convolution in bf16 gives wrong numbers"
+
+
+def test_a_healthy_or_full_gpu_passes_the_self_test_inside_any_program() -> None:
+    random = torch.get_rng_state()
+    with simulated_gpu(), torch.inference_mode():
+        assert self_test.first_failure(CUDA, has_bf16=True) == ""
+    with simulated_gpu(failing("conv2d", FULL)):
+        assert device.test(CUDA) is None
+    assert torch.equal(random, torch.get_rng_state())
+
+
+def test_an_unused_gpu_is_not_blamed_for_the_mistake_of_a_task(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(torch.cuda, "is_initialized", lambda: True)
+    with simulated_gpu(failing("conv2d", NO_ENGINE)):
+        assert failure_code(ValueError("a mistake")) == "client"
+
+
+def test_a_library_that_breaks_later_is_blamed_whatever_it_says(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(torch.cuda, "is_initialized", lambda: True)
+    error = RuntimeError("words of a later torch")
+    with simulated_gpu() as gpu:
+        assert failure_code(error) == "client"
+        gpu.defect = failing("conv2d", error)
+        assert failure_code(error) == "infra"
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        NO_ENGINE,
+        RuntimeError("Unable to find a valid cuDNN algorithm to run convolution"),
+        RuntimeError("cuDNN version incompatibility: PyTorch was compiled against (9, 1, 0)"),
+        RuntimeError("No available kernel. Aborting execution."),
+        RuntimeError("nvrtc: error: invalid value for --gpu-architecture (-arch)"),
+        RuntimeError("Error in dlopen: libtorch_cuda_linalg.so: cannot open shared object file"),
+        OSError("libcudnn_ops.so.9: undefined symbol"),
+    ],
+)
+def test_an_error_of_a_gpu_library_is_the_machines(error: Exception) -> None:
+    assert failure_code(error) == "infra" and "quorate check --gpu" in public_message(error)
+
+
+@pytest.mark.parametrize(("module", "code"), [("triton.runtime.build", "infra"), ("a_plugin", "client")])
+def test_a_compiler_that_fails_for_triton_is_the_machines(module: str, code: str) -> None:
+    with pytest.raises(subprocess.CalledProcessError) as caught:
+        exec("raise error", {"__name__": module, "error": subprocess.CalledProcessError(1, "gcc")})
+    assert failure_code(caught.value) == code
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        FULL,
+        NO_ENGINE,
+        RuntimeError("CUDA error: CUBLAS_STATUS_ALLOC_FAILED"),
+        RuntimeError("MPS backend out of memory"),
+    ],
+)
+def test_a_tower_keeps_the_largest_batch_that_fits(error: Exception) -> None:
+    sizes, room, rows = list[int](), Room(), torch.randn(20, 4)
+
+    def tower(x: torch.Tensor) -> torch.Tensor:
+        sizes.append(len(x))
+        return x.neg()
+
+    with simulated_gpu(failing("neg", error, above=11)), capture_logs() as lines:
+        before = activity.batches()
+        assert torch.equal(encode(tower, rows, CUDA, 4, room=room), -rows)
+        assert activity.batches() - before == 3  # of 8, 8 and 4 rows; failed ones are no progress
+        sizes.clear()
+        encode(tower, rows[:3], CUDA, 4, room=room)
+    assert sizes == [8] and [line["batch"] for line in lines] == [8]
+
+
+def test_a_gpu_without_room_for_one_row_raises_and_later_tries_whole_batches() -> None:
+    room = Room()
+    with simulated_gpu(failing("neg", FULL)), pytest.raises(torch.OutOfMemoryError):
+        encode(torch.neg, torch.ones(3, 4), CUDA, 4, room=room)
+    assert room == Room()
+
+
+@pytest.mark.slow
+def test_an_image_keeps_its_cached_feature_on_a_large_and_a_small_gpu(tmp_path: Path) -> None:
+    paths = sorted(paint(tmp_path / "images").rglob("*.png"))[:30]
+
+    def encoded(files: list[Path], room: int, cache: str) -> torch.Tensor:
+        def rounding_by_size(name: str, result: Any) -> Any:
+            result = failing("conv2d", FULL, above=room)(name, result)
+            return result * (1 + len(result) / 1e4) if name == "conv2d" else result
+
+        with simulated_gpu(rounding_by_size):
+            return Features(load("quorate.models", Choice(name="tiny")), tmp_path / cache).images(files).features
+
+    large, small = encoded(paths[:10], 64, "shared"), encoded(paths[::-1], 16, "own").flip(0)
+    assert not torch.equal(large, small[:10])
+    for room in (16, 64):
+        assert torch.equal(encoded(paths, room, "shared"), torch.cat([large, small[10:]]))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("error", "room", "used"), [(NO_ENGINE, 0, "cpu"), (FULL, 16, "cuda")])
+def test_a_run_finishes_beside_a_broken_cudnn_or_on_a_small_gpu(
+    error: Exception, room: int, used: str, asked: dict[str, Any]
+) -> None:
+    with simulated_gpu(failing("conv2d", error, above=room)):
+        assert quorate.run(asked, verbose=False).details.status == "finished"
+        assert device.tested()[0].type == used
