@@ -8,12 +8,14 @@ import importlib
 import shlex
 import sys
 from collections.abc import Set
+from contextlib import closing
 from pathlib import Path
 
 import click
 import yaml
 
 from quorate.api.findings import Findings
+from quorate.api.gpu_check.supervisor import check_gpu
 from quorate.api.starting_message import starting
 from quorate.cli.options import EXPERIMENT, SET, _with_weights_beside
 from quorate.cli.site_checks import check_sites
@@ -35,14 +37,23 @@ from quorate.workers.governance.site_file import SITE_FILE
 
 
 @click.command()
-@click.argument("experiment", type=EXPERIMENT)
+@click.argument("experiment", type=EXPERIMENT, required=False)
 @SET
 @click.option("-v", "--verbose", is_flag=True, help="Print all findings, and the experiment with all defaults.")
-def check(experiment: Path, overrides: tuple[str, ...], verbose: bool = False) -> None:
+@click.option("--gpu", is_flag=True, help="Check this machine's GPU instead, in at most five minutes.")
+def check(experiment: Path | None, overrides: tuple[str, ...], verbose: bool = False, gpu: bool = False) -> None:
     """Check an EXPERIMENT and its data, or a site.yaml, and list everything that would stop a run.
 
     A file or a pipe gets what --verbose prints, which is valid YAML.
+
+    --gpu encodes and trains on the GPU, and compares the results with the CPU. It reads no data. It takes the backbone
+    of the EXPERIMENT, or else SigLIP.
     """
+    if gpu:
+        _check_gpu(experiment, overrides)
+        return
+    if experiment is None:
+        raise click.MissingParameter(ctx=click.get_current_context(), param_hint="'EXPERIMENT'", param_type="argument")
     with starting(experiment, overrides):
         logs.setup("error")
         is_site = _is_site(read_mapping(experiment).keys())
@@ -64,6 +75,17 @@ def check(experiment: Path, overrides: tuple[str, ...], verbose: bool = False) -
     again = f"quorate check {arguments}"
     details = Step("see all that can leave" if is_site else "see all facts and settings", f"{again} --verbose")
     sys.exit(findings.print_short(str(experiment), [step, details], again))
+
+
+def _check_gpu(file: Path | None, overrides: tuple[str, ...]) -> None:
+    """A site.yaml names no backbone, but the weights may be beside it."""
+    if file and _is_site(read_mapping(file).keys()):
+        _with_weights_beside(click.get_current_context(), None, file)
+        file = None
+    click.echo("checking the GPU, for at most five minutes ...", err=True)
+    with closing(check_gpu(file, overrides)) as lines:
+        for line in lines:
+            click.echo(line)
 
 
 def _is_site(keys: Set[str]) -> bool:

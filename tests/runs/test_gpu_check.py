@@ -1,0 +1,124 @@
+"""`quorate check --gpu`: its trials on a simulated GPU, and its answer if the worker hangs or crashes."""
+
+import os
+import re
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+import torch
+from click.testing import CliRunner
+
+from quorate.api.gpu_check import supervisor, worker
+from quorate.api.gpu_check.supervisor import Note, check_gpu
+from quorate.cli.check import check
+from quorate.compute import device
+from quorate.schemas.errors import WorkerFault
+from tests.support.fork_server import ROOT
+from tests.support.simulated_gpu import Defect, failing, simulated_gpu
+
+TINY = "model.backbone=tiny"
+ON_A_SIMULATED_GPU = """
+from tests.support.simulated_gpu import simulated_gpu
+gpu = simulated_gpu()
+gpu.__enter__()
+"""
+STUCK_WORKER = f"""
+import json, os, signal, sys
+with open(os.path.join(sys.argv[1], {supervisor.NOTES!r}), "w") as notes:
+    print(json.dumps(dict(kind="step", text="trying LoRA", cure="a cure")), file=notes)
+    print(json.dumps(dict(kind="line", text=str(os.getpid()))), file=notes)
+    notes.write("half a note")
+"""
+
+
+def checked(folder: Path, defect: Defect) -> tuple[str, Note]:
+    """The report and its end, on a GPU that gets its defect after the self-test."""
+    with simulated_gpu() as gpu:
+        device.tested()
+        gpu.defect = defect
+        *notes, end = worker.notes(folder, "", [TINY])
+    assert gpu.refused == []
+    return "\n".join(note.text for note in notes if note.kind == "line"), end
+
+
+@pytest.mark.slow
+def test_the_command_reports_on_a_healthy_gpu_and_writes_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    (tmp_path / "sitecustomize.py").write_text(ON_A_SIMULATED_GPU)
+    (home := tmp_path / "home").mkdir()
+    monkeypatch.chdir(home)
+    env = {"PYTHONPATH": f"{tmp_path}:{ROOT}", "QUORATE_DEVICE": "auto", "QUORATE_CACHE": str(home), "HOME": str(home)}
+    done = CliRunner().invoke(check, ["--gpu", "demo"], env=env, catch_exceptions=False)
+    assert done.exit_code == 0 and "simulated, sm_75" in done.stdout and "The GPU works" in done.stdout
+    rows = re.findall(r"(?m)^(.+?) +[\d,.]+ \w+/s +\d+ MB +[\d.]+% +ok$", done.stdout)
+    assert rows == ["images in fp32", "texts in fp32", "fedclip", "fedclip, narrow", "logistic", "LoRA"]
+    assert list(home.iterdir()) == []
+
+
+@pytest.mark.gpu
+@pytest.mark.slow
+def test_every_trial_finds_wrong_numbers(tmp_path: Path) -> None:
+    report, end = checked(tmp_path, lambda name, x: x.flip(-1) if name in ("conv2d", "linear", "matmul") else x)
+    assert end.kind == "failed" and report.count("FAILED: the limit is 2%") == 6, report
+
+
+@pytest.mark.gpu
+@pytest.mark.slow
+def test_a_small_gpu_that_rounds_differently_passes(tmp_path: Path) -> None:
+    small = failing("conv2d", torch.OutOfMemoryError("CUDA out of memory"), above=16)
+
+    def defect(name: str, x: Any) -> Any:
+        return x * (1 + 1e-6 * (1e4 * x.detach()).sin()) if name in ("linear", "matmul") else small(name, x)
+
+    report, end = checked(tmp_path, defect)
+    assert end.kind == "passed" and "batches of 16 instead of 64" in report
+
+
+@pytest.mark.gpu
+@pytest.mark.slow
+def test_the_other_trials_go_on_after_an_error(tmp_path: Path) -> None:
+    report, end = checked(tmp_path, failing("conv2d", torch.OutOfMemoryError("CUDA out of memory")))
+    assert end == Note(kind="failed", text="the GPU fails at images in fp32; LoRA", cure=worker.MORE_MEMORY)
+    assert report.count("CUDA out of memory") == 2 and report.count("  ok") == 4
+
+
+@pytest.mark.gpu
+def test_without_a_usable_gpu_it_names_cause_and_cure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refusal() -> str:
+        *_, end = worker.notes(tmp_path, "", [])
+        assert end.kind == "refused"
+        return f"{end.text} {end.cure}"
+
+    with simulated_gpu(failing("conv2d", RuntimeError("no engine"))):
+        assert re.search("a convolution fails: no engine.*LD_LIBRARY_PATH", refusal())
+    monkeypatch.setattr(device, "best", lambda: device.CPU)
+    monkeypatch.setattr(device, "cuda_gpus", lambda: (0, ""))
+    assert re.search("torch finds no GPU.*nvidia-smi", refusal())
+    monkeypatch.setenv("QUORATE_DEVICE", "cpu")
+    assert "QUORATE_DEVICE is cpu unset" in refusal()
+
+
+def test_a_worker_that_hangs_is_killed_within_five_minutes(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = SimpleNamespace(monotonic=lambda: 0, sleep=supervisor.time.sleep)
+    monkeypatch.setattr(supervisor, "time", clock)
+    monkeypatch.setattr(supervisor, "PROGRAM", (sys.executable, "-c", STUCK_WORKER + "signal.pause()"))
+    lines = check_gpu(None, [])
+    pid, clock.monotonic = int(next(lines)), lambda: 290
+    with pytest.raises(WorkerFault, match=r"while trying LoRA, the time limit .* \(a cure\)"):
+        next(lines)
+    with pytest.raises(ProcessLookupError):
+        os.kill(pid, 0)
+
+
+def test_a_crash_is_reported_with_its_step_and_last_words(monkeypatch: pytest.MonkeyPatch) -> None:
+    crash = "print('Cannot load symbol', flush=True); signal.raise_signal(signal.SIGKILL)"
+    monkeypatch.setattr(supervisor, "PROGRAM", (sys.executable, "-c", STUCK_WORKER + crash))
+    with pytest.raises(WorkerFault, match="while trying LoRA, the worker ended with SIGKILL: Cannot load symbol"):
+        list(check_gpu(None, []))
+
+
+def test_only_the_check_of_the_gpu_needs_no_experiment() -> None:
+    done = CliRunner().invoke(check, [])
+    assert done.exit_code == 2 and "Missing argument 'EXPERIMENT'" in done.output
