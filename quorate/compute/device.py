@@ -21,7 +21,7 @@ from torch.nn.attention import SDPBackend, sdpa_kernel
 from quorate.compute import self_test
 from quorate.compute.gpu_errors import first_line, lacks_memory, may_lack_memory
 from quorate.infra import activity
-from quorate.infra.settings import forces_cpu
+from quorate.infra.settings import forces_cpu, read
 
 CPU = torch.device("cpu")
 
@@ -202,7 +202,8 @@ def _print_gpus() -> None:
     """A cuDNN that lacks a part aborts its process. If it ends this one, the worker says why, and uses the CPU."""
     count, why = cuda_gpus()
     if count and not why:
-        probe = threading.Thread(target=tested, daemon=True)
+        own = torch.device("cuda", (read().worker_gpu or 0) % count)
+        probe = threading.Thread(target=test, args=(own,), daemon=True)
         probe.start()
         probe.join(PROBE_S)
     print(json.dumps((count, why)), flush=True)

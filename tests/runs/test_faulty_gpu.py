@@ -15,12 +15,22 @@ from quorate.infra import activity
 from quorate.infra.plugins import load
 from quorate.models._reproducible import Room, encode
 from quorate.schemas.base import Choice
+from quorate.workers import celery_worker
 from quorate.workers.execution.failures import failure_code, public_message
+from tests.support.fork_server import ROOT
 from tests.support.simulated_gpu import CUDA, failing, simulated_gpu
 from tests.support.toys import paint
 
 NO_ENGINE = RuntimeError("GET was unable to find an engine to execute this computation")
 FULL = torch.OutOfMemoryError("CUDA out of memory. Tried to allocate 1.05 GiB.")
+ONE_CARD = """
+import os, torch
+torch.cuda.device_count = torch.cuda.is_available = lambda: 1
+torch.cuda.get_device_capability = lambda _: (7, 5)
+torch.Tensor.to = lambda tensor, *_: tensor
+convolution = torch.nn.functional.conv2d
+torch.nn.functional.conv2d = lambda *args, **kwargs: {trial} or convolution(*args, **kwargs)
+"""
 
 
 @pytest.fixture
@@ -38,6 +48,22 @@ def test_a_broken_library_leaves_the_cpu_with_cause_and_cure(call: str) -> None:
         used, problem = device.tested()
     assert used == device.CPU and not problem.broken  # a worker would stop beside a broken card
     assert str(NO_ENGINE) in problem.why and "LD_LIBRARY_PATH" in problem.why
+
+
+@pytest.mark.gpu
+@pytest.mark.slow
+@pytest.mark.parametrize(("trial", "gpus"), [("0", ("0",)), ("os._exit(os.write(2, b'no libcudnn'))", ())])
+def test_a_library_that_aborts_ends_only_the_search_for_gpus(
+    trial: str, gpus: tuple[str, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "nvidia0").touch()
+    (tmp_path / "sitecustomize.py").write_text(ONE_CARD.format(trial=trial))
+    monkeypatch.setattr(celery_worker, "DEVICES", tmp_path)
+    monkeypatch.setenv("PYTHONPATH", f"{tmp_path}:{ROOT}")
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "0")
+    with capture_logs() as lines:
+        assert celery_worker.visible_gpus() == gpus
+    assert gpus or lines[-1]["event"] == "1 GPU, not used: no libcudnn"
 
 
 @pytest.mark.parametrize("factor", [0.0, torch.nan])
