@@ -33,9 +33,10 @@ class Ca2fl(Plugin, Aggregator):
         "Calibration, ICLR 2024"
     )
     deviations = (
-        "the formula agrees with the abstract, but has not been checked against the full paper",
+        "the formula agrees with the abstract and with FLGo's unofficial code; the full paper was not consulted",
         "the cache keeps updates as they arrived; the paper's form with a quantised cache is not implemented",
-        "if an owner has two updates in a version, both change the step, and the later one is kept as its last",
+        "if an owner has two updates in a version, its last update of an earlier version is subtracted from both, and "
+        "the later one is kept; FLGo subtracts the first from the second, so that only the second changes the step",
     )
     recalls = True
     discounts = False

@@ -65,7 +65,10 @@ class Oort(Selector):
 
     paper = "Lai et al., Oort: Efficient Federated Learning via Guided Participant Selection, OSDI 2021"
     deviations = (
-        "default values are those of the authors' code; that of T is from memory",
+        "`decay` is 0.98 and `clip` 0.95, as in an earlier version of the authors' code; that of October 2021 has 0.95 "
+        "and 0.98. The other defaults are from the later version, except `most`",
+        "T rises after a window in which the utility did not rise; the authors' code raises it if the utility changed "
+        "by at most 10 %, and lowers it after a change of 500 % or more",
         "`most` is 10; in the authors' code no owner has to wait",
         "the loss is the mean of the last epoch, not the root mean square of the first, and U is divided by cap",
         "owners that were never asked are drawn by number of images, because their speed is unknown",

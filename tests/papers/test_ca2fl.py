@@ -81,6 +81,13 @@ def test_the_sum_is_that_of_everybodys_last_update_also_if_one_sends_twice() -> 
     assert fold.kept["w"].tolist() == [7.0]
 
 
+def test_two_updates_of_one_owner_are_both_calibrated_by_the_cache_before_the_version() -> None:
+    # a's last update was 2, b's 8. v = 10 / 2 + ((4 - 2) + (6 - 2)) / 2 = 8. FLGo has 6 - 4 there, and gets 7.
+    fold = folded(aggregator(2), {"a": w(4)}, w(10), {"a": w(2)})
+    fold.add("a", w(6), 1.0, 1.0)
+    assert fold.result()["w"].tolist() == [8.0] and fold.kept["w"].tolist() == [14.0]
+
+
 # --- whole runs
 
 
