@@ -289,7 +289,7 @@ DISCLOSURES = (
 )
 
 POOL_ONLY = {
-    "Description": "split stacks",
+    "Description": "split stacks client_classes",
     "SplitRecord": "keys is_complete keeps_groups had_folds folds labels",
     "SplitChanges": "copied grouped",
 }

@@ -347,6 +347,7 @@ class Description(Frozen):
     left out because they cannot be read. fingerprint: of the backbone.
     split: of the pool only; the run moves it into its setting. split_changes: since the run that this one starts from.
     stacks: of the pool only, if tasks have several clients: its workers know `Task.stacked`.
+    client_classes: of the pool only, unless the aggregator is `mean`: the classes of each client's training images.
     flags: the workers know `Setting.flags`.
     recorded: with several labels, those that each client knows for some training images. A client without an entry
     knows all, because it lists labels. Workers before 0.19 send None. shares_lone_labels: as in the site's policy.
@@ -363,6 +364,7 @@ class Description(Frozen):
     split: SplitRecord | None = Field(default=None, exclude_if=lambda split: split is None)
     split_changes: SplitChanges | None = Field(default=None, exclude_if=lambda changes: changes is None)
     stacks: bool = Field(default=False, exclude_if=operator.not_)
+    client_classes: dict[Name, tuple[Label, ...]] = Field(default={}, exclude_if=operator.not_)
     flags: bool = Field(default=False, exclude_if=operator.not_)
     recorded: dict[Name, tuple[Label, ...]] | None = Field(default=None, exclude_if=lambda recorded: recorded is None)
     shares_lone_labels: bool = Field(default=False, exclude_if=operator.not_)

@@ -45,6 +45,11 @@ class GeometricMedian(Plugin, StackedAggregator):
 
     params: Params
     least = 3
+    uses_weights = True
+
+    def votes_needed(self, updates: int) -> int:
+        """More than half of them, by weight."""
+        return updates // 2 + 1
 
     def combine(self, rows: torch.Tensor, weights: torch.Tensor, kept: Tensors) -> torch.Tensor:
         """(n, D), (n) -> (D)."""

@@ -38,6 +38,10 @@ class Krum(StackedAggregator):
         self.params = params
         self.least = max(2 * params.hostile + 3, params.multi + params.hostile + 2)
 
+    def votes_needed(self, updates: int) -> int:
+        """All but the hostile ones. A majority may lose, because updates without a change lie closer together."""
+        return updates - self.params.hostile
+
     def combine(self, rows: torch.Tensor, weights: torch.Tensor, kept: Tensors) -> torch.Tensor:
         """(n, D), (n) -> (D). Among equal scores, the first client's wins."""
         nearest = self.scores(rows.double()).argsort(stable=True)[: self.params.multi]

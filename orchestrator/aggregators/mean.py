@@ -16,6 +16,8 @@ class Mean(Plugin, Aggregator):
     FedBuff with s = 1/sqrt(1 + lag) (arXiv 2106.06639). Sums are float64, so the order of arrival does not matter.
     """
 
+    uses_weights = True
+
     class Params(Frozen):
         """No parameters."""
 

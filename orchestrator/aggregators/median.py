@@ -26,6 +26,7 @@ class Median(StackedAggregator):
     sends = "Nothing more. The orchestrator must read each update by itself, so updates cannot be hidden from it."
     paper = "Yin et al., Byzantine-Robust Distributed Learning: Towards Optimal Statistical Rates, arXiv 1803.01498"
     deviations = ("late updates are discounted first; the paper has no late updates",)
+    per_number = True
 
     class Params(Frozen):
         """hostile: how many updates of a version may be arbitrary; rounds.floor must leave more honest ones."""
@@ -34,6 +35,10 @@ class Median(StackedAggregator):
 
     def __init__(self, params: Params) -> None:
         self.least = 2 * params.hostile + 1
+
+    def votes_needed(self, updates: int) -> int:
+        """Half of them."""
+        return (updates + 1) // 2
 
     def combine(self, rows: torch.Tensor, weights: torch.Tensor, kept: Tensors) -> torch.Tensor:
         """(n, D), (n) -> (D)."""

@@ -25,6 +25,7 @@ class TrimmedMean(StackedAggregator):
     sends = "Nothing more. The orchestrator must read each update by itself, so updates cannot be hidden from it."
     paper = "Yin et al., Byzantine-Robust Distributed Learning: Towards Optimal Statistical Rates, arXiv 1803.01498"
     deviations = ("late updates are discounted first; the paper has no late updates",)
+    per_number = True
 
     class Params(Frozen):
         """hostile: how many values are dropped at each end."""
@@ -33,6 +34,10 @@ class TrimmedMean(StackedAggregator):
 
     def __init__(self, params: Params) -> None:
         self.hostile, self.least = params.hostile, 2 * params.hostile + 1
+
+    def votes_needed(self, updates: int) -> int:
+        """More than it drops at one end."""
+        return self.hostile + 1 if self.hostile else 0
 
     def combine(self, rows: torch.Tensor, weights: torch.Tensor, kept: Tensors) -> torch.Tensor:
         """(n, D), (n) -> (D)."""

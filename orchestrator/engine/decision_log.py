@@ -11,10 +11,10 @@ from quorate.learning.method import State
 from quorate.orchestrator.engine import lost_tasks
 from quorate.orchestrator.engine.events import (
     adapters,
+    late_site_warnings,
     record_lost,
     record_postponed,
     site_facts,
-    site_warnings,
 )
 from quorate.orchestrator.engine.increments import warn_of_latecomers
 from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
@@ -220,7 +220,7 @@ class DecisionLog:
         facts = site_facts(decision.site, decision.description) | named
         self.state.journal.record("joined", at, state.version, **facts)
         warn_of_latecomers(state, decision.description.clients, at)
-        for reason in site_warnings(self.plan, decision.description):
+        for reason in late_site_warnings(self.plan, state.commit.descriptions):
             self.state.journal.record("warned", at, state.version, reason=reason)
 
     def _commit(self, closed: Closed, at: float, refined: State | None = None) -> None:

@@ -1,6 +1,6 @@
 """Events of the journal that several parts of the engine record."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any
 
 from pydantic import ValidationError
@@ -9,6 +9,7 @@ from quorate.infra.state_store.stream import REFUSED, Entry
 from quorate.learning.method import Method
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.task_state import TaskState
+from quorate.orchestrator.experiment import vote_rules
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.starting_model import split_warnings
 from quorate.orchestrator.privacy.budget import group_epsilon
@@ -119,9 +120,18 @@ def _first_warnings(plan: Plan, descriptions: Collection[Description]) -> Iterat
     classes = _site_classes(descriptions).get("site_classes", {})
     are_labels = plan.experiment.objective == "multi_label"
     yield from lone_class_warnings(classes, plan.experiment.model.classes, are_labels=are_labels)
+    yield from vote_rules.warnings(plan, vote_rules.of_descriptions(descriptions))
+    yield from vote_rules.codec_warnings(plan)
     older = [found.site or "the pool" for found in descriptions if not found.flags]
     if older and plan.has_outline and not plan.experiment.privacy:
         yield f"this model cannot flag unfamiliar images: a new run needs Quorate 0.9 or later at {', '.join(older)}"
+
+
+def late_site_warnings(plan: Plan, descriptions: Sequence[Description]) -> Iterator[str]:
+    """What to warn of when the last of these sites has just joined."""
+    yield from site_warnings(plan, descriptions[-1])
+    before = vote_rules.of_descriptions(descriptions[:-1])
+    yield from vote_rules.warnings(plan, vote_rules.of_descriptions(descriptions), before)
 
 
 def site_facts(site: str, found: Description) -> dict[str, Any]:

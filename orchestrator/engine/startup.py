@@ -82,10 +82,12 @@ class Startup:
         self.journal.record("started", now, 0, experiment=experiment.model_dump(mode="json"), **facts)
         descriptions = self.describe()
         setting = self.agree(descriptions)
-        descriptions = tuple(d.model_copy(update={"split": None}) for d in descriptions)  # the setting has it
+        warnings = (*label_rules.warnings(setting), *_first_warnings(self.plan, descriptions))
+        # Every commit repeats the descriptions, so their large parts go. The setting has the split.
+        descriptions = tuple(d.model_copy(update={"split": None, "client_classes": {}}) for d in descriptions)
         facts = described_facts(self.plan, setting, descriptions, self.missing, self.simulator)
         self.journal.record("described", self.clock.now(), 0, **facts)
-        for reason in (*label_rules.warnings(setting), *_first_warnings(self.plan, descriptions)):
+        for reason in warnings:
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         ref = self.commits.put_setting(canonical(setting))
         self._descriptions = descriptions

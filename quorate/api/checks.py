@@ -24,7 +24,7 @@ from quorate.infra.terminal.formatting import counted, listed, path_text
 from quorate.infra.terminal.status_line import LOADING_S, Status
 from quorate.learning.class_texts import name_warnings
 from quorate.models._base import Backbone
-from quorate.orchestrator.experiment import capacity, preflight, starting_model
+from quorate.orchestrator.experiment import capacity, preflight, starting_model, vote_rules
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.slow_site_rules import about_slow_sites
@@ -64,6 +64,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
             paths = images.paths
             shown = owners.for_display(experiment.data)
             findings.warnings += untested_warnings.of_experiment(experiment, shown)
+            findings.warnings += vote_rules.warnings(plan, vote_rules.of_owners(owners))
             _check_images(shown, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
             findings.summary += _unknown_labels(images)
             findings.problems += preflight.data_problems(experiment, owners)
@@ -71,6 +72,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
                 message = f"the method's parameters name the owner {name}, which nobody has"
                 findings.problems.append(ConfigError(message, hint=f"the owners are {listed([*shown.clients])}"))
     findings.warnings += [*plan.warnings, *privacy_warnings(plan), *preflight.floor_warnings(plan)]
+    findings.warnings += vote_rules.codec_warnings(plan)
     findings.summary.append(f"Method {experiment.method.name} on {backbone_name(experiment)}{_protection(experiment)}.")
     is_loaded = _check_backbone(plan, classes, environment, findings)
     with findings.step("looking at the shapes of the images"):

@@ -61,6 +61,16 @@ def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
     return [key for key, is_set, since in needs if is_set and known < since]
 
 
+def _vote_warnings(experiment: Experiment, sites: SiteClasses) -> list[str]:
+    """Name the classes that too few sites have for a robust aggregator. Only that needs torch."""
+    if experiment.aggregator.name == "mean":
+        return []
+    from quorate.orchestrator.experiment import loader, vote_rules  # noqa: PLC0415
+
+    voters = vote_rules.of_announcements(experiment.sites or (), sites)
+    return list(vote_rules.warnings(loader.plan(experiment), voters))
+
+
 def _compare_classes(experiment: Experiment, sites: SiteClasses, findings: Findings) -> None:
     """Note who has which class. sites: those that have announced their classes."""
     silent, named = sorted(set(experiment.sites or ()) - set(sites)), experiment.model.classes
@@ -70,6 +80,7 @@ def _compare_classes(experiment: Experiment, sites: SiteClasses, findings: Findi
         findings.add_fact(f"classes unknown until the run begins: those of {listed(silent)}")
     if not silent:  # another site may have the class too
         findings.warnings += lone_class_warnings(sites, named, are_labels=experiment.objective == "multi_label")
+    findings.warnings += _vote_warnings(experiment, sites)
     for site, classes in sorted(sites.items()):
         if named is not None and (reason := unknown_class(classes, named)):
             findings.warnings.append(f"{site} cannot take part: {reason}")

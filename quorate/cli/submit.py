@@ -62,6 +62,7 @@ def _submit(
 ) -> tuple[Job, str]:
     with starting(file, overrides), loading_torch():
         from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+        from quorate.orchestrator.experiment.vote_rules import submission_warnings  # noqa: PLC0415
         from quorate.orchestrator.service import submission  # noqa: PLC0415
 
     logs.setup("error")
@@ -73,6 +74,6 @@ def _submit(
     for fact in findings.facts:
         if fact.startswith("classes "):
             print_note(fact)
-    for warning in (*plan.warnings, *findings.warnings):
+    for warning in (*plan.warnings, *submission_warnings(plan, settings.read()), *findings.warnings):
         print_warning(warning)
     return submission.submit(spool, plan, name, service)

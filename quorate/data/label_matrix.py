@@ -26,6 +26,11 @@ def label_matrix(images: Images, labels: Sequence[str]) -> LabelMatrix:
     return matrix
 
 
+def present_classes(images: Images) -> tuple[str, ...]:
+    """Return the classes or labels that some of the images have."""
+    return tuple(compress(images.classes, images.class_counts()))
+
+
 def recorded_labels(images: Images) -> tuple[str, ...] | None:
     """Return the labels that are known for some of the images; None if all are, also those of other owners."""
     labels = sorted({*images.classes, *images.recorded})

@@ -56,6 +56,14 @@ class Aggregator(ABC):
     """Whether late updates may be discounted. False if it corrects for staleness itself."""
     recalls: bool = False
     """Whether its folds get the last counted update of each owner (`Fold.recall`)."""
+    uses_weights: bool = False
+    """Whether an owner's influence grows with the weight of its update."""
+    per_number: bool = False
+    """Whether it drops the extreme values of each number, so that the zeros of sparse updates can win."""
+
+    def votes_needed(self, updates: int) -> int:
+        """How many of so many updates must share a change, or it may be dropped; 0 if every update has an effect."""
+        return 0
 
     def meet(self, sizes: Mapping[str, int]) -> None:
         """Get the training owners with their numbers of images: at the start, and when owners join."""

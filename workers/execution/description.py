@@ -1,5 +1,6 @@
 """What a worker tells a run about its data, as far as the release of that run's loop understands it."""
 
+from quorate.data.label_matrix import present_classes
 from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.split_gaps import site_test
 from quorate.schemas.experiment import Experiment
@@ -18,6 +19,7 @@ def describe(
     """Return the whole description, which a site's gate then reduces. sender: the version of the loop."""
     site = resources.site
     has_labels = experiment.objective == "multi_label" and _is_since(sender, 19)
+    lists_classes = not site and experiment.aggregator.name != "mean" and _is_since(sender, 25)
     test = site_test(owners, experiment) if _is_since(sender, 21) else None
     return Description(
         site=site.name if site else None,
@@ -29,9 +31,14 @@ def describe(
         fingerprint=resources.features(experiment.model.backbone).backbone.fingerprint,
         **split_fields(record, changes, sender),
         stacks=not site and experiment.rounds.clients_per_task > 1 and _is_since(sender, 7),
+        client_classes=_classes_by_client(owners) if lists_classes else {},
         flags=_is_since(sender, 9),
         recorded=recorded_by_client(owners) if has_labels else None,
         shares_lone_labels=bool(has_labels and site and site.data.policy.share_lone_labels),
         review=test.review if test else None,
         gaps=test.gaps if test else None,
     )
+
+
+def _classes_by_client(owners: Owners) -> dict[str, tuple[str, ...]]:
+    return {name: present_classes(owner.images.take(owner.parts.train)) for name, owner in owners.clients.items()}
