@@ -31,9 +31,10 @@ from quorate.schemas.privacy import Enrolment, Privacy, SecureAggregation
 from quorate.schemas.rounds import FLOOR, Seconds
 from quorate.schemas.rounds import MAX_CLIENTS_PER_TASK as MAX_CLIENTS_PER_TASK  # noqa: PLC0414  also offered here
 from quorate.schemas.rounds import Rounds as Rounds  # noqa: PLC0414
+from quorate.schemas.simulation import Probability as Probability  # noqa: PLC0414
+from quorate.schemas.simulation import Simulate as Simulate  # noqa: PLC0414
 from quorate.schemas.splits import EarlierRun, SplitRecord
 
-Probability = Annotated[float, Field(ge=0, lt=1)]
 START_S, WEEK_S = 600.0, 604_800.0
 HUB_NAME = r"\w[\w.-]*/[a-zA-Z][\w.-]*(@\S+)?"
 """OWNER/MODEL or OWNER/MODEL@REVISION, but not OpenAI's spelling `ViT-B/32`."""
@@ -173,22 +174,6 @@ class Evaluate(Frozen):
         if self.patience and not self.every:
             raise ValueError("patience counts evaluations, so `every` must be 1 or more")
         return self
-
-
-class Simulate(Frozen):
-    """The behaviour of simulated owners.
-
-    latency: how long an owner takes, in seconds; with real workers its answer is admitted `latency * time_scale`
-    seconds after it was asked, at the earliest. dropout: the probability that an owner never answers.
-    presence: when an owner can be asked. One that leaves during a task answers when it comes back, if it does.
-    time_scale: the real seconds for one simulated second, if the workers are real. A round that has its floor also
-    waits for dropouts only `deadline_s * time_scale` seconds.
-    """
-
-    latency: Choice = Choice(name="none")
-    presence: Choice = Choice(name="always")
-    dropout: Probability = 0.0
-    time_scale: float = Field(default=1.0, ge=0, le=1e6)
 
 
 class Experiment(Frozen):
@@ -352,6 +337,7 @@ class Setting(Frozen):
     split: the part of each image, in a simulation. earlier: the run that this one starts from.
     flags: the model may have an outline of the training images. Workers of 0.8 and older cannot read that.
     left_out_labels: labels that too few owners record for masks to hide their sums. They count as unknown everywhere.
+    penalty_unit: what the run has chosen for the method's parameter of that name. Workers before 0.25 do not know it.
     """
 
     experiment: StoredExperiment
@@ -361,6 +347,7 @@ class Setting(Frozen):
     earlier: EarlierRun | None = Field(default=None, exclude_if=lambda earlier: earlier is None)
     flags: bool = Field(default=False, exclude_if=operator.not_)
     left_out_labels: tuple[str, ...] = Field(default=(), exclude_if=operator.not_)
+    penalty_unit: Literal["step"] | None = Field(default=None, exclude_if=operator.not_)
 
     @field_serializer("experiment", mode="wrap")
     def _omit_implied_defaults(self, experiment: Experiment, serialise: SerializerFunctionWrapHandler) -> object:

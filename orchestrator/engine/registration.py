@@ -75,8 +75,10 @@ class Registration:
 
     def fail(self, failure: TaskFailure) -> None:
         """Refuse a site that says it cannot take part."""
-        reason, experiment = refusal(failure.message), self._agreed().experiment
-        if reason.startswith(OTHER_VERSION) and (experiment.evaluate.tuning_images or may_unmix(experiment)):
+        reason, agreed = refusal(failure.message), self._agreed()
+        experiment = agreed.experiment
+        could_do_without = experiment.evaluate.tuning_images or may_unmix(experiment) or agreed.penalty_unit
+        if reason.startswith(OTHER_VERSION) and could_do_without:
             reason += "; or start a new run while it is online"
         elif reason.startswith(OTHER_VERSION) and experiment.use_all_labels:
             reason += f"; or {fold_rules.WITHOUT_ALL_LABELS}"
@@ -159,6 +161,8 @@ def refusal(message: str) -> str:
         return label_rules.OLD_WORKER
     if message.startswith(("fedclip: preset: Input should be 'default' or 'paper'", "fedclip: unknown key 'hidden'")):
         return "its worker is too old for preset narrow: upgrade it, or set method.params: {preset: default}"
+    if ": unknown key 'penalty_unit'" in message:
+        return "its worker is too old for method.params.penalty_unit: upgrade it, or leave that key out"
     if not message.startswith(("the setting is not understood: unknown key", "open_clip: unknown key")):
         return message
     run = f"Quorate {__version__}"

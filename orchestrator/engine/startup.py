@@ -8,17 +8,14 @@ from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 
-import torch
-
-from quorate.compute.tensors import Tensors, is_finite, unpack
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
 from quorate.learning.method import State
-from quorate.learning.pipeline import read_assignment, read_warnings
 from quorate.orchestrator.engine.continuation import Continuation
 from quorate.orchestrator.engine.encoding import encode_images, encodes_first
 from quorate.orchestrator.engine.events import _first_warnings, described_facts
 from quorate.orchestrator.engine.first_estimate import checked_estimate
+from quorate.orchestrator.engine.first_state import read_first_state
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.registration import (
     CheckedDescriptions,
@@ -38,9 +35,9 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.base import canonical
-from quorate.schemas.errors import BlobCorrupt, BlobExists, BlobMissing, CodecError, ConfigError, RunFailed
+from quorate.schemas.errors import BlobExists, ConfigError, RunFailed
 from quorate.schemas.experiment import Experiment, Setting
-from quorate.schemas.messages import ALL, BlobRef, Description, Manifest
+from quorate.schemas.messages import BlobRef, Description, Manifest
 from quorate.schemas.names import unknown_names
 from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.schemas.run_records import Commit, Event, OpenTask
@@ -116,7 +113,7 @@ class Startup:
 
         Raises RunFailed if fewer than `floor` clients would train.
         """
-        asked = self._unmixed_for_older(self._ask_for_descriptions())
+        asked = self._unmixed_for_older(self._without_unit_for_older(self._ask_for_descriptions()))
         found = self._described(asked)
         if found.older and self.plan.experiment.evaluate.tuning_images:  # it only saves time, and needs 0.19
             reason = f"{', '.join(found.older)} must be upgraded for evaluate.tuning_images"
@@ -158,7 +155,8 @@ class Startup:
 
     def _ask_for_descriptions(self, name: str = "describe") -> list[OpenTask]:
         """Send the tasks, and wait for their answers. name: a part of their ids."""
-        setting = self.commits.put_setting(canonical(Setting(experiment=self.plan.experiment, earlier=self._earlier)))
+        first = Setting(experiment=self.plan.experiment, earlier=self._earlier, penalty_unit=self.plan.penalty_unit)
+        setting = self.commits.put_setting(canonical(first))
         sites: tuple[str | None, ...] = self.plan.experiment.sites or (None,)
         asked = sorted((self._task("describe", site, name) for site in sites), key=lambda task: task.task_id)
         self.tasks.ask(
@@ -170,6 +168,15 @@ class Startup:
             awaits_offline=lambda: self._awaits_classes(self._described(asked).fitting),
         )
         return asked
+
+    def _without_unit_for_older(self, asked: list[OpenTask]) -> list[OpenTask]:
+        """The same tasks, or new ones without `Setting.penalty_unit` if a site is older than 0.25."""
+        if not (self.plan.penalty_unit and (older := self._described(asked).older)):
+            return asked
+        reason = f"the method's penalty has next to no effect: {', '.join(older)} must be upgraded for penalty_unit"
+        self.journal.record("warned", self.clock.now(), 0, reason=reason)
+        self.plan = replace(self.plan, has_older_workers=True)
+        return self._ask_again(self.plan.experiment, "describe-weights")
 
     def _unmixed_for_older(self, asked: list[OpenTask]) -> list[OpenTask]:
         """The same tasks, or new ones without `model.zero_shot_for_visitors` if a site is older than 0.23."""
@@ -271,7 +278,7 @@ class Startup:
         flags = self.plan.has_outline and all(d.flags for d in descriptions)
         return Setting(
             experiment=experiment, classes=classes, fingerprint=prints[0], split=split, earlier=earlier, flags=flags,
-            left_out_labels=left_out,
+            left_out_labels=left_out, penalty_unit=self.plan.penalty_unit,
         )  # fmt: skip
 
     def init(self, setting: BlobRef, descriptions: tuple[Description, ...]) -> State:
@@ -282,18 +289,11 @@ class Startup:
         if answer is None:
             silent = f"no worker made version 0: {self.runtime.bus.waiting(task.site)}"
             raise RunFailed(f"run {self.run}: {next(iter(self.tasks.given_up), silent)}")
-        named, assignment = self._read_state(answer)
-        groups: dict[str, Tensors] = {}
-        for name, tensor in named.items():
-            group, _, key = name.partition("/")
-            groups.setdefault(group, {})[key] = tensor
-        groups = groups or {ALL: {}}
-        if nowhere := sorted(set(assignment.values()) - set(groups)):
-            raise RunFailed(
-                f"run {self.run}: version 0 assigns owners to {nowhere[0]!r}, which is not one of its variants"
-            )
-        self._check_clients(assignment, descriptions)
-        return State(tensors=groups, assignment=assignment)
+        state, warnings = read_first_state(self.runtime.blobs, self.run, answer.outputs["state"], LARGEST_STATE)
+        for warning in (*warnings[:MOST_WARNINGS], *self.plan.warnings, *privacy_warnings(self.plan)):
+            self.journal.record("warned", self.clock.now(), 0, reason=warning[:1000])
+        self._check_clients(state.assignment, descriptions)
+        return state
 
     def _ask_init(self, setting: BlobRef, sites: list[str | None]) -> tuple[OpenTask, Manifest | str | None]:
         """The task of the first site and its answer. If that site is away or refuses, any other makes version 0."""
@@ -371,22 +371,6 @@ class Startup:
             return answer
         found = read_description(self.runtime.blobs, task, answer.outputs["description"])  # its key was checked
         return found if isinstance(found, str) else label_rules.against_worker(self.plan.experiment, found) or found
-
-    def _read_state(self, manifest: Manifest) -> tuple[Tensors, dict[str, str]]:
-        blob = manifest.outputs["state"]
-        try:
-            if blob.size > LARGEST_STATE:
-                raise BlobCorrupt(f"{blob.size} bytes are too many")
-            data = self.runtime.blobs.get(blob)
-            tensors, assignment, warnings = unpack(data), read_assignment(data), read_warnings(data)
-        except (CodecError, BlobMissing, BlobCorrupt) as e:
-            raise RunFailed(f"run {self.run}: version 0 is unreadable: {e}") from None
-        invalid = sorted(k for k, t in tensors.items() if t.dtype != torch.float32 or not is_finite(t))
-        if invalid:
-            raise RunFailed(f"run {self.run}: version 0 holds numbers that are not finite float32 in {invalid[0]}")
-        for warning in (*warnings[:MOST_WARNINGS], *self.plan.warnings, *privacy_warnings(self.plan)):
-            self.journal.record("warned", self.clock.now(), 0, reason=warning[:1000])
-        return tensors, assignment
 
     def _task(self, kind: str, site: str | None, name: str = "") -> OpenTask:
         task_id = f"v0-{name or kind}-{site or 'pool'}"

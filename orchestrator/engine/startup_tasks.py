@@ -211,7 +211,7 @@ class StartupTasks(TaskState):
             self._answer(task, reason)
             experiment = self.plan.experiment
             may_go = experiment.use_all_labels or experiment.evaluate.tuning_images or may_unmix(experiment)
-            is_asked_again = reason.startswith(OTHER_VERSION) and may_go
+            is_asked_again = reason.startswith(OTHER_VERSION) and (may_go or self.plan.penalty_unit)
             if task.site and is_refusal(failure, task.site) and not is_asked_again:
                 self.refuse(task.site, reason, self.journal, at)
             elif not is_asked_again:

@@ -25,6 +25,8 @@ def with_defaults(plan: Plan) -> dict[str, Any]:
     params, recipe = document["method"]["params"], getattr(plan.method, "recipe", None)
     # from a preset
     params |= {name: _plain(getattr(recipe, name, None), experiment) for name in params if params[name] is None}
+    if plan.penalty_unit:
+        params["penalty_unit"] = plan.penalty_unit
     return document
 
 

@@ -1,12 +1,16 @@
 """A plan: an experiment with its plugins loaded."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
+from typing import Literal
 
 from quorate.learning.class_texts import REAL_CLIP
 from quorate.learning.method import Method
+from quorate.learning.methods._penalised import PenalisedTraining
 from quorate.learning.orchestrator_plugins import Aggregator, Latency, Presence, Selector
 from quorate.learning.pipeline import Codec, Transform
+from quorate.learning.unused_params import under, unused
 from quorate.models._base import Backbone
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.experiment import Experiment
@@ -25,6 +29,7 @@ class Plan:
     latency: Latency
     presence: Presence
     transforms: tuple[Transform, ...]
+    has_older_workers: bool = False
 
     @property
     def versions(self) -> int:
@@ -42,12 +47,29 @@ class Plan:
         return self.method._has_outline and self.experiment.objective == "single_label"
 
     @property
+    def penalty_unit(self) -> Literal["step"] | None:
+        """The unit that a new run chooses for the method's penalty, if the experiment names none."""
+        is_wanted = isinstance(self.method, PenalisedTraining) and self.method.takes_step_unit(self.experiment)
+        return "step" if is_wanted and not self.has_older_workers else None
+
+    @property
     def warnings(self) -> list[str]:
-        """A warning if the backbone is `tiny` only because the experiment names none, and the data are not its own."""
-        model, data = self.experiment.model, self.experiment.data
-        if "backbone" in model.model_fields_set or (data and data.name == "shapes"):
-            return []
-        return [f"no backbone is named, so this is `tiny`, a toy that knows only drawn shapes: write {REAL_CLIP}"]
+        """Of a backbone that is `tiny` only because the experiment names none, and of parameters without effect."""
+        model, data, found = self.experiment.model, self.experiment.data, []
+        if "backbone" not in model.model_fields_set and not (data and data.name == "shapes"):
+            found += [f"no backbone is named, so this is `tiny`, a toy that knows only drawn shapes: write {REAL_CLIP}"]
+        found += under("method.params", [*self.method.param_warnings(self.experiment), *self._weight_warnings()])
+        return [*found, *under("selector.params", self.selector.param_warnings(self.experiment))]
+
+    def _weight_warnings(self) -> Iterator[str]:
+        """Of the owners' weights, if the run does not use them. Plugins from outside may mean something else."""
+        experiment, aggregator = self.experiment, self.experiment.aggregator.name
+        if ":" in experiment.method.name or ":" in aggregator:
+            return
+        if experiment.is_protected:
+            yield from unused(self.method.params, "weight", because="all owners count alike with masks or privacy")
+        elif not self.aggregator.uses_weights:
+            yield from unused(self.method.params, "weight", because=f"all owners count alike for {aggregator}")
 
     @cached_property
     def privacy_budget(self) -> Budget | None:

@@ -28,7 +28,6 @@ from quorate.learning.setting import agree
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import capacity, loader, starting_model
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.experiment.start_differences import start_warnings
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
@@ -62,8 +61,7 @@ def needs_all_sites(plan: Plan) -> bool:
 
 
 def floor_warnings(plan: Plan) -> Iterator[str]:
-    """The warnings on `start_from`, and one if the run pauses while a site is away, unless sites have more clients."""
-    yield from start_warnings(plan)
+    """A warning if the run cannot go on while one site is away, unless sites have several clients."""
     sites, floor = plan.experiment.sites or (), plan.experiment.rounds.floor
     if 1 < len(sites) <= floor and plan.versions:
         cure = "add a site" if plan.experiment.secure_aggregation else "add a site, or lower rounds.floor"

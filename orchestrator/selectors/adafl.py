@@ -1,6 +1,6 @@
 """Attention: clients whose models end far from the merged one are asked more often, and later rounds ask more."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from random import Random
 from typing import Annotated, Any, Literal
 
@@ -8,8 +8,10 @@ from pydantic import Field, PositiveInt
 
 from quorate.compute.tensors import Tensors, norm
 from quorate.learning.orchestrator_plugins import Selector
+from quorate.learning.unused_params import unused
 from quorate.orchestrator.selectors._weighted_draw import draw
 from quorate.schemas.base import Frozen
+from quorate.schemas.experiment import Experiment
 
 Share = Annotated[float, Field(gt=0, le=1)]
 
@@ -59,6 +61,18 @@ class AdaFL(Selector):
         self.params = params
         self.scores: dict[str, float] = {}
         self.merges = 0
+
+    def param_warnings(self, experiment: Experiment) -> Iterator[str]:
+        """Of a fraction that never grows, and of scores that never change."""
+        p, versions = self.params, experiment.rounds.versions
+        if p.start == p.end:
+            yield from unused(p, "stages", "over", because="start and end are equal")
+        elif p.stages == 1:
+            yield from unused(p, "end", "over", because="there is only one stage")
+        elif versions > 1 and (versions - 1) * p.stages < p.over:
+            yield f"over is {p.over}, so the run ends before the fraction of owners grows (set over: {versions})"
+        if p.alpha == 1:
+            yield from unused(p, "mass", because="alpha is 1")
 
     def meet(self, sizes: Mapping[str, int]) -> None:
         """Give each new client its share of the images as score, and scale the other scores down."""

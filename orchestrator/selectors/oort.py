@@ -1,6 +1,6 @@
 """Utility: clients with high loss and fast answers are asked more often, besides some that were never asked."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import astuple, dataclass
 from math import log, sqrt
 from random import Random
@@ -10,8 +10,10 @@ from typing import Annotated, Any
 from pydantic import Field, NonNegativeFloat, PositiveInt
 
 from quorate.learning.orchestrator_plugins import Selector
+from quorate.learning.unused_params import unused
 from quorate.orchestrator.selectors._weighted_draw import draw
 from quorate.schemas.base import Frozen
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Accepted
 
 Share = Annotated[float, Field(ge=0, le=1)]
@@ -102,6 +104,22 @@ class Oort(Selector):
         self.sizes: Mapping[str, int] = {}
         self.known: dict[str, Known] = {}
         self.versions, self.prefer, self.gained = 0, params.prefer, (0.0, 0.0)
+
+    def param_warnings(self, experiment: Experiment) -> Iterator[str]:
+        """Of the parts that are switched off, or that the run is too short for."""
+        p = self.params
+        if not p.penalty:
+            yield from unused(p, "prefer", "pace", "window", because="penalty is 0")
+        elif not p.pace:
+            yield from unused(p, "window", because="pace is 0")
+        elif experiment.rounds.versions <= 2 * p.window:
+            yield from unused(p, "pace", "window", because="the run ends within two windows (lower window)")
+        if p.explore <= p.least:
+            yield from unused(p, "decay", because="explore is not above least")
+        if p.most is None:
+            yield from unused(p, "barred", because="most is null")
+        elif not p.barred:
+            yield from unused(p, "most", because="barred is 0")
 
     def meet(self, sizes: Mapping[str, int]) -> None:
         """Keep the numbers of images, and add new clients."""

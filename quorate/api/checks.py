@@ -28,6 +28,7 @@ from quorate.orchestrator.experiment import capacity, preflight, starting_model,
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.slow_site_rules import about_slow_sites
+from quorate.orchestrator.experiment.start_differences import start_warnings
 from quorate.orchestrator.monitoring.progress_display import backbone_name
 from quorate.pixels import image_files
 from quorate.schemas.disclosure import disclosures
@@ -72,7 +73,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
                 message = f"the method's parameters name the owner {name}, which nobody has"
                 findings.problems.append(ConfigError(message, hint=f"the owners are {listed([*shown.clients])}"))
     findings.warnings += [*plan.warnings, *privacy_warnings(plan), *preflight.floor_warnings(plan)]
-    findings.warnings += vote_rules.codec_warnings(plan)
+    findings.warnings += [*start_warnings(plan), *vote_rules.codec_warnings(plan)]
     findings.summary.append(f"Method {experiment.method.name} on {backbone_name(experiment)}{_protection(experiment)}.")
     is_loaded = _check_backbone(plan, classes, environment, findings)
     with findings.step("looking at the shapes of the images"):

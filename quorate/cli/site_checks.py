@@ -57,6 +57,7 @@ def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
         ("inspect_tower", "inspect_tower" in params, (0, 17)),
         ("logistic with several labels", experiment.is_logistic_on_labels, (0, 19)),
         ("preset: narrow", has_narrow_preset(experiment.method.params), (0, 23)),
+        ("penalty_unit", "penalty_unit" in experiment.method.params, (0, 25)),
     )
     return [key for key, is_set, since in needs if is_set and known < since]
 

@@ -92,7 +92,7 @@ def _steps(
 
 
 def _train(
-    batch_loss: nn.Module, stacked: Tensors, steps: Iterable[tuple[torch.Tensor, torch.Tensor]], recipe: Recipe
+    batch_loss: BatchLoss, stacked: Tensors, steps: Iterable[tuple[torch.Tensor, torch.Tensor]], recipe: Recipe
 ) -> list[list[float]]:
     """Train the stacked parameters in place. Returns, for each step, the losses of the clients that take it."""
     optimiser, active = recipe.optimise(stacked.values()), stacked
@@ -107,6 +107,7 @@ def _train(
         loss = client_losses(active, x, y)
         loss.sum().backward()  # no client's loss depends on another one's parameters
         optimiser.step()
+        batch_loss.after_step(active.values())
         losses.append(loss.detach())
     batch_loss.eval()
     return [loss.tolist() for loss in losses]

@@ -18,6 +18,7 @@ from quorate.compute.tensors import Tensors, generator
 from quorate.learning.orchestrator_plugins import KEPT, Aggregator, Fold, kept_by  # noqa: F401  methods use KEPT
 from quorate.schemas.base import Choice, Frozen, Plugin
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import Objective
 
@@ -278,6 +279,14 @@ class Method(Plugin, ABC):
         """Whether all clients are evaluated with one model, which gives each image one class."""
         has_one_model = type(self).personal is Method.personal and not (self.traits.groups or self.traits.mixed)
         return has_one_model and objective == "single_label"
+
+    def param_warnings(self, experiment: Experiment) -> Iterator[str]:
+        """A sentence on each parameter that has no effect in this experiment. It begins with the parameter's name."""
+        return iter(())
+
+    def model_warnings(self, setting: "Setting") -> Iterator[str]:
+        """The same for what only the backbone shows. The worker that makes version 0 asks."""
+        return iter(())
 
     @abstractmethod
     def build(self, setting: "Setting", group: str, generator: torch.Generator) -> nn.Module:

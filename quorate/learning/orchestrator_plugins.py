@@ -11,6 +11,7 @@ from random import Random
 from typing import Any
 
 from quorate.compute.tensors import Tensors, below
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Accepted
 
 KEPT = "aggregator/"
@@ -90,6 +91,10 @@ class Selector(ABC):
 
     def learn(self, counted: Sequence[Accepted], silent: Mapping[str, float], asked: Mapping[str, int]) -> None:
         """Get, after each version: its updates, seconds waited for missing owners, how often each owner was asked."""
+
+    def param_warnings(self, experiment: Experiment) -> Iterator[str]:
+        """A sentence on each parameter that has no effect in this experiment. It begins with the parameter's name."""
+        return iter(())
 
     def dump(self) -> dict[str, Any]:
         """Its state as JSON, which every version stores."""

@@ -12,6 +12,7 @@ from torch import nn
 from quorate.data.encoding.features import Features
 from quorate.infra.plugins import load
 from quorate.learning.objectives import names_and_texts
+from quorate.learning.penalties import Unit
 from quorate.models._inner_blocks import inner_blocks
 from quorate.schemas import experiment
 from quorate.schemas.base import Choice
@@ -60,6 +61,7 @@ class Setting:
     feature. It is only for methods with the trait of that name.
     _flags: the model may have an outline of the training images, which all workers of the run can read.
     left_out_labels: labels of the data that count as unknown everywhere, because masks would not hide their sums.
+    penalty_unit: the unit of a method's penalty, unless its parameters name one (see `learning.penalties`).
     """
 
     experiment: experiment.Experiment
@@ -75,6 +77,7 @@ class Setting:
     statistics: tuple[int, ...] = ()
     _flags: bool = False
     left_out_labels: tuple[str, ...] = ()
+    penalty_unit: Unit = "weights"
 
     def with_backbone(self, backbone: Choice | None) -> "Setting":
         """The same classes with another backbone; None keeps this one. `model.fit` holds for it. Raises ConfigError."""
@@ -124,6 +127,7 @@ def agree(
         statistics=inner_blocks(features.backbone).statistics if agreed.experiment.model.inner_blocks else (),
         _flags=agreed.flags,
         left_out_labels=agreed.left_out_labels,
+        penalty_unit=agreed.penalty_unit or "weights",
     )
 
 

@@ -23,6 +23,7 @@ from quorate.data.encoding.lazy_images import in_batches
 from quorate.learning import conditioning, objectives
 from quorate.learning.method import Client, Examples, Update
 from quorate.learning.optimiser import Adam, Sgd
+from quorate.learning.penalties import Proximal
 from quorate.learning.rare_classes import balanced_weights
 from quorate.schemas.base import Frozen
 from quorate.schemas.experiment import Experiment
@@ -149,6 +150,11 @@ class BatchLoss(nn.Module):
                     raise
             self.passes *= 2
             self.zero_grad()
+
+    def after_step(self, parameters: Iterable[torch.Tensor]) -> None:
+        """Apply the part of the penalty that is not in the loss."""
+        if isinstance(self.penalty, Proximal):
+            self.penalty.after_step(parameters)
 
     def prepared(self, examples: Examples) -> Examples:
         """All examples of one client, in the form that this loss takes."""
@@ -330,6 +336,7 @@ def fit(
                 optimiser.zero_grad()
                 losses.append(batch_loss.backward(prepared.x[chosen], prepared.y[chosen]))
                 optimiser.step()
+                batch_loss.after_step(module.parameters())
     module.eval()
     values = [float(loss) for loss in losses]  # only now: reading one would wait until a GPU has finished the step
     return sum(values) / len(values) if values else math.nan

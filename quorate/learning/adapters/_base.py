@@ -1,6 +1,7 @@
 """What an adapter must have, and what it may have."""
 
 from abc import abstractmethod
+from collections.abc import Iterator
 from typing import Protocol
 
 import torch
@@ -28,3 +29,7 @@ class Adapter(Protocol):
     def recipe(self, asked: Recipe, setting: Setting) -> Recipe:
         """How this model is trained, if the experiment asks for `asked`."""
         return asked
+
+    def model_warnings(self, setting: Setting) -> Iterator[str]:
+        """A sentence on each parameter that has no effect with this backbone. It begins with the parameter's name."""
+        return iter(())

@@ -6,7 +6,7 @@ itself may be elsewhere: its parameters and images are then copied to the tower 
 
 import copy
 from abc import abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from typing import Literal
 
@@ -14,7 +14,7 @@ import torch
 from torch import nn
 from torch.func import functional_call
 
-from quorate.compute.device import bf16, repeatable_attention
+from quorate.compute.device import bf16, has_fast_bf16, repeatable_attention
 from quorate.compute.tensors import Tensors, on_device
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
@@ -28,6 +28,13 @@ def image_tower(setting: Setting) -> nn.Module:
     if setting.vision is None:
         raise ConfigError("the image tower of this backbone cannot be trained")
     return setting.vision.image_tower()
+
+
+def precision_warnings(precision: Precision, setting: Setting) -> Iterator[str]:
+    """A warning if this worker cannot compute in the precision."""
+    devices = {p.device for p in image_tower(setting).parameters()}
+    if precision == "bf16" and not any(device.type == "cuda" and has_fast_bf16(device) for device in devices):
+        yield "precision has no effect on a worker like this one, because bf16 needs a GPU from Ampere on"
 
 
 def parameter_name(name: str) -> str:

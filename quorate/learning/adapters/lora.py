@@ -2,7 +2,8 @@
 
 import math
 import operator
-from collections.abc import Callable
+import re
+from collections.abc import Callable, Iterator
 from textwrap import shorten
 
 import torch
@@ -12,7 +13,14 @@ from torch import nn
 from quorate.compute.tensors import Tensors
 from quorate.learning.adapters._factored_weight import FactoredWeight
 from quorate.learning.adapters._frozen_blocks import FrozenBlocks, block_names
-from quorate.learning.adapters._image_tower import Precision, TowerModel, image_tower, matrices, parameter_name
+from quorate.learning.adapters._image_tower import (
+    Precision,
+    TowerModel,
+    image_tower,
+    matrices,
+    parameter_name,
+    precision_warnings,
+)
 from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import ConfigError
@@ -105,6 +113,18 @@ class Lora(Plugin):
         blocks: PositiveInt | None = Field(default=None, exclude_if=operator.not_)
 
     params: Params
+
+    def model_warnings(self, setting: Setting) -> Iterator[str]:
+        """Of each target that matches no matrix, and of `precision`. Raises ConfigError if no target matches."""
+        tower = image_tower(setting)
+        changed = LowRank(tower, setting, self.params, torch.Generator()).names
+        for target in self.params.targets:
+            if not any(target in name for name in changed):
+                place = "the trained blocks" if self.params.blocks else "this image tower"
+                kinds = dict.fromkeys(re.sub(r".*\d\.(?=.*\.)|\.weight$", "", name) for name in matrices(tower))
+                known = shorten(", ".join(kinds), 200)
+                yield f"targets: {target!r} matches no matrix of {place}, so it has no effect (the tower has {known})"
+        yield from precision_warnings(self.params.precision, setting)
 
     def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
         """The model, with r (out + in) parameters per matrix. Raises ConfigError if there is no matrix to change."""

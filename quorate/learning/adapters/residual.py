@@ -1,6 +1,7 @@
 """CLIP-Adapter's bottleneck on the image feature."""
 
 import math
+from collections.abc import Iterator
 from typing import Annotated
 
 import torch
@@ -60,6 +61,11 @@ class Residual(Plugin):
         reduction: PositiveInt = 4
 
     params: Params
+
+    def model_warnings(self, setting: Setting) -> Iterator[str]:
+        """Of a ratio that switches the adapter off."""
+        if not self.params.ratio:
+            yield "ratio is 0, so the model stays zero-shot and learns nothing (raise it)"
 
     def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
         """The model, with 2 D^2 / reduction parameters."""

@@ -1,10 +1,18 @@
 """Full fine-tuning of the image tower."""
 
+from collections.abc import Iterator
+
 import torch
 from torch import nn
 
 from quorate.compute.tensors import Tensors
-from quorate.learning.adapters._image_tower import Precision, TowerModel, image_tower, parameter_name
+from quorate.learning.adapters._image_tower import (
+    Precision,
+    TowerModel,
+    image_tower,
+    parameter_name,
+    precision_warnings,
+)
 from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen, Plugin
 
@@ -44,6 +52,10 @@ class Tower(Plugin):
         precision: Precision = "fp32"
 
     params: Params
+
+    def model_warnings(self, setting: Setting) -> Iterator[str]:
+        """Of `precision`."""
+        return precision_warnings(self.params.precision, setting)
 
     def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
         """The model with a copy of the tower's weights. Raises ConfigError if the backbone has no trainable tower."""

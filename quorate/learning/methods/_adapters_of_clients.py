@@ -2,6 +2,7 @@
 
 import re
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Annotated
 
@@ -14,6 +15,7 @@ from quorate.infra.plugins import load
 from quorate.learning.method import Method
 from quorate.learning.methods._local import LocalTraining, Training, _by_name
 from quorate.learning.setting import Setting
+from quorate.learning.unused_params import under
 from quorate.schemas.base import Choice, Frozen, Name
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL, VISITORS
@@ -105,6 +107,14 @@ class SeveralAdapters(Method):
     def learns_words(self) -> bool:
         """Whether one of the adapters does."""
         return any(kind.learns_words for kind in self.kinds.values())
+
+    def model_warnings(self, setting: Setting) -> Iterator[str]:
+        """Those of each adapter on the run's backbone, and of adapters that nobody trains."""
+        for name, adapted in self.adapters.adapters.items():
+            if not adapted.clients and name != self.adapters.adapter_of(""):
+                yield f"adapters.{name} has no effect, because no owner trains it (name its clients)"
+            elif not adapted.backbone:
+                yield from under(f"adapters.{name}", self.kinds[name].model_warnings(setting))
 
     def adapter_of(self, client: str) -> str:
         """Its name in the experiment; empty if there is only one."""

@@ -13,9 +13,12 @@ from torch.nn import functional
 from quorate.compute.device import within_memory
 from quorate.compute.tensors import Tensors
 from quorate.learning.method import Merged
+from quorate.learning.methods._local import Training
 from quorate.learning.optimiser import Adam
 from quorate.learning.training import Recipe, TargetLoss, batches
+from quorate.learning.unused_params import unused
 from quorate.schemas.base import Frozen
+from quorate.schemas.experiment import Experiment
 
 
 class Teaching(Frozen):
@@ -31,6 +34,17 @@ class Teaching(Frozen):
     teach_batch: PositiveInt = 256
     look: PositiveInt = 10
     temperature: PositiveFloat = 1.0
+
+    def teaching_warnings(self, versions: int, adapters: Sequence[Training], experiment: Experiment) -> Iterator[str]:
+        """Of the parameters of a distillation that changes nothing. versions: how many are distilled."""
+        rounds, kinds = experiment.rounds, [(each.adapter.name, each.weight) for each in adapters]
+        may_be_late = rounds.max_staleness and (experiment.sites or experiment.simulate)
+        is_plain_mean = experiment.aggregator.name == "mean" and rounds.server_lr == 1 and not may_be_late
+        if not versions:
+            yield from unused(self, *Teaching.model_fields, because="distilled is 0")
+        elif is_plain_mean and kinds == [("linear", "uniform")]:
+            reason = "the mean of linear heads already gives their mean logits (set distilled: 0)"
+            yield from unused(self, "distilled", *Teaching.model_fields, because=reason)
 
 
 def best_student(merged: Merged, student: nn.Module, teachers: Sequence[nn.Module], p: Teaching) -> Tensors:

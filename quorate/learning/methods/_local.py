@@ -1,5 +1,6 @@
 """The common base of methods whose clients train an adapter by plain local steps."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Annotated, Any
 
@@ -10,9 +11,12 @@ from torch import nn
 from quorate.compute.tensors import Tensors
 from quorate.infra.plugins import load, with_defaults
 from quorate.learning.adapters._base import Adapter
+from quorate.learning.adapters.linear import Linear
 from quorate.learning.local import Fit, LocalMethod
+from quorate.learning.recipe_warnings import recipe_warnings
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe
+from quorate.learning.unused_params import under, unused
 from quorate.schemas.base import Choice
 
 
@@ -46,12 +50,30 @@ class Training(Recipe):
 class LocalTraining(LocalMethod):
     """Each client trains the incoming adapter on its own images, and sends the difference."""
 
+    is_cautious = False
+    """Whether it uses `cautious_recipe`."""
+
     def __init__(self, params: Training) -> None:
         super().__init__(params)
         self.recipe = params
         self.adapter: Adapter = with_defaults(load("quorate.learning.adapters", params.adapter), Adapter)
         if not self.adapter.cached:
             self.traits = replace(self.traits, cached=False)
+
+    @property
+    def has_auto_steps(self) -> bool:
+        """Whether `auto_steps` changes how this adapter is trained."""
+        return type(self.adapter).recipe is not Adapter.recipe or (self.is_cautious and self.traits.cached)
+
+    def model_warnings(self, setting: Setting) -> Iterator[str]:
+        """Of the recipe, which the adapter may have changed, and of the adapter."""
+        recipe = self.recipe_for(setting)
+        yield from recipe_warnings(self.recipe, recipe)
+        if isinstance(self.adapter, Linear) and self.recipe.auto_steps:
+            yield from unused(self.recipe, "optimiser", "lr", because="auto_steps chooses it (leave auto_steps out)")
+        if self.recipe.auto_steps and not self.has_auto_steps:
+            yield "auto_steps has no effect, because this adapter has no automatic steps (set lr)"
+        yield from under("adapter.params", self.adapter.model_warnings(setting))
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The adapter."""

@@ -1,7 +1,11 @@
 """Centralised training on the images of all clients."""
 
+from collections.abc import Iterator
+
 from quorate.learning.method import Traits
 from quorate.learning.methods._local import LocalTraining, Training
+from quorate.learning.unused_params import unused
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import OBJECTIVES
 
 
@@ -24,3 +28,7 @@ class Centralised(LocalTraining):
 
     class Params(Training):
         """The adapter, and how it is trained."""
+
+    def param_warnings(self, experiment: Experiment) -> Iterator[str]:
+        """Of `weight`."""
+        return unused(self.params, "weight", because="nothing is averaged")

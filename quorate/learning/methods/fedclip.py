@@ -1,6 +1,6 @@
 """FedCLIP: clients train and send only an attention gate on the image feature."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Literal, Self
 
 import torch
@@ -12,6 +12,7 @@ from quorate.learning.adapters.gate import AttentionGate, for_gate
 from quorate.learning.local import Fit, LocalMethod
 from quorate.learning.method import Client, State, Traits, Update
 from quorate.learning.methods import _narrow_gate
+from quorate.learning.recipe_warnings import recipe_warnings
 from quorate.learning.setting import Setting
 from quorate.learning.training import AutoSteps, Recipe, accuracy, make_update
 from quorate.schemas.messages import ALL
@@ -115,6 +116,13 @@ class FedClip(LocalMethod):
         self.recipe = PRESETS[params.preset].model_copy(update=changes)
         if self._is_narrow:
             self.traits = Traits(inner_blocks=True, cross_validates=True)
+
+    def model_warnings(self, setting: Setting) -> Iterator[str]:
+        """Of the recipe."""
+        is_automatic = self.params.is_automatic(setting.experiment) and not self._is_narrow
+        yield from recipe_warnings(self.params, for_gate(self.recipe, setting) if is_automatic else self.recipe)
+        if self._is_narrow and self.params.auto_steps is False:
+            yield "auto_steps has no effect, because preset narrow always standardises its inputs (set lr or epochs)"
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The gate. Unless it is narrow, it has 2 (D^2 + D) parameters."""

@@ -1,5 +1,6 @@
 """FedDF: clients train different adapters, and each merged adapter learns from the ensemble of all clients."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import cast
 
@@ -14,6 +15,7 @@ from quorate.learning.method import Merged, Method, State, Traits
 from quorate.learning.methods._adapters_of_clients import AdaptersOfClients, SeveralAdapters
 from quorate.learning.methods._distillation import Teaching, best_student
 from quorate.learning.setting import Setting
+from quorate.schemas.experiment import Experiment
 
 
 class FedDF(SeveralAdapters, LocalMethod):
@@ -64,6 +66,10 @@ class FedDF(SeveralAdapters, LocalMethod):
         self.traits = replace(self.traits, needs_public=params.distilled > 0)
         for kind in self.kinds.values():
             kind.traits = replace(kind.traits, groups=True)
+
+    def param_warnings(self, experiment: Experiment) -> Iterator[str]:
+        """Of the distillation."""
+        return self.params.teaching_warnings(self.params.distilled, [*self.params.adapters.values()], experiment)
 
     def variant(self, group: str, client: str = "") -> Method:
         """The adapter of this name, or else that of clients that are not named."""

@@ -2,7 +2,7 @@
 
 import copy
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Annotated, Literal, cast
 
@@ -18,8 +18,10 @@ from quorate.learning.adapters._image_tower import image_tower
 from quorate.learning.adapters._scaled_layers import scaled, widths
 from quorate.learning.local import Fit, LocalMethod
 from quorate.learning.method import Client, Update
+from quorate.learning.recipe_warnings import recipe_warnings
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe
+from quorate.learning.unused_params import unused
 
 SPREAD = 0.02
 """The standard deviation of the initial scales and shifts."""
@@ -75,6 +77,15 @@ class FedIns(LocalMethod):
         super().__init__(params)
         self.params: FedIns.Params = params
         self.traits = replace(self.traits, cached=not params.inside)
+
+    def model_warnings(self, setting: Setting) -> Iterator[str]:
+        """Of the recipe, and of a pool in which images have no choice."""
+        p = self.params
+        yield from recipe_warnings(p, p)
+        if p.inside and p.auto_steps:
+            yield "auto_steps has no effect, because `inside` has no automatic steps (set lr)"
+        if p.chosen == p.slots:
+            yield from unused(p, "match", because="every image takes all slots (raise slots)")
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The pool."""

@@ -1,7 +1,7 @@
 """FedLALR: clients train with AMSGrad, and the server averages its moments along with the adapter."""
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Literal
 
@@ -111,6 +111,12 @@ class FedLalr(LocalTraining):
             Training(adapter=params.adapter, lr=params.lr, batch=params.batch, epochs=params.epochs, weight="uniform")
         )
         self.params: FedLalr.Params = params
+
+    def model_warnings(self, setting: Setting) -> Iterator[str]:
+        """Also of `auto_steps` inside the tower."""
+        yield from super().model_warnings(setting)
+        if self.params.auto_steps and not self.traits.cached:
+            yield "auto_steps has no effect, because this adapter has no automatic steps (set lr)"
 
     def init(self, setting: Setting) -> State:
         """The adapter, m = 0 and v^ = eps^2."""

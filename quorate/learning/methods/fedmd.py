@@ -1,7 +1,7 @@
 """FedMD: clients keep their own adapters and exchange only what these say about public images."""
 
 import copy
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Annotated
 
@@ -20,6 +20,8 @@ from quorate.learning.orchestrator_plugins import Aggregator, Fold
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
 from quorate.learning.training import TargetLoss, accuracy, fit, make_update
+from quorate.learning.unused_params import under, unused
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
 
 KIND = "kind"
@@ -76,6 +78,8 @@ class FedMD(SeveralAdapters):
         super().__init__(params)
         self.params: FedMD.Params = params
         self.only = ""
+        for kind in self.kinds.values():
+            kind.is_cautious = True
         self._variants = {name: self._for_adapter(name) for name in self.kinds}
 
     def _for_adapter(self, name: str) -> "FedMD":
@@ -83,6 +87,18 @@ class FedMD(SeveralAdapters):
         variant.only, variant.other_backbone = name, kind.other_backbone
         variant.traits = replace(self.traits, cached=kind.traits.cached)
         return variant
+
+    def param_warnings(self, experiment: Experiment) -> Iterator[str]:
+        """Of the exchange, and of the adapters' weights."""
+        p = self.params
+        if not p.digest_epochs:
+            yield from unused(p, "images", "side", "digest_lr", "digest_batch", because="digest_epochs is 0")
+        elif not self.traits.mixed:
+            yield from unused(p, "side", because="the public images are sent as features")
+        if p.digest_epochs and 0 < experiment.rounds.versions < 3:
+            yield "digest_epochs has no effect, because owners first get scores for version 3 (raise rounds.versions)"
+        for name, adapted in p.adapters.items():
+            yield from under(f"adapters.{name}", unused(adapted, "weight", because="all scores count alike"))
 
     def variant(self, group: str, client: str = "") -> Method:
         """The method for the clients of `only` one adapter. The shared model is zero-shot on the run's backbone."""

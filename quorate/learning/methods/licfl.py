@@ -1,6 +1,6 @@
 """LICFL: finds cohorts of similar clients by their updates, each with its own model and server optimiser."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Literal
 
@@ -18,6 +18,8 @@ from quorate.learning.methods._local import LocalTraining, Training
 from quorate.learning.orchestrator_plugins import KEPT, Aggregator, Fold
 from quorate.learning.setting import Setting
 from quorate.learning.training import Conditioned, Recipe
+from quorate.learning.unused_params import unused
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.objective import OBJECTIVES
 
@@ -103,6 +105,18 @@ class Licfl(LocalTraining):
         super().__init__(params)
         self.params: Licfl.Params = params
         self.fedopt = _fedopt.FedOpt(params.eta, params.beta1, params.beta2, params.tau)
+
+    def param_warnings(self, experiment: Experiment) -> Iterator[str]:
+        """Of what the server's rule and a fixed number of cohorts do not use."""
+        p = self.params
+        if p.rule == "fedavg":
+            yield from unused(p, "eta", "beta1", "beta2", "tau", because="rule is fedavg (set rule: fedadam)")
+        if p.rule == "fedadagrad":
+            yield from unused(p, "beta2", because="rule is fedadagrad (set rule: fedadam)")
+        if p.cohorts:
+            yield from unused(p, "most", because="cohorts fixes their number")
+        if (p.cohorts or p.most) == 1:
+            yield from unused(p, "components", because="there is only one cohort")
 
     def local(self, setting: Setting, group: str, incoming: Tensors) -> Fit:
         """The update that decides a client's cohort is not whitened, which would remove what tells clients apart."""

@@ -1,5 +1,7 @@
 """Local training without federation."""
 
+from collections.abc import Iterator
+
 from torch import nn
 
 from quorate.compute.tensors import Tensors, generator
@@ -7,6 +9,8 @@ from quorate.learning.method import Client, State, Traits, Update
 from quorate.learning.methods._local import LocalTraining, Training
 from quorate.learning.setting import Setting
 from quorate.learning.training import local_update
+from quorate.learning.unused_params import unused
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import OBJECTIVES
 
@@ -27,9 +31,14 @@ class LocalOnly(LocalTraining):
     paper = "none: the baseline without federation"
     deviations = ()
     traits = Traits(objectives=OBJECTIVES)
+    is_cautious = True
 
     class Params(Training):
         """The adapter, and how a client trains it."""
+
+    def param_warnings(self, experiment: Experiment) -> Iterator[str]:
+        """Of `weight`."""
+        return unused(self.params, "weight", because="nothing is averaged")
 
     def init(self, setting: Setting) -> State:
         """No tensors, because every client builds the same initial adapter itself."""

@@ -8,7 +8,7 @@ is trained all the same: it serves sites that took no part, and the owners too i
 With `use_all_labels` each solver also trains the models of cross-validation (see `learning.linear.folds`).
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import product
 from typing import Annotated, Literal
@@ -49,7 +49,9 @@ from quorate.learning.linear.moments import COUNTS, GRAM, SKETCH  # noqa: F401  
 from quorate.learning.method import INNER, SOLVER, Client, Examples, Method, State, Traits, Update, added
 from quorate.learning.setting import Setting
 from quorate.learning.training import accuracy
+from quorate.learning.unused_params import unused
 from quorate.schemas.base import Frozen
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
 
 START = "start"
@@ -144,6 +146,11 @@ class Logistic(Method):
         self.penalties = [*map(Penalty, params.penalties), *(Penalty(whitened=w) for w in params.whitened_penalties)]
         self.grid = list(product(self.penalties, params.priors))
         self._regressions: dict[str, admm.Regression] = {}
+
+    def param_warnings(self, experiment: Experiment) -> Iterator[str]:
+        """Of `inner_penalties`."""
+        if not experiment.model.inner_blocks:
+            yield from unused(self.params, "inner_penalties", because="model.inner_blocks is off")
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The head, which starts as zero-shot."""

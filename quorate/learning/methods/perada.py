@@ -1,22 +1,27 @@
 """PerAda: a personal adapter for each client beside the shared one, which a worker improves by distillation."""
 
 import math
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Literal
 
-import torch
 from pydantic import NonNegativeFloat, NonNegativeInt
 from torch import nn
 
 from quorate.compute.tensors import Tensors
 from quorate.learning.method import Client, Merged, Traits, Update
 from quorate.learning.methods._distillation import Teaching, best_student
-from quorate.learning.methods._local import LocalTraining, Training
+from quorate.learning.methods._penalised import Penalised, PenalisedTraining
+from quorate.learning.penalties import Proximal
 from quorate.learning.setting import Setting
 from quorate.learning.training import fit, local_update
+from quorate.schemas.experiment import Experiment
+
+PULL_RATE = 0.1
+"""In the unit `step`, the pull works as at this learning rate. The default then equals the authors' for CIFAR-10."""
 
 
-class PerAda(LocalTraining):
+class PerAda(PenalisedTraining):
     """Each owner trains a personal adapter near the shared one; a worker distils the merged model.
 
     The personal adapter v has pull * ||v - w||^2 added to its loss, for the incoming adapter w, and is never shared.
@@ -48,14 +53,18 @@ class PerAda(LocalTraining):
         "the distilled model is kept if it agrees better with the teachers on a fifth of the public images; the "
         "released code uses a labelled validation set at the server",
         "the pull has no factor 1/2, like the released code",
+        "in the unit `step`, the pull has the weight 0.1 pull / lr, and is applied after each step",
         "late updates count at a discount, but all teachers have equal weight, whichever version they started from",
     )
     traits = Traits(needs_public=True, sees_each=True)
+    strengths = ("pull",)
+    is_cautious = True
 
-    class Params(Training, Teaching):
+    class Params(Penalised, Teaching):
         """The adapter, how a client trains it, and how a worker distils.
 
-        pull: how strongly the personal adapter is pulled towards the shared one. distilled: how many versions are
+        pull: how strongly the personal adapter is pulled towards the shared one, usually 0.01 to 1. In the unit
+        `step`, each step ends by dividing their distance by 1 + pull / 5. distilled: how many versions are
         distilled, from the first on.
         """
 
@@ -69,15 +78,17 @@ class PerAda(LocalTraining):
         if not params.distilled:
             self.traits = replace(self.traits, needs_public=False)
 
+    def param_warnings(self, experiment: Experiment) -> Iterator[str]:
+        """Also of the distillation."""
+        yield from super().param_warnings(experiment)
+        yield from self.params.teaching_warnings(self.params.distilled, [self.params], experiment)
+
     def train(self, client: Client) -> Update:
         """Train the client's personal adapter, and then the incoming one, whose update is sent."""
         own = self.personal(client.setting, client.group, client.incoming, client.private)
         incoming = [client.incoming[name] for name, _ in own.named_parameters()]
-
-        def pull(trained: nn.Module) -> torch.Tensor:
-            distances = [(v - w).square().sum() for v, w in zip(trained.parameters(), incoming, strict=True)]
-            return self.params.pull * torch.stack(distances).sum()
-
+        unit = self.penalty_unit(client.setting)
+        pull = Proximal(incoming, 2 * self.params.pull * (PULL_RATE if unit == "step" else 1), unit)
         recipe = self.recipe_for(client.setting)
         loss = fit(own, client.train, self.cautious_recipe(client.setting), client.generator("personal"), pull)
         sent = local_update(client, self.restore(client.setting, client.group, client.incoming), recipe)

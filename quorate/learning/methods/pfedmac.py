@@ -12,17 +12,20 @@ from torch import nn
 
 from quorate.compute.tensors import Tensors, generator, norm
 from quorate.learning.method import Client, Traits, Update
-from quorate.learning.methods._local import LocalTraining, Training
+from quorate.learning.methods._penalised import Penalised, PenalisedTraining
 from quorate.learning.optimiser import Sgd
+from quorate.learning.penalties import unit_length
 from quorate.learning.setting import Setting
-from quorate.learning.training import accuracy, epoch, kept_share, loss_by, make_update, one_thread
+from quorate.learning.training import Recipe, accuracy, epoch, kept_share, loss_by, make_update, one_thread
+from quorate.learning.unused_params import is_changed, unused
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment
 
 GROWTH = 10.0
 """How many times as far from version 0 a task may end as the client's models were before."""
 
 
-class PFedMac(LocalTraining):
+class PFedMac(PenalisedTraining):
     """Each owner trains a personal model theta around its own copy w of the shared one, and sends how w has moved.
 
     Each task starts theta from the shared model, so that it does not learn the same few images by heart over the
@@ -55,9 +58,10 @@ class PFedMac(LocalTraining):
     )
 
     traits = Traits(seeded=True)
+    strengths = ("lam", "gamma", "shrink")
 
-    class Params(Training):
-        """The adapter, and how an owner trains it with plain gradient steps; `optimiser` and `epochs` have no effect.
+    class Params(Penalised):
+        """The adapter, and how an owner trains it with plain gradient steps.
 
         lr: the learning rate of a batch, shared by its inner steps. lam: the weight of the correlation with the shared
         model. gamma: the weight of the smooth L1 norm. rho: below it the norm is smooth; at least lr times gamma. eta:
@@ -66,6 +70,10 @@ class PFedMac(LocalTraining):
         paper leaves out; mu = lam gives pFedMe. sent: the share of the update's numbers that is sent, the largest ones.
         edge_rounds: how often the owners of one task train and are averaged before they send; 0 is no edge level.
         edge_step: how far the edge's model moves to that average, eta_2 lam_2.
+        optimiser, betas, eps, weight_decay, epochs: not used.
+        penalty_unit: with `step`, lam, gamma, rho and shrink work as at a learning rate of 0.01, whatever the real one
+        is. With `weights`, their terms do next to nothing at the linear head's small learning rate, and the method is
+        FedAvg with fine-tuning. Null takes `weights`, which is often more accurate, and warns.
         """
 
         lam: NonNegativeFloat = 1.0
@@ -81,6 +89,29 @@ class PFedMac(LocalTraining):
         weight: Literal["images", "uniform"] = "uniform"
 
     params: Params
+
+    def takes_step_unit(self, experiment: Experiment) -> bool:
+        """Never, because the correlation term can cost accuracy."""
+        return False
+
+    def param_warnings(self, experiment: Experiment) -> Iterator[str]:
+        """Also of the recipe, and of the parts that are switched off."""
+        p = self.params
+        yield from super().param_warnings(experiment)
+        yield from unused(p, "epochs", because="pfedmac counts batches (set outer_steps)")
+        yield from unused(p, "weight_decay", because="pfedmac has its own decay (set shrink)")
+        if is_changed(p, "optimiser"):
+            yield "optimiser only switches auto_steps off, because pfedmac always trains with SGD (leave it out)"
+        if not p.lam:
+            yield "lam is 0, so the shared model learns nothing (raise it)"
+        if not p.gamma:
+            yield from unused(p, "rho", because="gamma is 0")
+        if not p.edge_rounds:
+            yield from unused(p, "edge_step", because="edge_rounds is 0")
+
+    def recipe_for(self, setting: Setting) -> Recipe:
+        """Always plain SGD."""
+        return super().recipe_for(setting).model_copy(update={"optimiser": "sgd", "weight_decay": 0.0})
 
     def train(self, client: Client) -> Update:
         """Train the personal model, and send how the client's copy of the shared one has moved."""
@@ -100,12 +131,13 @@ class PFedMac(LocalTraining):
         setting = client.setting
         recipe, origin = self.recipe_for(setting), self.origin(setting, client.group)
         lr = kept_share(recipe, client.train) * recipe.lr / self.params.inner_steps
-        if (step := lr * self.params.gamma) > self.params.rho:
+        length = unit_length(self.penalty_unit(setting), recipe.lr)
+        if (step := lr / length**2 * self.params.gamma) > self.params.rho:
             raise ConfigError(f"pfedmac: steps of lr x gamma = {step:.2g} jump over rho", hint="raise rho")
         model = self.restore(setting, client.group, client.incoming)
         before = max(distance(t, origin) for t in (client.incoming, client.private or client.incoming))
         order, losses = client.generator(purpose), list[torch.Tensor]()
-        batch_loss = loss_by(model, recipe.model_copy(update={"optimiser": "sgd"}), None)
+        batch_loss = loss_by(model, recipe, None)
         data = batch_loss.prepared(client.train)
 
         def on_batch(chosen: torch.Tensor) -> Callable[[], None]:
@@ -113,7 +145,7 @@ class PFedMac(LocalTraining):
 
         epochs = chain.from_iterable(epoch(data, recipe, order) for _ in repeat(None, self.params.outer_steps))
         model.train()
-        copy = self.solve(model, client.incoming, origin, map(on_batch, epochs), lr)
+        copy = self.solve(model, client.incoming, origin, map(on_batch, epochs), lr, length=length)
         model.eval()
         if client.private and distance(copy, origin) > GROWTH * before:
             raise ConfigError("pfedmac diverges: the model has grown tenfold in one task", hint="lower lam or eta")
@@ -122,15 +154,16 @@ class PFedMac(LocalTraining):
         shared = self.restore(setting, client.group, client.incoming)
         update = make_update(client, recipe, changed, loss=loss, validation=accuracy(shared, client.val))
         own = {name: t.detach().clone() for name, t in model.state_dict().items()}
-        return replace(update, metrics=update.metrics | {"density": self.density(own, origin)}, private=own)
+        return replace(update, metrics=update.metrics | {"density": self.density(own, origin, length)}, private=own)
 
     def solve(
-        self, model: nn.Module, copy: Tensors, origin: Tensors, backwards: Iterable[Callable[[], None]], lr: float
-    ) -> Tensors:
+        self, model: nn.Module, copy: Tensors, origin: Tensors, backwards: Iterable[Callable[[], None]], lr: float,
+        *, length: float = 1.0,
+    ) -> Tensors:  # fmt: skip
         """Train theta, the parameters of the model, in place; returns w after the outer steps.
 
         copy: w at the start. backwards: each adds the gradient of f_i on one batch to theta; the first `outer_steps`
-        are used.
+        are used. length: the distance that counts as 1 in the penalties.
         """
         p, theta = self.params, dict(model.named_parameters())
         optimiser = Sgd(theta.values(), lr=lr)
@@ -138,22 +171,22 @@ class PFedMac(LocalTraining):
             for _ in range(p.inner_steps):
                 optimiser.zero_grad()
                 backward()
-                for name, slope in self.pull(theta, copy, origin).items():
+                for name, slope in self.pull(theta, copy, origin, length).items():
                     theta[name].grad = slope if (g := theta[name].grad) is None else g + slope
                 optimiser.step()
             copy = {name: w + p.eta * p.lam * (theta[name].detach() - w) for name, w in copy.items()}
         return copy
 
     @torch.no_grad()
-    def pull(self, theta: Mapping[str, torch.Tensor], copy: Tensors, origin: Tensors) -> Tensors:
+    def pull(self, theta: Mapping[str, torch.Tensor], copy: Tensors, origin: Tensors, length: float = 1.0) -> Tensors:
         """The gradient of -lam <theta, w> + gamma phi_rho(theta) + mu/2 |theta|^2, all measured from the origin.
 
         phi_rho(z) = rho * sum log cosh(z / rho), whose gradient is tanh(z / rho).
         """
         p, slopes = self.params, dict[str, torch.Tensor]()
         for name, start in origin.items():
-            own = theta[name] - start
-            slopes[name] = p.gamma * torch.tanh(own / p.rho) - p.lam * (copy[name] - start) + p.shrink * own
+            own, shared = (theta[name] - start) / length, (copy[name] - start) / length
+            slopes[name] = (p.gamma * torch.tanh(own / p.rho) - p.lam * shared + p.shrink * own) / length
         return slopes
 
     def origin(self, setting: Setting, group: str) -> Tensors:
@@ -161,10 +194,10 @@ class PFedMac(LocalTraining):
         module = self.build(setting, group, generator(setting.experiment.seed, "init")).to(setting.texts.device)
         return {name: t.detach() for name, t in module.state_dict().items()}
 
-    def density(self, model: Tensors, origin: Tensors) -> float:
+    def density(self, model: Tensors, origin: Tensors, length: float = 1.0) -> float:
         """The share of numbers that are further than rho from version 0."""
         away = torch.cat([(model[name] - t).flatten() for name, t in origin.items()])
-        return float((away.abs() > self.params.rho).float().mean())
+        return float((away.abs() > self.params.rho * length).float().mean())
 
     def _train_edge(self, clients: Sequence[Client]) -> Iterator[Update | Exception]:
         """Clients train around the edge's model, which moves to their mean, `edge_rounds` times. All send that model.

@@ -1,6 +1,7 @@
 """TriplePlay: a low-rank attention gate on a 4-bit base, and generated features for each client's rare classes."""
 
 import math
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Annotated, Literal
 
@@ -16,8 +17,10 @@ from quorate.learning.method import Client, Examples, Traits, Update
 from quorate.learning.methods._feature_generator import FeatureGenerator, class_means, complete, train_generator
 from quorate.learning.rare_classes import RARE, rare_classes
 from quorate.learning.readout import Cosine
+from quorate.learning.recipe_warnings import recipe_warnings
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe, one_thread
+from quorate.learning.unused_params import unused
 
 TOKENS = 8
 MEANS = "means"
@@ -125,6 +128,17 @@ class TriplePlay(LocalMethod):
         lr: PositiveFloat = 3e-3
 
     params: Params
+
+    def model_warnings(self, setting: Setting) -> Iterator[str]:
+        """Of the recipe, and of the parts that are switched off."""
+        p = self.params
+        yield from recipe_warnings(p, p)
+        if p.auto_steps:
+            yield "auto_steps has no effect, because tripleplay has no automatic steps (set lr)"
+        if not p.rank:
+            yield from unused(p, "alpha", because="rank is 0")
+        if not p.rare:
+            yield from unused(p, "generator_steps", because="rare is 0")
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The adapter. Its frozen base follows from the seed of the experiment, so it is never sent.

@@ -17,6 +17,8 @@ from quorate.learning.method import Client, Examples, Method, State, Update
 from quorate.learning.methods._black_box import BUILT_IN, Querying, black_box
 from quorate.learning.setting import Setting
 from quorate.learning.training import AutoSteps, Recipe, accuracy, batches, fit, make_update, one_thread
+from quorate.learning.unused_params import is_changed, unused
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
 
 SIDE = 16
@@ -100,6 +102,28 @@ class ZooPFL(Method):
         self.params: ZooPFL.Params = params
         self.traits = replace(self.traits, cached=params.black_box == "readout")
         self.needs_consent = () if params.black_box in BUILT_IN else (params.black_box,)
+
+    def param_warnings(self, experiment: Experiment) -> Iterator[str]:
+        """Of the stages that do not run, and of what the black box and the estimator do not use."""
+        p = self.params
+        if 0 < experiment.rounds.versions <= p.pretrain_versions:
+            yield "pretrain_versions takes all versions, so the classifier learns nothing (raise rounds.versions)"
+        if not p.pretrain_versions:
+            yield from unused(p, "pretrain_epochs", "pretrain_lr", because="pretrain_versions is 0")
+        if not p.epochs:
+            yield from unused(p, "estimator", "directions", "mu", because="epochs is 0")
+        elif p.estimator != "random":
+            yield from unused(p, "directions", because="only estimator: random draws them")
+        if not p.epochs and p.keep_detail:
+            names = ("latent", "embedding", "pretrain_epochs", "pretrain_lr")
+            yield from unused(p, *names, because="epochs is 0, so the inputs stay as they are")
+        if p.map_epochs and p.auto_steps:
+            yield from unused(p, "map_lr", because="auto_steps chooses it (leave auto_steps out)")
+        for rate, is_used in (("lr", p.epochs), ("embedding_lr", p.epochs and p.embedding), ("map_lr", p.map_epochs)):
+            if is_changed(p, rate) and not is_used:
+                yield f"{rate} only switches auto_steps off, because its part is not trained (leave it out)"
+        if "://" not in p.black_box:
+            yield from unused(p, "timeout_s", "retries", because="black_box is not a URL")
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The shared model around the black box."""

@@ -1,0 +1,92 @@
+"""What whole runs and `check` do about penalties and other settings that would have no effect."""
+
+import pytest
+import torch
+from safetensors.torch import load_file
+
+import quorate
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.schemas.experiment import Setting
+from quorate.workers.execution.resources import Resources
+from tests.support.site_federation import Federation
+from tests.support.toys import experiment
+
+SHAPES = {
+    "name": "mine",
+    "data": {"name": "shapes", "params": {"per_class": 4}, "partition": {"name": "iid", "params": {"clients": 2}}},
+    "model": {"backbone": "tiny"},
+    "rounds": {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2},
+    "evaluate": {"alone": False},
+}
+
+
+@pytest.fixture(autouse=True)
+def in_own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def fedprox(**params):
+    return {"name": "fedprox", "params": {"mu": 0.1, "epochs": 5} | params}
+
+
+def at_sites(sites, name, versions=2, **params):
+    return sites.run(name, method=fedprox(**params), evaluate={"alone": False}, rounds={"versions": versions}).report
+
+
+@pytest.mark.slow
+def test_a_usual_mu_shortens_the_step_of_fedprox():
+    def head(name, mu, versions):
+        result = quorate.run(SHAPES, name=name, method=fedprox(mu=mu), rounds={"versions": versions}, verbose=False)
+        assert not any("method.params" in text for text in result.details.warnings)
+        return load_file(result.adapter_file)["weight"]
+
+    start = head("start", 0, 0)
+    assert torch.dist(head("held", 0.1, 1), start) < 0.9 * torch.dist(head("free", 0, 1), start)
+
+
+@pytest.mark.parametrize("params", [{"mu": 30}, {"lr": 0.001}, {"adapter": "gate"}], ids=str)
+def test_a_penalty_that_may_have_worked_keeps_its_unit_and_is_warned_of(params):
+    planned = plan(experiment(method=fedprox(**params)))
+    assert planned.penalty_unit is None
+    assert [text.split(":")[0] for text in planned.warnings] == ["method.params.mu"]
+    assert plan(experiment(method=fedprox(**params, penalty_unit="weights"))).warnings == []
+
+
+@pytest.mark.slow
+def test_a_run_that_began_before_0_25_goes_on_in_its_unit(tmp_path, monkeypatch):
+    sites = Federation(tmp_path)
+    with monkeypatch.context() as before:
+        before.setattr(Plan, "penalty_unit", None)
+        at_sites(sites, "old", versions=1)
+    continued, new = at_sites(sites, "old"), at_sites(sites, "new")
+    assert continued.adapter_sha256 == at_sites(sites, "weights", penalty_unit="weights").adapter_sha256
+    assert continued.adapter_sha256 != new.adapter_sha256
+
+
+def test_an_older_site_takes_part_and_the_run_says_what_that_costs(tmp_path, monkeypatch):
+    read_setting = Resources.read_setting
+
+    def as_in_0_24(resources, ref):
+        if resources.site.name == "south":
+            Setting.model_validate_json(resources.blobs.get(ref).replace(b"penalty_unit", b"unknown_key"))
+        return read_setting(resources, ref)
+
+    monkeypatch.setattr(Resources, "read_setting", as_in_0_24)
+    report = at_sites(Federation(tmp_path), "r")
+    assert report.status == "finished" and set(report.ledger) == {"north", "south"}
+    assert any("next to no effect: south must be upgraded" in text for text in report.warnings)
+
+
+def test_a_run_at_sites_records_the_warnings_of_the_plan_and_of_the_worker(tmp_path):
+    report = at_sites(Federation(tmp_path), "r", mu=0, penalty_unit="step", eps=0.1)
+    named = {text.partition(" has no effect")[0] for text in report.warnings}
+    assert named >= {"method.params.penalty_unit", "method.params.eps"}
+
+
+@pytest.mark.slow
+def test_check_names_the_lora_target_that_matches_nothing():
+    adapter = {"name": "lora", "params": {"targets": ["conv1", "q_prj"]}}
+    found = quorate.check(SHAPES | {"method": {"name": "fedavg", "params": {"adapter": adapter}}})
+    (warning,) = (text for text in found.warnings if "targets" in text)
+    assert "'q_prj' matches no matrix" in warning and "q_proj" in warning and not found.problems
