@@ -128,8 +128,7 @@ class Process:
         other GPUs are used; without another GPU the worker stops.
         """
         if deadline_s is not None:
-            at, pause_s = self.faults.get(child, (-math.inf, 0.0))
-            repeated = time.monotonic() < at + pause_s + MEMORY_S
+            pause_s, repeated = self.faults.get(child, (0.0, 0.0))[1], self._has_failed_lately(child)
             self.faults[child] = time.monotonic(), min(max(2 * pause_s, deadline_s), MEMORY_S) if repeated else 0.0
             return True
         failed = self.gpus[child % len(self.gpus)] if self.gpus else None
@@ -171,6 +170,7 @@ class Process:
         except ValidationError:
             structlog.contextvars.clear_contextvars()  # the worker reports what is wrong with it
         worker = self._ready()
+        worker.may_leave_gpu = len(set(self.gpus)) <= 1 and self._has_failed_lately(self.child)
         with self._device.used_by(worker) if self._device else contextlib.nullcontext():
             worker.handle(text, sender)
         if worker.fault:
@@ -214,6 +214,10 @@ class Process:
         if self._stores is None:
             self._stores = connect_worker(read(), self.site)
         return self._stores
+
+    def _has_failed_lately(self, child: int) -> bool:
+        at, pause_s = self.faults.get(child, (-math.inf, 0.0))
+        return time.monotonic() < at + pause_s + MEMORY_S
 
     def _pause(self) -> None:
         """Wait if this child's machine has failed repeatedly, or it would fail one task after the other."""

@@ -45,6 +45,9 @@ class DeviceProblem:
     broken: bool = True
 
 
+_GIVEN_UP: list[DeviceProblem] = []
+
+
 def best() -> torch.device:
     """The first visible CUDA GPU (see CUDA_VISIBLE_DEVICES), or else Apple's GPU, or else the CPU."""
     if torch.cuda.is_available():
@@ -60,6 +63,8 @@ def tested() -> tuple[torch.device, DeviceProblem | None]:
     """
     if forces_cpu():
         return CPU, None
+    if _GIVEN_UP:
+        return CPU, _GIVEN_UP[0]
     device = best()
     if device.type != "cpu":
         problem = test(device)
@@ -67,6 +72,15 @@ def tested() -> tuple[torch.device, DeviceProblem | None]:
         count, why = cuda_gpus()
         problem = DeviceProblem(why, broken=False) if why and (count or _needs_cuda_build()) else None
     return (CPU, problem) if problem else (device, None)
+
+
+def give_up(why: str) -> bool:
+    """Let `tested` choose the CPU from now on. Returns whether this process has used a GPU."""
+    if tested()[0] == CPU:
+        return False
+    _GIVEN_UP.append(DeviceProblem(f"it has failed in a task: {why}"))
+    tested.cache_clear()
+    return True
 
 
 def test(device: torch.device) -> DeviceProblem | None:

@@ -16,10 +16,12 @@ from quorate.infra.plugins import load
 from quorate.models._reproducible import Room, encode
 from quorate.schemas.base import Choice
 from quorate.workers import celery_worker
+from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import failure_code, public_message
 from tests.support.fork_server import ROOT
 from tests.support.simulated_gpu import CUDA, failing, simulated_gpu
 from tests.support.toys import paint
+from tests.support.worker_bench import Bench
 
 NO_ENGINE = RuntimeError("GET was unable to find an engine to execute this computation")
 FULL = torch.OutOfMemoryError("CUDA out of memory. Tried to allocate 1.05 GiB.")
@@ -173,10 +175,37 @@ def test_an_image_keeps_its_cached_feature_on_a_large_and_a_small_gpu(tmp_path: 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("error", "room", "used"), [(NO_ENGINE, 0, "cpu"), (FULL, 16, "cuda")])
+@pytest.mark.parametrize(("error", "room", "used"), [(NO_ENGINE, 0, "cpu"), (FULL, 16, "cuda"), (FULL, 0, "cpu")])
 def test_a_run_finishes_beside_a_broken_cudnn_or_on_a_small_gpu(
     error: Exception, room: int, used: str, asked: dict[str, Any]
 ) -> None:
     with simulated_gpu(failing("conv2d", error, above=room)):
         assert quorate.run(asked, verbose=False).details.status == "finished"
         assert device.tested()[0].type == used
+
+
+@pytest.mark.slow
+def test_lora_goes_on_with_the_cpu_if_only_its_steps_fail(asked: dict[str, Any]) -> None:
+    lora = {"method": {"name": "fedavg", "params": {"adapter": "lora"}}}
+
+    def defect(name: str, result: Any) -> Any:
+        if name == "backward":
+            raise RuntimeError(*NO_ENGINE.args)
+        return result
+
+    with simulated_gpu(defect):
+        details = quorate.run(asked | lora, verbose=False).details
+    assert details.status == "finished" and list(details.trained_on) == ["cpu"]
+
+
+@pytest.mark.parametrize("gpus", [("0",), ("0", "1")])
+def test_a_worker_tries_a_new_process_before_it_leaves_its_only_gpu(
+    gpus: tuple[str, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    bench = Bench(tmp_path)
+    task = bench.office.task("train", "t", ["flat-0"], model=bench.model()).model_dump_json()
+    process = celery_worker.Process("w", gpus=gpus, _worker=bench.worker)
+    monkeypatch.setattr(ClientTask, "_prepare", lambda *_: torch.ones(1, device=CUDA).neg())
+    with simulated_gpu(failing("neg", NO_ENGINE)):
+        assert not process.handle(task) and process.child_failed(0, 60.0)
+        assert process.handle(task) == (device.tested()[0] == device.CPU) == (len(gpus) == 1)

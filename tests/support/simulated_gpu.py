@@ -86,6 +86,7 @@ def simulated_gpu(defect: Defect = healthy) -> Iterator[SimulatedGpu]:
     with pytest.MonkeyPatch.context() as patch, gpu:
         patch.setattr(device, "best", lambda: torch.device("cuda"))
         patch.setattr(device, "forces_cpu", lambda: False)
+        patch.setattr(device, "_GIVEN_UP", [])
         patch.setattr(device, "tested", cache(SELF_TEST))
         patch.setattr(torch.cuda, "mem_get_info", lambda _: (2**33, 2**33))
         for name in ("synchronize", "reset_peak_memory_stats", "max_memory_allocated"):

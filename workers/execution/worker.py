@@ -53,7 +53,7 @@ from quorate.workers.execution.blob_client import BlobClient, FutureUpload
 from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, within_deadline
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.description import describe
-from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
+from quorate.workers.execution.failures import gpu_failure, machine_fault, redact_urls, task_failure, version_mismatch
 from quorate.workers.execution.freed_memory import returning_freed_memory
 from quorate.workers.execution.gpu_watch import GpuWatch
 from quorate.workers.execution.heartbeat import StallDetector, beating, report
@@ -85,6 +85,7 @@ class Worker:
 
     fault: WorkerFault | None = None
     error_type: type[Exception] | None = None  # of the error that ended the last task
+    may_leave_gpu = True  # for the CPU, after a fault of the GPU
     stopped = ""  # why the last task was stopped without an answer
     end_process: Callable[[], None] | None = None  # as in Withdrawal
     on_hung_gpu: Callable[[str], None] | None = None  # as `give_up` in GpuWatch; None if no GPU is watched
@@ -216,6 +217,10 @@ class Worker:
         log.warning("task refused" if failure.refused else "task failed", kind=task.kind, error=reason)
         if self._gate:
             self._gate.has_refused = failure.refused
+        if self.fault and self.may_leave_gpu and (why := gpu_failure(cause)) and device.give_up(why):
+            log.error("the GPU has failed, so this process goes on with the CPU", hint="run `quorate check --gpu`")
+            self.unload_backbones()
+            self.fault = None
         return failure
 
     def _execute(self, task: Task) -> TaskOutput:
