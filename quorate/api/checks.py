@@ -1,6 +1,5 @@
 """Finds everything that is wrong with an experiment, or with one site's data, in one go."""
 
-import os
 import re
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -19,6 +18,7 @@ from quorate.data.splitting.owners import Owner, Owners, owners_of, read_images
 from quorate.discovery.check.data_warnings import data_warnings
 from quorate.discovery.check.image_shapes import describe_shapes
 from quorate.discovery.check.leak_checks import leak_warnings
+from quorate.infra.cores import usable_cores
 from quorate.infra.settings import Settings
 from quorate.infra.terminal.formatting import counted, listed, path_text
 from quorate.infra.terminal.status_line import LOADING_S, Status
@@ -230,7 +230,7 @@ def _damaged(paths: Sequence[Path], status: Status) -> Iterator[DataError]:
             return DataError(e.message, hint=e.hint or UNREADABLE_HINT)
         return None
 
-    with ThreadPoolExecutor(os.cpu_count()) as pool:
+    with ThreadPoolExecutor(usable_cores()) as pool:
         for start in range(0, len(paths), BATCH):
             status.text = f"checking the images: {start:,} of {len(paths):,}"
             yield from filter(None, pool.map(verify, paths[start : start + BATCH]))

@@ -10,6 +10,7 @@ from typing import Any
 import torch
 
 from quorate.compute.device import CPU, use_exact_arithmetic
+from quorate.infra.cores import thread_limit
 
 PRECISION_SWITCHES = (
     ("generic", "all"),
@@ -51,9 +52,10 @@ def standard_settings() -> Iterator[None]:
             undo.enter_context(torch.autocast(kind, enabled=False))
         if torch.empty(0).device != CPU:
             undo.enter_context(torch.device("cpu"))
-        if os.getpid() != _IMPORTED_BY:  # after a fork, OpenMP waits forever for the threads of the parent
+        is_fork = os.getpid() != _IMPORTED_BY  # after a fork, OpenMP waits forever for the threads of the parent
+        if limit := 1 if is_fork else thread_limit():
             undo.callback(torch.set_num_threads, torch.get_num_threads())
-            torch.set_num_threads(1)
+            torch.set_num_threads(min(limit, torch.get_num_threads()))
         yield
 
 

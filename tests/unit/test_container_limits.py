@@ -5,8 +5,10 @@ from unittest import mock
 
 import click
 import pytest
+import torch
 
 from quorate.cli import app
+from quorate.compute.standard_settings import standard_settings
 from quorate.data.encoding.prefetch import decoder_count
 from quorate.infra import cores, memory
 
@@ -58,6 +60,18 @@ def test_a_command_limits_its_threads_unless_the_user_has_chosen(container, monk
     with mock.patch("signal.signal"):
         app.program(click.Command("nothing"))
     assert os.environ["OMP_NUM_THREADS"] == threads
+
+
+def test_a_call_from_python_keeps_to_the_quota_and_restores_the_threads(container):
+    container("0::/", {"cpu.max": "100000 100000"})
+    before = torch.get_num_threads()
+    torch.set_num_threads(2)
+    try:
+        with standard_settings():
+            assert torch.get_num_threads() == 1
+        assert torch.get_num_threads() == 2
+    finally:
+        torch.set_num_threads(before)
 
 
 def version_1(limit, with_swap):
