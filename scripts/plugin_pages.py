@@ -105,6 +105,22 @@ paired differences over five seeds, ± half the 95 % interval, not corrected for
 
 {privacy}
 
+## Settings without effect
+
+`quorate check` and the run warn if a parameter that you have changed does nothing, so that you do not compare two equal
+runs. For example, `--set 'method={{name: licfl, params: {{eta: 0.1}}}}'` gives:
+
+```text
+warning: method.params.eta has no effect, because rule is fedavg (set rule: fedadam)
+```
+
+They cannot know what depends on your data, such as a `batch` above every owner's number of images.
+
+The penalties of `fedprox`, `perada` and `pfedmac` need a unit. Their papers add them to the loss, so their effect
+shrinks with the learning rate, which is only 0.00015 for a linear head on SigLIP. With `penalty_unit: step`, a penalty
+has the same effect at any learning rate. `fedprox` and `perada` take that unit by default. Set it yourself for
+`pfedmac`, for another adapter, or for your own `lr`; the run warns if you name no unit there.
+
 ## Other plugins
 
 These combine with the methods. `quorate check` refuses the few combinations that would be wrong.
