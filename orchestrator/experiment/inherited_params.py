@@ -29,7 +29,7 @@ def inheriting(method: Choice, earlier: Choice) -> Choice:
 
 def _inherited(method: Choice, earlier: Choice) -> dict[str, Any]:
     now, before = params_of(method), params_of(earlier)
-    found = _adapter(now, before, takes_name=method.name == earlier.name)
+    found = _adapter(now, before)
     if method.name != earlier.name:
         return found
     keys = ("preset", "hidden") if has_narrow_preset(earlier.params) else OWN_MODELS.get(method.name, ())
@@ -37,18 +37,19 @@ def _inherited(method: Choice, earlier: Choice) -> dict[str, Any]:
     if "adapters" in method.params and ":" not in method.name:
         ours, theirs = dict(now)["adapters"], dict(before)["adapters"]
         found["adapters"] = {
-            name: written | _adapter(ours[name], theirs.get(name), takes_name=True)
+            name: written | _adapter(ours[name], theirs.get(name))
             for name, written in method.params["adapters"].items()
         }
     return found
 
 
-def _adapter(now: Frozen, before: Frozen | None, *, takes_name: bool) -> dict[str, Any]:
-    """The parameter `adapter`, if it inherits anything. takes_name: an unset one becomes the earlier one."""
+def _adapter(now: Frozen, before: Frozen | None) -> dict[str, Any]:
+    """The parameter `adapter`, if it inherits anything. An unset one becomes the earlier one."""
     ours, theirs = getattr(now, "adapter", None), getattr(before, "adapter", None)
     if not (isinstance(ours, Choice) and isinstance(theirs, Choice)):
         return {}
-    if ours.name != theirs.name and ("adapter" in now.model_fields_set or not takes_name):
+    is_open = ours.name == "linear" or type(now) is type(before)  # another default is the point of its method
+    if ours.name != theirs.name and ("adapter" in now.model_fields_set or not is_open):
         return {}
     named = ours if ours.name == theirs.name else Choice(name=theirs.name)
     values, earlier = of_adapter(named).params, of_adapter(theirs).params

@@ -186,7 +186,8 @@ def _models(
             found |= {name: tensor for name, tensor in initial.items() if needs_statistics(name)}
         if problem := _other_form(initial, found, moments):
             names = f"method {adapter.facts.method.name}) does not fit method {agreed.experiment.method.name}"
-            raise ConfigError(f"start_from: the model of run {adapter.facts.run} ({names}: {problem}")
+            hint = "keep that run's method, adapter and prompts, or leave out start_from" if initial and found else ""
+            raise ConfigError(f"start_from: the model of run {adapter.facts.run} ({names}: {problem}", hint=hint)
         models[group] = {name: found.get(name, tensor) for name, tensor in initial.items()}
     return models
 

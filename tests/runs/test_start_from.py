@@ -135,7 +135,7 @@ def test_a_logistic_head_goes_on_with_other_candidates_and_a_new_class(folder: P
     [
         ({"model": {"backbone": {"name": TOY, "params": {"seed": 1}}}}, "belongs to another backbone"),
         ({"model": {"backbone": TOY, "classes": ["blue", "amber", "green"]}}, "classes in another order"),
-        ({"method": "fedavg"}, r"\(method fedclip\) does not fit method fedavg: gate.bias is not part of it"),
+        ({"method": "fedavg"}, r"\(method fedclip\) does not fit method fedavg: gate.bias is not part of it \(keep"),
         ({"method": "local_only"}, "it has no shared model"),
     ],
 )

@@ -57,6 +57,7 @@ def test_models_of_one_design_give_the_same_answers_with_the_same_tensors():
         (lora(alpha=64, blocks=1, precision="bf16"), lora(), lora(alpha=64, blocks=1)),
         (lora(alpha=64, targets=["attn"]), lora("fedprox", alpha=8), lora("fedprox", alpha=8, targets=["attn"])),
         (lora(rank=2), method("fedavg"), lora(rank=2)),
+        (lora(rank=2), method("fedprox"), lora("fedprox", rank=2)),
         (variants(ratio=0.9), variants(), variants(ratio=0.9)),
         (method("tripleplay", alpha=2, lr=0.1), method("tripleplay"), method("tripleplay", alpha=2)),
         (method("fedins", chosen=1), method("fedins"), method("fedins", chosen=1)),
