@@ -14,6 +14,7 @@ from quorate.schemas.scores.class_changes import AS_TRAINED, EarlierFacts
 from quorate.workers.scoring import earlier_model
 from tests.support import embedded
 from tests.support.api_experiments import TOY, asked
+from tests.support.findings import FINDINGS, write_table
 from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.site_federation import Federation
 from tests.support.toys import experiment, paint
@@ -88,7 +89,7 @@ SLOW_CASES = [
     (method("fedlalr", adapter="linear"), method("fedlalr", adapter="linear", shared="nothing"), ""),
     (method("fedavg"), method("logistic"), ""),
     (adapter("gate"), method("fedclip", preset="paper") | {"seed": 1}, ""),
-    (adapter("residual", ratio=0.9), method("fedavg"), ""),
+    (adapter("residual", ratio=0.9), method("fedprox"), ""),
 ]
 
 
@@ -146,6 +147,19 @@ def test_a_renamed_class_is_warned_of_if_the_model_reads_its_name(name, count):
     assert second.details.change.mean.before == pytest.approx(first.accuracy)
     for warnings in (second.details.warnings, quorate.check(asked(**BRIEF, method=name, start_from="first")).warnings):
         assert ["navy" in text for text in on_version_0(warnings)] == [True] * count
+
+
+@pytest.mark.slow
+def test_a_new_label_does_not_count_against_the_earlier_model():
+    def recording(labels):
+        params = {"file": "data/{owner}/labels.csv", "label_columns": list(labels)}
+        return method("logistic") | {"objective": "multi_label", "data": {"name": "csv", "params": params}}
+
+    for seed, owner in enumerate(["north", "south"]):
+        write_table(f"data/{owner}", FINDINGS, seed=seed)
+    first = run("first", recording(FINDINGS[:2]))
+    second = run("second", recording(FINDINGS), start_from="first")
+    assert second.details.change.mean.before == pytest.approx(first.accuracy)
 
 
 @pytest.mark.slow

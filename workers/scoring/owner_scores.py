@@ -161,7 +161,7 @@ class Evaluation:
         if y.dim() == 1:
             counts = ~is_new[y]
         else:
-            y = y if y.is_floating_point() else y.masked_fill(is_new[:-1], UNKNOWN)
+            y = y if y.is_floating_point() else y.to(torch.int8).masked_fill(is_new[:-1], UNKNOWN)
             counts = torch.ones(len(y), dtype=torch.bool)
         if not counts.any():
             return {}
