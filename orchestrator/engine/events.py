@@ -10,6 +10,7 @@ from quorate.learning.method import Method
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.orchestrator.experiment import vote_rules
+from quorate.orchestrator.experiment.owner_count_rules import owner_count_warnings
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.starting_model import split_warnings
 from quorate.orchestrator.privacy.budget import group_epsilon
@@ -122,6 +123,7 @@ def _first_warnings(plan: Plan, descriptions: Collection[Description]) -> Iterat
     yield from lone_class_warnings(classes, plan.experiment.model.classes, are_labels=are_labels)
     yield from vote_rules.warnings(plan, vote_rules.of_descriptions(descriptions))
     yield from vote_rules.codec_warnings(plan)
+    yield from owner_count_warnings(plan, len(vote_rules.of_descriptions(descriptions)))
     older = [found.site or "the pool" for found in descriptions if not found.flags]
     if older and plan.has_outline and not plan.experiment.privacy:
         yield f"this model cannot flag unfamiliar images: a new run needs Quorate 0.9 or later at {', '.join(older)}"

@@ -10,7 +10,7 @@ from quorate.learning.method import Method
 from quorate.learning.methods._penalised import PenalisedTraining
 from quorate.learning.orchestrator_plugins import Aggregator, Latency, Presence, Selector
 from quorate.learning.pipeline import Codec, Transform
-from quorate.learning.unused_params import under, unused
+from quorate.learning.unused_params import is_bundled, own_warnings, under, unused
 from quorate.models._base import Backbone
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.experiment import Experiment
@@ -58,8 +58,25 @@ class Plan:
         model, data, found = self.experiment.model, self.experiment.data, []
         if "backbone" not in model.model_fields_set and not (data and data.name == "shapes"):
             found += [f"no backbone is named, so this is `tiny`, a toy that knows only drawn shapes: write {REAL_CLIP}"]
-        found += under("method.params", [*self.method.param_warnings(self.experiment), *self._weight_warnings()])
-        return [*found, *under("selector.params", self.selector.param_warnings(self.experiment))]
+        found += under("method.params", own_warnings(self.method, "param_warnings", self.experiment))
+        found += under("method.params", [*self._weight_warnings(), *self._subclass_warnings()])
+        if self.versions:
+            found += under("selector.params", own_warnings(self.selector, "param_warnings", self.experiment))
+        return [*found, *self._unused_plugin_warnings()]
+
+    def _unused_plugin_warnings(self) -> Iterator[str]:
+        """Of the plugins that a method without updates does not use."""
+        experiment, method = self.experiment, self.experiment.method.name
+        keys = {"local_only": ("aggregator", "codec"), "zero_shot": ("aggregator", "codec", "selector")}
+        for key in keys.get(method, ()):
+            if (name := getattr(experiment, key).name) != Experiment.model_fields[key].default.name:
+                yield f"{key} {name} has no effect, because method {method} sends no updates"
+
+    def _subclass_warnings(self) -> Iterator[str]:
+        """Of a method from outside whose penalty may have another unit than that of its base class."""
+        is_subclass = isinstance(self.method, PenalisedTraining) and not is_bundled(self.method)
+        if is_subclass and getattr(self.method.params, "penalty_unit", "") is None:
+            yield "penalty_unit is weights for your own method, so the penalty may be weak (set step or weights)"
 
     def _weight_warnings(self) -> Iterator[str]:
         """Of the owners' weights, if the run does not use them. Plugins from outside may mean something else."""

@@ -74,6 +74,16 @@ class AdaFL(Selector):
         if p.alpha == 1:
             yield from unused(p, "mass", because="alpha is 1")
 
+    def owner_count_warnings(self, owners: int, in_flight: int) -> Iterator[str]:
+        """Of fractions that all give the same number of owners, and of a run that leaves no choice."""
+        p = self.params
+        first, last = (min(in_flight, max(1, round(share * owners))) for share in (p.start, p.end))
+        if first == last == owners:
+            yield "selector adafl has no effect, because every owner is asked (lower selector.params.start)"
+        elif first == last and p.start != p.end and p.stages > 1:
+            cure = "raise rounds.in_flight" if last == in_flight else "raise it"
+            yield f"selector.params.end has no effect, because every stage asks {last} of {owners} owners ({cure})"
+
     def meet(self, sizes: Mapping[str, int]) -> None:
         """Give each new client its share of the images as score, and scale the other scores down."""
         total, new = sum(sizes.values()), sorted(set(sizes) - set(self.scores))

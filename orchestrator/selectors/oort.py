@@ -121,6 +121,11 @@ class Oort(Selector):
         elif not p.barred:
             yield from unused(p, "most", because="barred is 0")
 
+    def owner_count_warnings(self, owners: int, in_flight: int) -> Iterator[str]:
+        """Of a run that leaves no choice."""
+        if in_flight >= owners:
+            yield f"selector oort has no effect, because every owner is asked (set rounds.in_flight below {owners})"
+
     def meet(self, sizes: Mapping[str, int]) -> None:
         """Keep the numbers of images, and add new clients."""
         self.sizes = sizes

@@ -19,7 +19,7 @@ from quorate.data.class_names import (
 )
 from quorate.learning.method import Method
 from quorate.learning.setting import Setting
-from quorate.learning.unused_params import under
+from quorate.learning.unused_params import own_warnings, under
 from quorate.models._base import Backbone
 from quorate.models._inner_blocks import why_no_blocks
 from quorate.schemas.errors import ConfigError
@@ -53,7 +53,8 @@ class ClassCheck:
 def check_classes(setting: Setting, method: Method, backbone: Backbone) -> ClassCheck:
     """Whether the method can learn to tell the classes apart, and which of its parameters have no effect."""
     found = _check_texts(setting, method, backbone)
-    return replace(found, warnings=(*under("method.params", method.model_warnings(setting)), *found.warnings))
+    of_params = under("method.params", own_warnings(method, "model_warnings", setting))
+    return replace(found, warnings=(*of_params, *found.warnings))
 
 
 def _check_texts(setting: Setting, method: Method, backbone: Backbone) -> ClassCheck:

@@ -96,6 +96,10 @@ class Selector(ABC):
         """A sentence on each parameter that has no effect in this experiment. It begins with the parameter's name."""
         return iter(())
 
+    def owner_count_warnings(self, owners: int, in_flight: int) -> Iterator[str]:
+        """Whole sentences on what has no effect if so many owners train."""
+        return iter(())
+
     def dump(self) -> dict[str, Any]:
         """Its state as JSON, which every version stores."""
         return {}

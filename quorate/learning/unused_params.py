@@ -22,6 +22,23 @@ def unused(params: BaseModel, *names: str, because: str) -> Iterator[str]:
             yield f"{name} has no effect, because {because}"
 
 
+def unused_auto_steps(params: BaseModel, because: str) -> Iterator[str]:
+    """The same for `auto_steps`, unless all parameters are spelled out: `check --verbose` always gives it a value."""
+    if params.model_fields_set != set(type(params).model_fields):
+        yield from unused(params, "auto_steps", because=because)
+
+
+def is_bundled(plugin: object) -> bool:
+    """Whether the plugin's own class comes with Quorate."""
+    return type(plugin).__module__.startswith("quorate.")
+
+
+def own_warnings(plugin: object, hook: str, about: object) -> Iterable[str]:
+    """The warnings of this hook. A subclass from outside inherits none, because it may use parameters differently."""
+    is_own = is_bundled(plugin) or hook in vars(type(plugin))
+    return getattr(plugin, hook)(about) if is_own else ()
+
+
 def under(path: str, warnings: Iterable[str]) -> Iterator[str]:
     """The warnings, with the path before each name."""
     return (f"{path}.{warning}" for warning in warnings)

@@ -14,8 +14,9 @@ from pydantic import ValidationError
 
 from quorate.infra import plugins
 from quorate.learning.methods._adapters_of_clients import Adapted
+from quorate.orchestrator.experiment.defaults import with_defaults
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from tests.support.parameter_trials import attempt
+from tests.support.parameter_trials import attempt, plan_with, warnings_of
 
 NOTICEABLE, ROUNDING = 0.02, 1e-3
 """As shares of what the plugin learns, sends or selects."""
@@ -176,6 +177,10 @@ def test_an_aggregator_uses_the_owners_weights_or_warns(aggregator):
     ("name", "params", "more", "words"),
     [
         ("fedavg", {"smallest": 33}, {}, "learn nothing"),
+        ("lora", {"rank": 5000}, {}, "rank is above the full rank"),
+        ("lora", {"targets": ["2", ""]}, {}, "targets has no effect"),
+        ("local_only", {}, {"codec": {"name": "int8"}}, "codec int8 has no effect"),
+        ("local_only", {}, {"aggregator": {"name": "median"}}, "aggregator median has no effect"),
         ("residual", {"ratio": 0}, {}, "learns nothing"),
         ("zoopfl", QUICK["zoopfl"] | {"pretrain_versions": 4}, {}, "learns nothing"),
         ("pfedmac", QUICK["pfedmac"] | {"lam": 0}, {}, "learns nothing"),
@@ -189,3 +194,20 @@ def test_an_aggregator_uses_the_owners_weights_or_warns(aggregator):
 def test_a_setting_that_switches_a_part_off_by_mistake_is_warned_of(name, params, more, words):
     found = trial(name, json.dumps(params), json.dumps(more))
     assert found.result is not None and any(words in text for text in found.said)
+
+
+@pytest.mark.parametrize(
+    ("name", "params"),
+    [
+        *((name, {}) for name in plugins.names(FAMILIES["method"]) if name != "clipped_logistic"),
+        ("fedavg", {"adapter": "lora"}),
+        ("fedlalr", {"adapter": "lora"}),
+        ("fedins", {"inside": True}),
+        ("fedclip", {"preset": "narrow", "lr": 0.1}),
+    ],
+    ids=str,
+)
+def test_the_file_that_check_prints_gets_no_new_warnings(name, params):
+    first = plan_with("method", name, params)
+    again = plan_with("method", name, with_defaults(first)["method"]["params"])
+    assert warnings_of(again) == warnings_of(first)

@@ -6,6 +6,7 @@ from safetensors.torch import load_file
 
 import quorate
 from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.experiment.owner_count_rules import owner_count_warnings
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.experiment import Setting
 from quorate.workers.execution.resources import Resources
@@ -90,3 +91,30 @@ def test_check_names_the_lora_target_that_matches_nothing():
     found = quorate.check(SHAPES | {"method": {"name": "fedavg", "params": {"adapter": adapter}}})
     (warning,) = (text for text in found.warnings if "targets" in text)
     assert "'q_prj' matches no matrix" in warning and "q_proj" in warning and not found.problems
+
+
+@pytest.mark.parametrize(
+    ("keys", "warned", "fine", "words"),
+    [
+        ({"selector": {"name": "oort"}}, 8, 9, "oort has no effect"),
+        ({"selector": {"name": "adafl"}}, 100, 20, "every stage asks 8 of 100"),
+        ({"selector": {"name": "adafl", "params": {"start": 1, "end": 1}}}, 8, 9, "adafl has no effect"),
+        ({"method": {"name": "licfl", "params": {"cohorts": 9}}}, 8, 9, "cohorts is 9"),
+        ({"method": {"name": "user_centric", "params": {"streams": 9}}}, 8, 9, "streams is 9"),
+    ],
+)
+def test_the_number_of_owners_can_leave_a_setting_without_effect(keys, warned, fine, words):
+    planned = plan(experiment(rounds={"in_flight": 8}, **keys))
+    (warning,) = owner_count_warnings(planned, warned)
+    assert words in warning and not list(owner_count_warnings(planned, fine))
+
+
+@pytest.mark.slow
+def test_a_selector_without_a_choice_is_warned_of():
+    document = SHAPES | {"method": "fedavg", "selector": "oort"}
+    assert any("oort has no effect" in text for text in quorate.run(document, verbose=False).details.warnings)
+
+
+def test_zero_shot_names_the_plugins_that_it_does_not_use():
+    planned = plan(experiment(method={"name": "zero_shot"}, selector={"name": "adafl"}))
+    assert planned.warnings == ["selector adafl has no effect, because method zero_shot sends no updates"]

@@ -40,7 +40,7 @@ class Trial:
     said: tuple[str, ...]
 
 
-def attempt(family, name, params, **more):
+def plan_with(family, name, params, **more):
     """more: other keys of the experiment."""
     versions = SELECTIONS if family == "selector" else VERSIONS
     owners = 1 if name == "centralised" else 9
@@ -52,11 +52,17 @@ def attempt(family, name, params, **more):
     }
     keys[family] = {"name": name, "params": params}
     keys["model"] |= more.pop("model", {})
+    return plan(toys.experiment("/nowhere", **keys | more))
+
+
+def warnings_of(planned):
+    return (*planned.warnings, *planned.method.model_warnings(_setting(planned)))
+
+
+def attempt(family, name, params, **more):
     try:
-        planned = plan(toys.experiment("/nowhere", **keys | more))
-        setting = _setting(planned)
-        said = (*planned.warnings, *planned.method.model_warnings(setting))
-        return Trial(RESULTS[family](planned, setting).flatten().double(), said)
+        planned = plan_with(family, name, params, **more)
+        return Trial(RESULTS[family](planned, _setting(planned)).flatten().double(), warnings_of(planned))
     except (ConfigError, PluginError) as error:
         return Trial(None, (str(error),))
 

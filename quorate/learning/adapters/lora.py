@@ -115,7 +115,7 @@ class Lora(Plugin):
     params: Params
 
     def model_warnings(self, setting: Setting) -> Iterator[str]:
-        """Of each target that matches no matrix, and of `precision`. Raises ConfigError if no target matches."""
+        """Of each target that matches no matrix, of `rank` and of `precision`. Raises ConfigError if none matches."""
         tower = image_tower(setting)
         changed = LowRank(tower, setting, self.params, torch.Generator()).names
         for target in self.params.targets:
@@ -124,6 +124,11 @@ class Lora(Plugin):
                 kinds = dict.fromkeys(re.sub(r".*\d\.(?=.*\.)|\.weight$", "", name) for name in matrices(tower))
                 known = shorten(", ".join(kinds), 200)
                 yield f"targets: {target!r} matches no matrix of {place}, so it has no effect (the tower has {known})"
+        if "" in self.params.targets:
+            yield "targets has no effect, because an empty name matches every matrix (remove that name)"
+        most = max(min(len(w), w[0].numel()) for name, w in matrices(tower).items() if name in changed)
+        if self.params.rank > most:
+            yield f"rank is above the full rank of every matrix, so it only lowers alpha / rank (set {most} or less)"
         yield from precision_warnings(self.params.precision, setting)
 
     def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:

@@ -16,7 +16,7 @@ from quorate.learning.local import Fit, LocalMethod
 from quorate.learning.recipe_warnings import recipe_warnings
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe
-from quorate.learning.unused_params import under, unused
+from quorate.learning.unused_params import under, unused, unused_auto_steps
 from quorate.schemas.base import Choice
 
 
@@ -72,7 +72,7 @@ class LocalTraining(LocalMethod):
         if isinstance(self.adapter, Linear) and self.recipe.auto_steps:
             yield from unused(self.recipe, "optimiser", "lr", because="auto_steps chooses it (leave auto_steps out)")
         if self.recipe.auto_steps and not self.has_auto_steps:
-            yield "auto_steps has no effect, because this adapter has no automatic steps (set lr)"
+            yield from unused_auto_steps(self.recipe, "this adapter has no automatic steps (set lr)")
         yield from under("adapter.params", self.adapter.model_warnings(setting))
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:

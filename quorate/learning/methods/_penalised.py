@@ -6,7 +6,7 @@ from quorate.learning.adapters.linear import Linear
 from quorate.learning.methods._local import LocalTraining, Training
 from quorate.learning.penalties import Unit
 from quorate.learning.setting import Setting
-from quorate.learning.unused_params import is_changed, unused
+from quorate.learning.unused_params import is_bundled, is_changed, unused
 from quorate.schemas.experiment import Experiment
 
 LEAST_PULL = 1e-3
@@ -32,11 +32,13 @@ class PenalisedTraining(LocalTraining):
     """The names of the parameters that weight its penalties."""
 
     def penalty_unit(self, setting: Setting) -> Unit:
-        """The unit that is in force."""
-        return self.params.penalty_unit or setting.penalty_unit
+        """The unit that is in force. The parameters of a subclass may lack it."""
+        return getattr(self.params, "penalty_unit", None) or setting.penalty_unit
 
     def takes_step_unit(self, experiment: Experiment) -> bool:
         """Whether a new run chooses `step`: only if a usual strength would otherwise do next to nothing."""
+        if not is_bundled(self):  # a subclass may rely on the term in the loss
+            return False
         has_small_lr = isinstance(self.adapter, Linear) and self.params.is_automatic(experiment)
         strongest: float = max(getattr(self.params, name) for name in self.strengths)
         return self.params.penalty_unit is None and has_small_lr and 0 < strongest <= 1

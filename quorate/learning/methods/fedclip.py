@@ -15,6 +15,7 @@ from quorate.learning.methods import _narrow_gate
 from quorate.learning.recipe_warnings import recipe_warnings
 from quorate.learning.setting import Setting
 from quorate.learning.training import AutoSteps, Recipe, accuracy, make_update
+from quorate.learning.unused_params import unused_auto_steps
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import OBJECTIVES
 
@@ -122,7 +123,7 @@ class FedClip(LocalMethod):
         is_automatic = self.params.is_automatic(setting.experiment) and not self._is_narrow
         yield from recipe_warnings(self.params, for_gate(self.recipe, setting) if is_automatic else self.recipe)
         if self._is_narrow and self.params.auto_steps is False:
-            yield "auto_steps has no effect, because preset narrow always standardises its inputs (set lr or epochs)"
+            yield from unused_auto_steps(self.params, "preset narrow always standardises its inputs (set lr)")
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The gate. Unless it is narrow, it has 2 (D^2 + D) parameters."""

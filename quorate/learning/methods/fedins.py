@@ -21,7 +21,7 @@ from quorate.learning.method import Client, Update
 from quorate.learning.recipe_warnings import recipe_warnings
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe
-from quorate.learning.unused_params import unused
+from quorate.learning.unused_params import unused, unused_auto_steps
 
 SPREAD = 0.02
 """The standard deviation of the initial scales and shifts."""
@@ -83,7 +83,7 @@ class FedIns(LocalMethod):
         p = self.params
         yield from recipe_warnings(p, p)
         if p.inside and p.auto_steps:
-            yield "auto_steps has no effect, because `inside` has no automatic steps (set lr)"
+            yield from unused_auto_steps(p, "`inside` has no automatic steps (set lr)")
         if p.chosen == p.slots:
             yield from unused(p, "match", because="every image takes all slots (raise slots)")
 

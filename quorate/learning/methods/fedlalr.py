@@ -15,6 +15,7 @@ from quorate.learning.methods._local import AdapterChoice, LocalTraining, Traini
 from quorate.learning.optimiser import Sgd
 from quorate.learning.setting import Setting
 from quorate.learning.training import AutoSteps, Decay, accuracy, fit, kept_share, make_update
+from quorate.learning.unused_params import unused_auto_steps
 from quorate.schemas.base import Choice
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import OBJECTIVES
@@ -116,7 +117,7 @@ class FedLalr(LocalTraining):
         """Also of `auto_steps` inside the tower."""
         yield from super().model_warnings(setting)
         if self.params.auto_steps and not self.traits.cached:
-            yield "auto_steps has no effect, because this adapter has no automatic steps (set lr)"
+            yield from unused_auto_steps(self.params, "this adapter has no automatic steps (set lr)")
 
     def init(self, setting: Setting) -> State:
         """The adapter, m = 0 and v^ = eps^2."""

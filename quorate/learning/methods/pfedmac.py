@@ -145,7 +145,7 @@ class PFedMac(PenalisedTraining):
 
         epochs = chain.from_iterable(epoch(data, recipe, order) for _ in repeat(None, self.params.outer_steps))
         model.train()
-        copy = self.solve(model, client.incoming, origin, map(on_batch, epochs), lr, length=length)
+        copy = self.solve(model, client.incoming, origin, map(on_batch, epochs), lr, **_in_unit(length))
         model.eval()
         if client.private and distance(copy, origin) > GROWTH * before:
             raise ConfigError("pfedmac diverges: the model has grown tenfold in one task", hint="lower lam or eta")
@@ -154,7 +154,8 @@ class PFedMac(PenalisedTraining):
         shared = self.restore(setting, client.group, client.incoming)
         update = make_update(client, recipe, changed, loss=loss, validation=accuracy(shared, client.val))
         own = {name: t.detach().clone() for name, t in model.state_dict().items()}
-        return replace(update, metrics=update.metrics | {"density": self.density(own, origin, length)}, private=own)
+        density = self.density(own, origin, **_in_unit(length))
+        return replace(update, metrics=update.metrics | {"density": density}, private=own)
 
     def solve(
         self, model: nn.Module, copy: Tensors, origin: Tensors, backwards: Iterable[Callable[[], None]], lr: float,
@@ -171,7 +172,7 @@ class PFedMac(PenalisedTraining):
             for _ in range(p.inner_steps):
                 optimiser.zero_grad()
                 backward()
-                for name, slope in self.pull(theta, copy, origin, length).items():
+                for name, slope in self.pull(theta, copy, origin, **_in_unit(length)).items():
                     theta[name].grad = slope if (g := theta[name].grad) is None else g + slope
                 optimiser.step()
             copy = {name: w + p.eta * p.lam * (theta[name].detach() - w) for name, w in copy.items()}
@@ -229,6 +230,11 @@ class PFedMac(PenalisedTraining):
 def distance(model: Tensors, origin: Tensors) -> float:
     """The L2 distance between two models."""
     return norm({name: model[name] - t for name, t in origin.items()})
+
+
+def _in_unit(length: float) -> dict[str, float]:
+    """The argument `length`, unless it is 1: subclasses from before 0.25 do not take it."""
+    return {} if length == 1 else {"length": length}
 
 
 def largest(tensors: Tensors, share: float) -> Tensors:

@@ -20,7 +20,7 @@ from quorate.learning.readout import Cosine
 from quorate.learning.recipe_warnings import recipe_warnings
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe, one_thread
-from quorate.learning.unused_params import unused
+from quorate.learning.unused_params import unused, unused_auto_steps
 
 TOKENS = 8
 MEANS = "means"
@@ -134,7 +134,7 @@ class TriplePlay(LocalMethod):
         p = self.params
         yield from recipe_warnings(p, p)
         if p.auto_steps:
-            yield "auto_steps has no effect, because tripleplay has no automatic steps (set lr)"
+            yield from unused_auto_steps(p, "tripleplay has no automatic steps (set lr)")
         if not p.rank:
             yield from unused(p, "alpha", because="rank is 0")
         if not p.rare:
