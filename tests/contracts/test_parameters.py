@@ -29,6 +29,7 @@ RANGES = {
     "penalties": [[1e-3], [3]], "whitened_penalties": [[1], [30]], "inner_penalties": [[100]], "priors": [[5]],
     "adapters": [{"all": {"adapter": "residual"}}], "hostile": [3, 5], "multi": [3],
     "rho": [1], "zoopfl.mu": [1], "smoothing": [10], "tolerance": [0.5], "oort.least": [0.9],
+    "median.hostile": [5],  # as documented, it only checks rounds.floor
 }  # fmt: skip
 
 QUICK = {
@@ -139,7 +140,8 @@ def outcome(name, key, mode, **more):
     for value in other_values(name, params_of(name), params, key):
         second = trial(name, json.dumps(params | {key: value}), json.dumps(more))
         if second.result is None:
-            return "refuses" if re.search(rf"{key}|these params", second.said[0]) else second.said[0]
+            assert re.search(rf"{key}|these params", second.said[0]), second.said
+            continue  # a refusal does not excuse another value that is accepted and does nothing
         changes.append(float((second.result - first.result).norm() / first.result.norm()))
         warnings = [text for text in second.said if re.match(rf"(\S+\.)?(\w+ and )*{key}\b", text)]
         if changes[-1] > ROUNDING and any(f"{key} has no effect" in text for text in warnings):

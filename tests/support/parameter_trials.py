@@ -99,8 +99,10 @@ def _learned(planned, setting):
 
 
 def _updates(version):
-    """Nine of different lengths around a common direction."""
+    """Nine of different lengths around a common direction. Those of version 1 lie on a line."""
     rows = 0.5 + torch.randn(9, 4000, generator=generator(0, version)) ** 3
+    if version == 1:  # only then does Krum's choice depend on the number of neighbours
+        rows = rows[0].expand_as(rows)
     return [{"w": row * 2**number / 2000} for number, row in enumerate(rows)]
 
 
