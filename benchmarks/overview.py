@@ -5,12 +5,13 @@ from collections.abc import Mapping
 from statistics import mean, median
 from typing import Any
 
-from benchmarks import hostile, race, race_page
+from benchmarks import gpu, hostile, race, race_page
 from benchmarks.machine import Where
 from benchmarks.markdown import release, table
 from benchmarks.peers import failures
 from benchmarks.peers.comparison import summary
 from benchmarks.peers.measurement import Peers
+from quorate import __version__
 from quorate.infra.terminal.formatting import counted
 
 HEAD = """## The engine alone
@@ -22,6 +23,8 @@ Intervals are 95 %, over five seeds.
 """
 
 PEERS = ("flwr", "nvflare", "pfl")
+ON_A_GPU = ("ViT-B-32", "ViT-L-14", "512 clients together", "training ViT-B-32", "JPEG of 500 pixels")
+"""How the names of the figures that the page shows begin."""
 
 
 def page(results: Mapping[str, Any]) -> str:
@@ -32,6 +35,7 @@ def page(results: Mapping[str, Any]) -> str:
         _recovery(results),
         _stragglers(results["race"]),
         _hostile(results["hostile"]),
+        _gpu(results["gpu"]),
     ]
     return "\n".join([HEAD, *filter(None, parts)])
 
@@ -129,6 +133,20 @@ updates have a norm near 0.4; `bound` is 1.0 and `tau` 0.5. {_measured(held.wher
 sign flip that claims a million times the images. Intervals are ± 1 to 4 points. The owners are alike; if they differ,
 `median` and `krum` mistake honest ones for hostile.
 """
+
+
+def _gpu(found: gpu.Card) -> str:
+    """Nothing, unless a card has measured this release."""
+    if found.version != __version__:
+        return ""
+    shown = (rate for rate in found.rates if rate.what.startswith(ON_A_GPU) and rate.precision != "fp16")
+    rows = [[rate.what, rate.precision, f"{rate.figure:,.0f} {rate.unit}"] for rate in shown]
+    return f"""### On a GPU
+
+These figures are from release {found.version} on one {found.device}, with random weights.
+`python -m scripts.bench_gpu` measures them in ten minutes.
+
+{table(["what", "precision", "figure"], rows)}"""
 
 
 def _measured(where: Where) -> str:

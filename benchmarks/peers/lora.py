@@ -12,21 +12,16 @@ from statistics import median
 import torch
 
 from benchmarks.encode import random_weights
+from benchmarks.gpu import CLASSES, _setting, _training_of
 from benchmarks.markdown import place, table
 from benchmarks.peers.comparison import QUORATE, Part, Row
 from benchmarks.peers.environments import ran
-from benchmarks.process import DEFAULTS
-from quorate.compute.tensors import generator, on_device
+from quorate.compute.tensors import generator
 from quorate.infra.plugins import load
-from quorate.learning.method import Client, Examples, Method, Update
-from quorate.learning.setting import Setting
 from quorate.learning.training import one_thread
 from quorate.models._clip import Clip
 from quorate.schemas.base import Choice, Frozen
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import ALL
 
-CLASSES = 10
 BATCH, STEPS, REPETITIONS = 16, 1, 3
 MODEL, RANK, ALPHA = "ViT-B-32", 4, 8
 PEFT = "PEFT"
@@ -82,24 +77,6 @@ def main() -> None:
 def _ours(clip: Clip, pixels: torch.Tensor) -> Callable[[], object]:
     of = replace(_setting(clip.dim), vision=clip).to(clip.device)
     return _training_of(of, {"name": "lora", "params": {"rank": RANK, "alpha": ALPHA, "targets": ["mlp"]}}, pixels)
-
-
-def _training_of(of: Setting, adapter: object, x: torch.Tensor) -> Callable[[], Update]:
-    """A client's training with `fedavg`, on the device of the setting."""
-    method: Method = load("quorate.learning.methods", Choice(name="fedavg", params={"adapter": adapter}))
-    device, nobody = of.texts.device, Examples(x[:0], torch.zeros(0, dtype=torch.int64))
-    incoming = on_device(method.init(of).tensors[ALL], device)
-    train = Examples(x, torch.arange(len(x)) % CLASSES).to(device)
-    client = Client(name="client", base=0, setting=of, incoming=incoming, train=train, val=nobody)
-    return lambda: method.train(client)
-
-
-def _setting(dim: int) -> Setting:
-    texts = torch.nn.functional.normalize(torch.randn(CLASSES, dim, generator=generator(0)), dim=1)
-    asked = Experiment.model_validate(
-        {"name": "gpu", "data": {"name": "shapes"}, "method": {"name": "fedavg"}, "defaults": DEFAULTS}
-    )
-    return Setting(asked, tuple(f"class-{i}" for i in range(CLASSES)), texts, 100.0, dim, "0" * 64)
 
 
 def _plain(clip: Clip, pixels: torch.Tensor) -> Callable[[], object]:
