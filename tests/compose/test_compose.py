@@ -20,6 +20,7 @@ import pytest
 
 from tests.compose.stack import (
     CLONE,
+    IMAGE,
     SECRETS,
     USER,
     compose,
@@ -33,6 +34,7 @@ from tests.compose.stack import (
     live_page,
     mounted,
     page,
+    paste,
     report_of,
     run,
     wait_for_result,
@@ -194,6 +196,21 @@ def test_a_command_beside_the_run_leaves_the_workers_alone(report: dict[str, Any
     assert "none missing (finished)" in compose("run", "--rm", "orchestrator", "quorate", "audit", "demo")
     assert containers("worker") == before
     assert all(c["RestartCount"] == 0 and c["State"]["Running"] for c in inspected(before))
+
+
+def test_the_check_of_the_gpu_names_what_a_container_without_one_lacks(first_log: str) -> None:
+    said = paste("docker compose run --rm --no-deps -T -e QUORATE_DEVICE=auto worker quorate check --gpu; echo exit $?")
+    assert re.search(r"(?m)^torch +\d", said) and "Traceback" not in said, said
+    assert "torch finds no GPU" in said and "compose.gpu.yaml" in said and said.endswith("exit 2\n"), said
+
+
+def test_the_limits_of_a_container_count(first_log: str) -> None:
+    engine = json.loads(run("docker", "info", "--format", "{{json .}}"))
+    if not all(engine.get(limit) for limit in ("CpuCfsQuota", "MemoryLimit", "SwapLimit")):
+        pytest.skip("this Docker engine cannot limit a container")
+    code = "from quorate.infra import cores, memory as m; print(cores.usable_cores(), m.memory_limit(), m.swap_bytes())"
+    limits = ("--cpus=0.5", "--memory=256m", "--memory-swap=256m", "--network=none")
+    assert run("docker", "run", "--rm", *limits, IMAGE, "python", "-c", code).split() == ["1", str(256 * 2**20), "0"]
 
 
 def test_workers_scale_down_without_being_killed(report: dict[str, Any]) -> None:

@@ -15,9 +15,11 @@ from quorate.api.gpu_check import supervisor, worker
 from quorate.api.gpu_check.supervisor import Note, check_gpu
 from quorate.cli.check import check
 from quorate.compute import device
+from quorate.infra.plugins import load
+from quorate.schemas.base import Choice
 from quorate.schemas.errors import WorkerFault
 from tests.support.fork_server import ROOT
-from tests.support.simulated_gpu import Defect, failing, simulated_gpu
+from tests.support.simulated_gpu import Defect, SimulatedGpu, failing, simulated_gpu
 
 TINY = "model.backbone=tiny"
 ON_A_SIMULATED_GPU = """
@@ -122,3 +124,18 @@ def test_a_crash_is_reported_with_its_step_and_last_words(monkeypatch: pytest.Mo
 def test_only_the_check_of_the_gpu_needs_no_experiment() -> None:
     done = CliRunner().invoke(check, [])
     assert done.exit_code == 2 and "Missing argument 'EXPERIMENT'" in done.output
+
+
+@pytest.mark.gpu
+@pytest.mark.slow
+def test_each_trial_reports_its_own_peak_memory_with_the_weights(tmp_path: Path) -> None:
+    def wasteful(name: str, x: Any) -> Any:
+        if name == "embedding":  # only texts pass through it
+            SimulatedGpu.memory.take(torch.UntypedStorage(500_000_000))
+        return x
+
+    report, _ = checked(tmp_path, wasteful)
+    peaks = {name: int(size) for name, size in re.findall(r"(?m)^(\w+) .*/s +(\d+) MB", report)}
+    weights = sum(p.nbytes for p in load("quorate.models", Choice(name="tiny"))._model.parameters()) // 10**6
+    assert 500 + weights <= peaks.pop("texts") < 600
+    assert len(peaks) == 4 and all(0 < weights <= peak < 500 for peak in peaks.values()), report

@@ -41,6 +41,13 @@ def compute_or_hang(gpu: SimulatedGpu, *call: Any, **named: Any) -> Any:
     return found
 
 
+class ImpatientWatch(gpu_watch.GpuWatch):
+    def look(self) -> None:
+        if HUNG.is_set():  # before that, a busy machine could look like a hang
+            self.limit_s = float(os.environ["PATIENCE"])
+        super().look()
+
+
 def tested() -> tuple[torch.device, device.DeviceProblem | None]:
     if os.environ.get("CUDA_VISIBLE_DEVICES", "") == os.environ.get("BROKEN"):
         return device.CPU, device.DeviceProblem("it fails a test")
@@ -53,7 +60,7 @@ if __name__ == "__main__":
     celery_worker.visible_gpus = lambda: tuple(os.environ.get("CARDS", "0").split(","))
     gpu_watch.QUIET_S = gpu_watch.LEAST_S = 1.0
     if "PATIENCE" in os.environ:
-        worker.GpuWatch = lambda _, give_up: gpu_watch.GpuWatch(float(os.environ["PATIENCE"]), give_up)
+        worker.GpuWatch = ImpatientWatch
     if "HANG" in os.environ:
         SimulatedGpu.__torch_function__ = compute_or_hang
     with simulated_gpu():

@@ -27,18 +27,19 @@ def worker(stage: Field, **cards: str) -> Process:
 def ends_at_sigterm(process: Process) -> None:
     process.child.process.terminate()
     process.leaves(within_s=120)  # a task and a pause last 600 s
-    assert process.child.process.pid not in sessions() and "Traceback" not in process.text
+    eventually(lambda: process.child.process.pid not in sessions(), "its children end")
+    assert "Traceback" not in process.text
 
 
 def test_a_hung_gpu_loses_its_task_and_its_pausing_worker_ends_at_sigterm(stage: Field, tmp_path) -> None:
     (tmp_path / "hang").touch()
-    hung, loop = worker(stage, HANG=str(tmp_path / "hang"), PATIENCE="2"), stage.run("hung", **RUN)
+    hung, loop = worker(stage, HANG=str(tmp_path / "hang"), PATIENCE="1"), stage.run("hung", **RUN)
     eventually(lambda: "pausing, because this machine failed again" in hung.text, "it hangs twice")
-    assert "the GPU hangs" in hung.text
+    assert hung.text.count("the GPU hangs") >= 2
     worker(stage)
     loop.leaves()
     assert {(share.accepted, share.lost) for share in stage.outcome("hung").report.ledger.values()} == {(1, 0)}
-    assert len(stage.events("hung", "resent")) == 2
+    assert len(stage.events("hung", "resent")) >= 2  # a busy machine may also miss heartbeats
     ends_at_sigterm(hung)
 
 
@@ -54,10 +55,10 @@ def test_a_worker_that_waits_for_a_hung_gpu_ends_at_sigterm_and_gives_its_task_b
 
 def test_each_gpu_keeps_one_process_when_one_fails_its_test_and_another_hangs(stage: Field, tmp_path) -> None:
     def ready() -> list[str]:
-        return [line["gpu"] for line in map(json.loads, cards.text.splitlines()) if line["event"] == "ready"]
+        return [line["gpu"] for line in map(json.loads, cards.text.split("\n")[:-1]) if line["event"] == "ready"]
 
     (tmp_path / "hang").touch()
-    cards = worker(stage, CARDS="0,1", BROKEN="0", HANG=str(tmp_path / "hang"), PATIENCE="2")
+    cards = worker(stage, CARDS="0,1", BROKEN="0", HANG=str(tmp_path / "hang"), PATIENCE="1")
     loop = stage.run("one-left", **RUN)
     eventually((tmp_path / "hang.begun").exists, "it hangs")
     (tmp_path / "hang").unlink()

@@ -22,6 +22,7 @@ CLI = [sys.executable, "-m", "quorate.cli.app"]
 METHOD = "tests.stack.plugins:Moody"
 ROUNDS = {"tolerance": 0.06, "min_updates": 3, "deadline_s": 8, "grace_s": 0.5}
 WITHIN_S = 240.0
+with_gpu = pytest.mark.parametrize("program", [[sys.executable, "-m", "tests.stack.simulated_cards"]], ids=["gpu"])
 
 
 class Sites:
@@ -55,11 +56,17 @@ class Sites:
 
 
 @pytest.fixture
-def sites(redis_server, s3_server, tmp_path):
+def program():
+    """That of the site `south`."""
+    return CLI
+
+
+@pytest.fixture
+def sites(redis_server, s3_server, tmp_path, program):
     made = Sites(redis_server, s3_server, tmp_path)
     try:
         made.worker("north")
-        made.south = made.worker("south")
+        made.south = made.worker("south", program=program, HANG=str(tmp_path / "hang"))
         yield made
     finally:
         for child in reversed(made.children):
@@ -68,11 +75,13 @@ def sites(redis_server, s3_server, tmp_path):
             broker.flushall()  # or the next test's worker takes the task that hangs
 
 
+@with_gpu
 def test_a_site_has_more_than_a_deadline_while_it_computes_but_not_while_it_hangs(sites):
     sites.run("computes")
     slow = sites.ended("computes")
     ledger = slow.last().ledger["south"]
     assert slow.final().reason == SETTLED and ledger.accepted + ledger.late >= 3 and not ledger.lost
+    assert "the GPU hangs" not in sites.south.log.read_text(), "a healthy GPU needs no batch for that time"
 
     sites.run("hangs")
     hung = sites.ended("hangs")
@@ -80,20 +89,14 @@ def test_a_site_has_more_than_a_deadline_while_it_computes_but_not_while_it_hang
     assert [e.facts["site"] for e in events(hung.journal(), "offline")] == ["south"]
 
 
-def test_a_run_waits_for_a_site_with_a_healthy_gpu_and_goes_on_without_one_whose_gpu_spins(sites):
-    sites.south.stop()
-    hang = sites.folder / "hang"
-    program = [sys.executable, "-m", "tests.stack.simulated_cards"]
-    south = sites.worker("south", program=program, HANG=str(hang))
-    sites.run("computes", deadline_s=5)  # for longer than its GPU may be silent, and without a batch
-    assert not events(sites.ended("computes").journal(), "resent", "lost", "offline")
-
-    hang.touch()
+@with_gpu
+def test_a_run_goes_on_without_a_site_whose_gpu_spins(sites):
+    (sites.folder / "hang").touch()
     sites.run("spins", deadline_s=5)
     hung = sites.ended("spins")
     assert hung.final().reason == SETTLED and not hung.last().ledger["south"].lost, "its task has not run out of time"
     assert [e.facts["site"] for e in events(hung.journal(), "offline")] == ["south"]
-    assert "the GPU hangs" in south.log.read_text()
+    assert "the GPU hangs" in sites.south.log.read_text()
 
 
 def test_a_site_stops_training_after_the_last_version_and_scores_it(sites):

@@ -1,13 +1,16 @@
 """A CUDA GPU for machines without one: the CPU computes, and what a GPU would refuse is an error.
 
 A mark on a tensor's storage says that it is on the GPU. Only calls from Python are seen, so kernels, their rounding,
-bf16 and the real use of memory need a card (tests/unit/test_on_a_gpu.py).
+bf16 and the memory inside a call need a card (tests/unit/test_on_a_gpu.py).
 """
 
+import weakref
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import cache
+from math import inf
+from threading import RLock
 from types import SimpleNamespace
 from typing import Any
 
@@ -43,8 +46,31 @@ def failing(call: str, error: Exception, *, above: int = 0) -> Defect:
     return defect
 
 
+class Memory:
+    """Counts the bytes of the tensors that are on the GPU. More than `size` do not fit."""
+
+    def __init__(self, size: float = inf) -> None:
+        self.size, self.used, self.peak, self._lock = size, 0, 0, RLock()
+
+    def take(self, storage: torch.UntypedStorage) -> None:
+        if self.used + storage.nbytes() > self.size:
+            raise torch.OutOfMemoryError("CUDA out of memory.")
+        self._add(storage.nbytes())
+        weakref.finalize(storage, self._add, -storage.nbytes())
+
+    def reset_peak(self, _: object) -> None:
+        self.peak = self.used
+
+    def _add(self, count: int) -> None:
+        with self._lock:
+            self.used += count
+            self.peak = max(self.peak, self.used)
+
+
 class SimulatedGpu(TorchFunctionMode):
     """refused: all errors so far, because the code under test may catch them."""
+
+    memory = Memory()
 
     def __init__(self, defect: Defect = healthy) -> None:
         super().__init__()
@@ -75,8 +101,8 @@ class SimulatedGpu(TorchFunctionMode):
 
 
 @contextmanager
-def simulated_gpu(defect: Defect = healthy) -> Iterator[SimulatedGpu]:
-    """In the block this process has a GPU without bf16."""
+def simulated_gpu(defect: Defect = healthy, memory: float = inf) -> Iterator[SimulatedGpu]:
+    """In the block this process has a GPU without bf16. memory: its bytes."""
     gpu, submit = SimulatedGpu(defect), ThreadPoolExecutor.submit
 
     def with_gpu(work: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
@@ -89,8 +115,10 @@ def simulated_gpu(defect: Defect = healthy) -> Iterator[SimulatedGpu]:
         patch.setattr(device, "_GIVEN_UP", [])
         patch.setattr(device, "tested", cache(SELF_TEST))
         patch.setattr(torch.cuda, "mem_get_info", lambda _: (2**33, 2**33))
-        for name in ("synchronize", "reset_peak_memory_stats", "max_memory_allocated"):
-            patch.setattr(torch.cuda, name, lambda _: 0)
+        patch.setattr(SimulatedGpu, "memory", Memory(memory))
+        patch.setattr(torch.cuda, "synchronize", lambda _: None)
+        patch.setattr(torch.cuda, "reset_peak_memory_stats", gpu.memory.reset_peak)
+        patch.setattr(torch.cuda, "max_memory_allocated", lambda _: gpu.memory.peak)
         patch.setattr(torch.cuda, "get_device_name", lambda _: "simulated")
         patch.setattr(torch.cuda, "get_device_capability", lambda _: (7, 5))
         patch.setattr(torch.cuda, "get_device_properties", lambda _: SimpleNamespace(total_memory=2**33))
@@ -159,5 +187,7 @@ def _is_there(t: torch.Tensor) -> bool:
 
 def _marked(value: Any) -> Any:
     for t in _tensors(value):
-        _storage(t).on_gpu = True
+        if not _is_there(t):
+            SimulatedGpu.memory.take(_storage(t))
+            _storage(t).on_gpu = True
     return value
