@@ -155,9 +155,11 @@ def _empty(checkpoint: Checkpoint, device: torch.device) -> Any:
     open_clip = library(checkpoint.config)
     config = checkpoint.model_config if checkpoint.of_transformers else {}
     config |= prepare(checkpoint.architecture, text_config(checkpoint.architecture, checkpoint.weights.parent))
+    # The config replaces all sizes, but the name tells open_clip how to lower the precision.
+    template = "ViT-B-16-SigLIP" if "timm_model_name" in checkpoint.architecture["vision_cfg"] else "ViT-B-32"
     with device if device == SHAPES_ONLY else nullcontext(), _without_warning("No pretrained weights loaded"):
         return open_clip.create_model(
-            "ViT-B-32" if checkpoint.of_transformers else checkpoint.name,  # whose sizes are all replaced below
+            template if checkpoint.of_transformers else checkpoint.name,
             load_weights=False,
             pretrained_text=False,
             precision=checkpoint.precision,

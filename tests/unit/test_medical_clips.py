@@ -201,3 +201,13 @@ def test_a_file_or_a_folder_without_a_text_tower_is_refused_for_that(tmp_path):
     (tmp_path / "open_clip_config.json").write_text(json.dumps({"model_cfg": {"embed_dim": 4, "vision_cfg": {}}}))
     with pytest.raises(ConfigError, match="has no text tower"):
         backbone(tmp_path).find()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("precision", "most"), [("bf16", 0.05), ("fp16", 0.01)])
+def test_a_siglip_of_transformers_encodes_in_half_precision(precision, most, tmp_path):
+    save_medsiglip(tmp_path, side=28)
+    whole, half = backbone(tmp_path), backbone(tmp_path, precision=precision)
+    half.check_weights()
+    for encode in (lambda clip: clip.encode_images(PIXELS[..., :28, :28]), lambda clip: clip.encode_texts(TEXTS)):
+        assert 0 < (encode(half) - encode(whole)).norm() / encode(whole).norm() < most
