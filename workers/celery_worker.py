@@ -76,6 +76,8 @@ class Process:
     faults: dict[int, tuple[float, float]] = field(default_factory=dict)
     is_confined: bool = False
     processes: int = field(default=0, kw_only=True)
+    _outdated: dict[int, tuple[str, ...]] = field(default_factory=dict, repr=False, kw_only=True)
+    """By child, the `gpus` that it has started with, if they have changed since."""
     _device: "ChildDevice | None" = field(default=None, repr=False, kw_only=True)
     _worker: "Worker | None" = field(default=None, repr=False)
     _answers: LastAnswer | None = field(default=None, repr=False)
@@ -127,16 +129,18 @@ class Process:
         and longer each time, so that other workers get what fails here. If a GPU fails its test before any task, the
         other GPUs are used; without another GPU the worker stops.
         """
+        known = self._outdated.pop(child, self.gpus)
         if deadline_s is not None:
             pause_s, repeated = self.faults.get(child, (0.0, 0.0))[1], self._has_failed_lately(child)
             self.faults[child] = time.monotonic(), min(max(2 * pause_s, deadline_s), MEMORY_S) if repeated else 0.0
             return True
-        failed = self.gpus[child % len(self.gpus)] if self.gpus else None
+        failed = known[child % len(known)] if known else None
         others = [gpu for gpu in self.gpus if gpu != failed]
         if others:
+            self._outdated = dict.fromkeys(set(range(self.processes)) - {child}, self.gpus) | self._outdated
             self.gpus = tuple(others[i % len(others)] if gpu == failed else gpu for i, gpu in enumerate(self.gpus))
             log.warning(f"continuing without GPU {failed}", gpus=sorted(set(others)))
-        elif self.processes == len(self.gpus) > 1:  # it has counted on the others, so it has not tried the CPU
+        elif len(set(known)) > 1:  # it has counted on the others, so it has not tried the CPU
             self.gpus = self.gpus[:1]
             return True
         else:
@@ -166,12 +170,14 @@ class Process:
     def handle(self, text: str, sender: str = "") -> bool:
         """Execute one task, which reports to the stream of its run. Whether this process can take another task."""
         try:
-            logs.bind_task(read_message(text))
+            logs.bind_task(task := read_message(text))
+            run = task.run
         except ValidationError:
+            run = ""
             structlog.contextvars.clear_contextvars()  # the worker reports what is wrong with it
         worker = self._ready()
         worker.may_leave_gpu = len(set(self.gpus)) <= 1 and self._has_failed_lately(self.child)
-        with self._device.used_by(worker) if self._device else contextlib.nullcontext():
+        with self._device.used_by(worker, run) if self._device else contextlib.nullcontext():
             worker.handle(text, sender)
         if worker.fault:
             log.error("stopping this process, because its machine failed", error=str(worker.fault))

@@ -26,14 +26,19 @@ class ChildDevice:
     def __init__(self, device: torch.device) -> None:
         self.device = device
         self._idle = None if device == devices.CPU else IdleGpu(device, lambda: None)
+        self._runs: set[str] = set()
 
     @contextmanager
-    def used_by(self, worker: Worker) -> Iterator[None]:
-        """The time of one task."""
+    def used_by(self, worker: Worker, run: str) -> Iterator[None]:
+        """The time of one task. A new run gets a GPU again that an earlier one has left for the CPU."""
         if self.device.type == "cuda":
             worker.on_hung_gpu = partial(_give_up, AFTER_TASK)
         if self._idle:
             self._idle.end()
+        if run not in self._runs and devices.is_given_up():
+            devices.try_again()
+            worker.unload_backbones()
+        self._runs.add(run)
         try:
             yield
         finally:

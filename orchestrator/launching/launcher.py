@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from rich.console import Console
 
+from quorate.compute import device
 from quorate.data.encoding import encoding_progress
 from quorate.infra import memory, settings
 from quorate.infra.runtime import Runtime, WorkerFactory, connect
@@ -115,10 +116,21 @@ def _check_locally(plan: Plan, name: str, runtime: Runtime, environment: Setting
     if environment.bus.startswith("local:") and run_names.ending(runtime, name) is None:
         last = Commits(name, runtime.blobs).last()
         begun = replace(plan, experiment=as_begun(plan.experiment, last))
-        for warning in preflight.check_locally(begun, environment, console, begun=last is not None):
+        check = partial(preflight.check_locally, begun, environment, console, begun=last is not None)
+        for warning in _on_gpu_or_cpu(check, plan.experiment):
             print_lines(console, f"warning: {warning}", wrap=console.is_terminal)
         if last is not None:
             preflight.check_same_split(begun.experiment, last, runtime.blobs, environment)
+
+
+def _on_gpu_or_cpu(work: Callable[[], T], experiment: Experiment) -> T:
+    """Repeat the work on the CPU if the GPU fails in it, as a task would."""
+    try:
+        return work()
+    except Exception as e:
+        if experiment.device == "cuda" or not device.give_up(e):
+            raise
+    return work()
 
 
 def _choose(
@@ -217,6 +229,7 @@ def _local_worker(environment: Settings, interrupts: Interrupts) -> WorkerFactor
     """The worker in this process, if the bus is `local:`."""
     if not environment.bus.startswith("local:"):
         return None
+    device.try_again()
 
     def make_worker(stream: Stream, state: StateStore) -> Callable[[str], None]:
         worker = Worker(name="here", stream=interrupts.guard(stream), state=state, cache=environment.cache)

@@ -150,11 +150,21 @@ def program(command: click.Command) -> None:
         print_error("interrupted", name)
         sys.exit(130)
     except (MemoryError, RuntimeError) as e:
-        lacks_threads = str(e) == "can't start new thread"  # Python does not say which of the two is used up
-        if not (lacks_threads or memory.is_out_of_memory(e)):
+        if not (problem := _machine_problem(e)):
             raise
-        print_error(f"this machine is out of memory{' or threads' if lacks_threads else ''} ({memory.CURE})", name)
+        print_error(problem, name)
         sys.exit(1)
+
+
+def _machine_problem(error: Exception) -> str:
+    """Cause and cure if memory is used up or the GPU has failed; else empty."""
+    lacks_threads = str(error) == "can't start new thread"  # Python does not say which of the two is used up
+    if lacks_threads or memory.is_out_of_memory(error):
+        return f"this machine is out of memory{' or threads' if lacks_threads else ''} ({memory.CURE})"
+    gpu = sys.modules.get("quorate.compute.gpu_errors")  # importing it would load torch
+    if gpu and gpu.is_gpu_error(error):
+        return f"the GPU has failed: {gpu.first_line(error)} (run `quorate check --gpu`, or set QUORATE_DEVICE=cpu)"
+    return ""
 
 
 def _show_host_commands() -> None:

@@ -15,11 +15,12 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import cache
 
+import structlog
 import torch
 from torch.nn.attention import SDPBackend, sdpa_kernel
 
 from quorate.compute import self_test
-from quorate.compute.gpu_errors import first_line, lacks_memory, may_lack_memory
+from quorate.compute.gpu_errors import first_line, gpu_failure, lacks_memory, may_lack_memory
 from quorate.infra import activity
 from quorate.infra.settings import forces_cpu, read
 
@@ -35,6 +36,8 @@ REPAIR = "remove other copies of CUDA and cuDNN from LD_LIBRARY_PATH, or install
 
 PROBE_S = 60.0
 """How long the search for GPUs waits for a self-test. One card that hangs must not hide the others."""
+
+log = structlog.get_logger()
 
 
 @dataclass(frozen=True)
@@ -74,13 +77,27 @@ def tested() -> tuple[torch.device, DeviceProblem | None]:
     return (CPU, problem) if problem else (device, None)
 
 
-def give_up(why: str) -> bool:
-    """Let `tested` choose the CPU from now on. Returns whether this process has used a GPU."""
-    if tested()[0] == CPU:
+def give_up(error: BaseException) -> bool:
+    """If the GPU has caused the error, let `tested` choose the CPU until `try_again`. Returns whether it has."""
+    why = gpu_failure(error)
+    if not why or tested()[0] == CPU:
         return False
-    _GIVEN_UP.append(DeviceProblem(f"it has failed in a task: {why}"))
+    log.error("the GPU has failed, so this process goes on with the CPU", hint="run `quorate check --gpu`")
+    _GIVEN_UP.append(DeviceProblem(f"it has failed: {why}"))
     tested.cache_clear()
     return True
+
+
+def is_given_up() -> bool:
+    """Whether `give_up` is in force."""
+    return bool(_GIVEN_UP)
+
+
+def try_again() -> None:
+    """Undo `give_up` for a new run, because the earlier one may only have been too large for a healthy GPU."""
+    if _GIVEN_UP:
+        _GIVEN_UP.clear()
+        tested.cache_clear()
 
 
 def test(device: torch.device) -> DeviceProblem | None:

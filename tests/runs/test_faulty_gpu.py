@@ -1,25 +1,31 @@
 """A GPU with broken libraries or little memory stops no run."""
 
 import subprocess
+from math import inf
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
+import click
 import pytest
 import torch
 from structlog.testing import capture_logs
 
 import quorate
+from quorate.cli import app
 from quorate.compute import device, self_test
 from quorate.data.encoding.features import Features
 from quorate.infra import activity
 from quorate.infra.plugins import load
 from quorate.models._reproducible import Room, encode
 from quorate.schemas.base import Choice
+from quorate.schemas.errors import WorkerFault
 from quorate.workers import celery_worker
+from quorate.workers.child_device import ChildDevice
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import failure_code, public_message
 from tests.support.fork_server import ROOT
-from tests.support.simulated_gpu import CUDA, failing, simulated_gpu
+from tests.support.simulated_gpu import CUDA, failing, healthy, simulated_gpu
 from tests.support.toys import paint
 from tests.support.worker_bench import Bench
 
@@ -110,6 +116,10 @@ def test_a_library_that_breaks_later_is_blamed_whatever_it_says(monkeypatch: pyt
         RuntimeError("No available kernel. Aborting execution."),
         RuntimeError("nvrtc: error: invalid value for --gpu-architecture (-arch)"),
         RuntimeError("Error in dlopen: libtorch_cuda_linalg.so: cannot open shared object file"),
+        RuntimeError("FlashAttention only supports Ampere GPUs or newer."),
+        RuntimeError("Expected is_sm80 || is_sm90 to be true, but got false."),
+        RuntimeError('!handles_.at(i) INTERNAL ASSERT FAILED at "../c10/cuda/CUDACachingAllocator.cpp":393'),
+        NotImplementedError("The operator 'aten::roll' is not currently implemented for the MPS device."),
         OSError("libcudnn_ops.so.9: undefined symbol"),
     ],
 )
@@ -130,7 +140,10 @@ def test_a_compiler_that_fails_for_triton_is_the_machines(module: str, code: str
         FULL,
         NO_ENGINE,
         RuntimeError("CUDA error: CUBLAS_STATUS_ALLOC_FAILED"),
+        RuntimeError("cuDNN error: CUDNN_STATUS_INTERNAL_ERROR"),
+        RuntimeError("NVML_SUCCESS == r INTERNAL ASSERT FAILED"),
         RuntimeError("MPS backend out of memory"),
+        RuntimeError("Invalid buffer size: 9.01 GB"),
     ],
 )
 def test_a_tower_keeps_the_largest_batch_that_fits(error: Exception) -> None:
@@ -209,3 +222,63 @@ def test_a_worker_tries_a_new_process_before_it_leaves_its_only_gpu(
     with simulated_gpu(failing("neg", NO_ENGINE)):
         assert not process.handle(task) and process.child_failed(0, 60.0)
         assert process.handle(task) == (device.tested()[0] == device.CPU) == (len(gpus) == 1)
+
+
+def test_a_failed_batch_leaves_its_memory_to_the_next_try() -> None:
+    room, rows = Room(), torch.randn(200, 250)  # a row has 1,000 bytes, and three copies of a batch exist at a time
+    with simulated_gpu(memory=3 * 16_000) as gpu:
+        assert torch.equal(encode(lambda x: x.neg().neg(), rows, CUDA, 250, room=room), rows)
+        assert (room.rows, gpu.memory.used) == (16, 0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("call", "memory"), [("", 1e6), ("multi_head_attention_forward", inf)])
+def test_a_gpu_that_fails_before_the_first_task_is_left_until_the_next_run(
+    call: str, memory: float, asked: dict[str, Any]
+) -> None:
+    with simulated_gpu(failing(call, NO_ENGINE), memory) as gpu:
+        assert quorate.run(asked, verbose=False).details.status == "finished" and device.is_given_up()
+        gpu.defect, gpu.memory.size = healthy, inf
+        assert list(quorate.run(asked | {"device": "cuda"}, verbose=False).details.trained_on) == ["cuda: simulated"]
+
+
+@pytest.mark.slow
+def test_a_run_that_demands_the_gpu_keeps_it_and_can_be_resumed(asked: dict[str, Any]) -> None:
+    with simulated_gpu(failing("conv2d", FULL)) as gpu:
+        with pytest.raises(WorkerFault, match="CUDA out of memory"):
+            quorate.run(asked | {"device": "cuda"}, name="card", verbose=False)
+        gpu.defect = healthy
+        details = quorate.run(asked | {"device": "cuda"}, name="card", verbose=False).details
+    assert details.status == "finished" and list(details.trained_on) == ["cuda: simulated"]
+
+
+def test_a_worker_tries_its_gpu_again_for_a_new_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("quorate.workers.child_device.IdleGpu", Mock())
+    child, worker, used = ChildDevice(CUDA), Mock(), []
+    with simulated_gpu():
+        for run in "aaba":
+            with child.used_by(worker, run):
+                used.append(device.tested()[0].type)
+                device.give_up(FULL)
+    assert used == ["cuda", "cpu", "cuda", "cpu"] and worker.unload_backbones.call_count == 1
+
+
+def test_a_gpu_that_was_left_cannot_end_the_work_of_the_cpu(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    bench = Bench(tmp_path)
+    bench.worker.on_hung_gpu = Mock()
+    monkeypatch.setattr("quorate.workers.execution.gpu_watch.GpuWatch.look", look := Mock())
+    with simulated_gpu():
+        device.give_up(NO_ENGINE)
+        bench.do(bench.office.task("init", "a"))
+    look.assert_not_called()
+
+
+def test_any_command_reports_a_failed_gpu_in_one_line(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("sys.argv", ["predict"])
+    monkeypatch.setattr("signal.signal", Mock())
+    with pytest.raises(SystemExit, match="1"):
+        app.program(click.Command("predict", callback=Mock(side_effect=RuntimeError("CUDA error: unknown\nadvice"))))
+    (line,) = capsys.readouterr().err.splitlines()
+    assert "CUDA error: unknown (run `quorate check --gpu`" in line

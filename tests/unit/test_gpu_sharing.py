@@ -49,7 +49,7 @@ def test_a_wrong_number_of_a_gpu_is_refused(value, monkeypatch):
 @pytest.mark.slow
 def test_an_idle_process_frees_its_batches_and_then_its_backbone_and_works_on(tmp_path, monkeypatch):
     bench, emptied, child = Bench(tmp_path, model={"backbone": {"name": "tiny"}}), SimpleQueue(), ChildDevice(CUDA)
-    with child.used_by(bench.worker):
+    with child.used_by(bench.worker, "a"):
         backbone = bench.worker._resources.features(bench.office.asked.model.backbone).backbone
         bench.office.agree(CLASSES, backbone.fingerprint)
         model = bench.model()
@@ -94,3 +94,11 @@ def test_only_a_gpu_that_finishes_nothing_is_given_up(limit_s, answers_after_s, 
         work()
         watch.look()
     assert min(ends, default=None) == given_up_at_s
+
+
+def test_two_processes_on_a_bad_gpu_do_not_cost_the_healthy_one():
+    process = celery_worker.Process("w")
+    process.share_out(("0", "1"), 4, None)
+    assert process.child_failed(0, None) and process.child_failed(2, None) and set(process.gpus) == {"1"}
+    assert process.child_failed(1, None) and process.child_failed(3, None), "they have not tried the CPU yet"
+    assert not process.child_failed(1, None)

@@ -16,7 +16,7 @@ from pydantic import ValidationError
 
 from quorate import __version__
 from quorate.compute import device
-from quorate.compute.gpu_errors import first_line, is_gpu_error
+from quorate.compute.gpu_errors import first_line, gpu_failure, is_gpu_error
 from quorate.infra import memory
 from quorate.models._unavailable import WeightsUnavailable
 from quorate.schemas.errors import (
@@ -100,11 +100,6 @@ def machine_fault(error: Exception) -> WorkerFault | None:
         reason = problem.why
     hint = memory.CURE if reason == memory.OUT_OF_MEMORY else GPU_CURE if gpu_failure(error) else ""
     return WorkerFault(f"the machine {socket.gethostname()} failed: {reason}", hint=hint) if reason else None
-
-
-def gpu_failure(error: BaseException) -> str:
-    """The message of the GPU's error that led to this one; empty if there is none."""
-    return next(map(first_line, filter(is_gpu_error, _causes(error))), "")
 
 
 def version_mismatch(error: BaseException, sender: str | None) -> ConfigError | None:

@@ -53,7 +53,7 @@ from quorate.workers.execution.blob_client import BlobClient, FutureUpload
 from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, within_deadline
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.description import describe
-from quorate.workers.execution.failures import gpu_failure, machine_fault, redact_urls, task_failure, version_mismatch
+from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
 from quorate.workers.execution.freed_memory import returning_freed_memory
 from quorate.workers.execution.gpu_watch import GpuWatch
 from quorate.workers.execution.heartbeat import StallDetector, beating, report
@@ -89,6 +89,7 @@ class Worker:
     stopped = ""  # why the last task was stopped without an answer
     end_process: Callable[[], None] | None = None  # as in Withdrawal
     on_hung_gpu: Callable[[str], None] | None = None  # as `give_up` in GpuWatch; None if no GPU is watched
+    _needs_gpu = False  # the experiment of the last task has `device: cuda`
 
     def __init__(
         self, *, name: str, stream: StreamWriter, state: StateStore, cache: Path, site: Site | None = None,
@@ -138,7 +139,7 @@ class Worker:
 
     def _watch(self) -> None:
         self._withdrawal.watch()
-        if self.on_hung_gpu:
+        if self.on_hung_gpu and not device.is_given_up():
             self._gpu.look()
 
     def _give_up(self, reason: str) -> None:
@@ -217,8 +218,7 @@ class Worker:
         log.warning("task refused" if failure.refused else "task failed", kind=task.kind, error=reason)
         if self._gate:
             self._gate.has_refused = failure.refused
-        if self.fault and self.may_leave_gpu and (why := gpu_failure(cause)) and device.give_up(why):
-            log.error("the GPU has failed, so this process goes on with the CPU", hint="run `quorate check --gpu`")
+        if self.fault and self.may_leave_gpu and not self._needs_gpu and device.give_up(cause):
             self.unload_backbones()
             self.fault = None
         return failure
@@ -287,6 +287,7 @@ class Worker:
     def _prepare(self, task: Task) -> tuple[Setting, Method]:
         """The setting and the method of a task."""
         with self._needed_here(task):
+            self._needs_gpu = self._resources.read_setting(task.setting).experiment.device == "cuda"
             setting = self._resources.setting(task.setting)
             method: Method = load(
                 "quorate.learning.methods", setting.experiment.method, allowed=self._resources.allowed
@@ -319,6 +320,7 @@ class Worker:
         """Upload which clients, classes and domains there are here, and with how many images."""
         setting = self._resources.read_setting(task.setting)
         experiment = setting.experiment
+        self._needs_gpu = experiment.device == "cuda"
         if self.site and ":" not in experiment.method.name:  # a site that does not consent says so before the rounds
             load("quorate.learning.methods", experiment.method, allowed=self._resources.allowed)
         activity.report("listing files")
