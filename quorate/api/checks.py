@@ -25,6 +25,7 @@ from quorate.infra.terminal.status_line import LOADING_S, Status
 from quorate.learning.class_texts import name_warnings
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import capacity, preflight, starting_model, vote_rules
+from quorate.orchestrator.experiment.owner_count_rules import owner_count_warnings
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.slow_site_rules import about_slow_sites
@@ -65,7 +66,8 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
             paths = images.paths
             shown = owners.for_display(experiment.data)
             findings.warnings += untested_warnings.of_experiment(experiment, shown)
-            findings.warnings += vote_rules.warnings(plan, vote_rules.of_owners(owners))
+            voters = vote_rules.of_owners(owners)
+            findings.warnings += [*vote_rules.warnings(plan, voters), *owner_count_warnings(plan, len(voters))]
             _check_images(shown, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
             findings.summary += _unknown_labels(images)
             findings.problems += preflight.data_problems(experiment, owners)

@@ -112,6 +112,7 @@ def test_the_number_of_owners_can_leave_a_setting_without_effect(keys, warned, f
 @pytest.mark.slow
 def test_a_selector_without_a_choice_is_warned_of():
     document = SHAPES | {"method": "fedavg", "selector": "oort"}
+    assert any("oort has no effect" in text for text in quorate.check(document).warnings)
     assert any("oort has no effect" in text for text in quorate.run(document, verbose=False).details.warnings)
 
 
