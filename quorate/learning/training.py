@@ -17,6 +17,7 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.compute.device import within_memory
+from quorate.compute.gpu_errors import may_lack_memory
 from quorate.compute.lasting_threads import spare_threads
 from quorate.compute.tensors import Tensors, keep_freed_memory
 from quorate.data.encoding.lazy_images import in_batches
@@ -145,8 +146,8 @@ class BatchLoss(nn.Module):
         while True:
             try:
                 return self._in_one_pass(x, y) if self.passes == 1 else self._in_passes(x, y)
-            except torch.OutOfMemoryError:
-                if self.passes >= len(y):
+            except RuntimeError as e:
+                if self.passes >= len(y) or not may_lack_memory(e):
                     raise
             self.passes *= 2
             self.zero_grad()

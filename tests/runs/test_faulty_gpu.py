@@ -282,3 +282,10 @@ def test_any_command_reports_a_failed_gpu_in_one_line(
         app.program(click.Command("predict", callback=Mock(side_effect=RuntimeError("CUDA error: unknown\nadvice"))))
     (line,) = capsys.readouterr().err.splitlines()
     assert "CUDA error: unknown (run `quorate check --gpu`" in line
+
+
+@pytest.mark.slow
+def test_lora_stays_on_a_gpu_whose_library_lacks_memory_for_a_whole_batch(asked: dict[str, Any]) -> None:
+    lora = {"method": {"name": "fedavg", "params": {"adapter": "lora"}}}
+    with simulated_gpu(failing("conv2d", NO_ENGINE, above=8)):
+        assert list(quorate.run(asked | lora, verbose=False).details.trained_on) == ["cuda: simulated"]
