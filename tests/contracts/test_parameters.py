@@ -187,6 +187,7 @@ def test_an_aggregator_uses_the_owners_weights_or_warns(aggregator):
         ("zoopfl", QUICK["zoopfl"] | {"pretrain_versions": 4}, {}, "learns nothing"),
         ("pfedmac", QUICK["pfedmac"] | {"lam": 0}, {}, "learns nothing"),
         ("feddf", {"adapters": {"all": {}, "spare": {}}, "distilled": 0}, {}, "adapters.spare has no effect"),
+        ("perada", QUICK["perada"], {}, "distilled has no effect"),
         ("fedmd", {}, {"rounds": {"versions": 2}}, "digest_epochs has no effect"),
         ("fedavg", {"weight": "uniform"}, {"secure_aggregation": True}, "weight has no effect"),
         ("adafl", {}, {"rounds": {"versions": 20}}, "set over: 20"),

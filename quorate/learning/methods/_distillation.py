@@ -44,7 +44,8 @@ class Teaching(Frozen):
             yield from unused(self, *Teaching.model_fields, because="distilled is 0")
         elif is_plain_mean and kinds == [("linear", "uniform")]:
             reason = "the mean of linear heads already gives their mean logits (set distilled: 0)"
-            yield from unused(self, "distilled", *Teaching.model_fields, because=reason)
+            yield f"distilled has no effect, because {reason}"
+            yield from unused(self, *Teaching.model_fields, because=reason)
 
 
 def best_student(merged: Merged, student: nn.Module, teachers: Sequence[nn.Module], p: Teaching) -> Tensors:
