@@ -29,9 +29,22 @@ LIBRARY = re.compile(r"\blib(cuda|cudnn|cublas|cusolver|cusparse|nvrtc|nvJitLink
 """torch loads some libraries only when it first needs them."""
 
 
+class NotFinite(RuntimeError):
+    """A GPU has turned finite numbers into NaN or infinity."""
+
+
+def require_finite(found: torch.Tensor, given: torch.Tensor) -> None:
+    """Check what a GPU has computed with a frozen backbone, before it is cached in float16. Raises NotFinite.
+
+    If the weights or an image are at fault, the CPU finds that out when it takes over.
+    """
+    if not found.half().isfinite().all() and given.isfinite().all():
+        raise NotFinite("the backbone's output on the GPU is not finite")
+
+
 def is_gpu_error(error: BaseException) -> bool:
     """Whether a GPU, its driver or its libraries have failed, or its memory is used up."""
-    if isinstance(error, CLASSES) or _comes_from_triton(error):
+    if isinstance(error, (*CLASSES, NotFinite)) or _comes_from_triton(error):
         return True
     message = first_line(error)
     if isinstance(error, RuntimeError) and (FAILURE.search(message) or NO_KERNEL.search(message)):

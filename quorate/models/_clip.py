@@ -15,6 +15,7 @@ from PIL import Image
 from torch import nn
 
 from quorate.compute import device as devices
+from quorate.compute.gpu_errors import require_finite
 from quorate.models import _block_statistics, _int8, _prompt_embeddings, _siglip
 from quorate.models._any_batch import is_known, with_fixed_layout
 from quorate.models._base import Backbone
@@ -112,7 +113,11 @@ class Clip(Backbone):
     @cached_property
     def scale(self) -> float:
         """exp(logit_scale): what cosines are multiplied by."""
-        return float(self._model.logit_scale.detach().exp().cpu())
+        logarithm = self._model.logit_scale.detach()
+        scale = logarithm.exp().cpu()
+        if self.device != devices.CPU:
+            require_finite(scale, logarithm.cpu())
+        return float(scale)
 
     def preprocess(self, image: Image.Image) -> torch.Tensor:
         """The evaluation transform of CLIP: resize, crop, normalise. Returns float32 (3, H, W)."""

@@ -10,7 +10,7 @@ from threading import Lock
 import structlog
 import torch
 
-from quorate.compute.gpu_errors import may_lack_memory
+from quorate.compute.gpu_errors import may_lack_memory, require_finite
 from quorate.compute.lasting_threads import run_all
 from quorate.compute.standard_settings import exact_arithmetic
 from quorate.infra import activity
@@ -98,7 +98,10 @@ def encode(
         if is_gpu and (size, parallel) != first:
             room.rows = size
             log.warning("the GPU is short of memory, so it encodes fewer at a time", batch=size)
-    return torch.cat(found)[: len(batch)]
+    features = torch.cat(found)[: len(batch)]
+    if is_gpu:
+        require_finite(features, batch)
+    return features
 
 
 def _run_all(jobs: list[partial[torch.Tensor]], parallel: int, *, is_last_try: bool) -> Rows:
