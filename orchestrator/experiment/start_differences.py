@@ -41,6 +41,8 @@ class Differences:
             return f"run {facts.run} scored personal models, and version 0 lacks them"
         if facts.inner_blocks and not self.experiment.model.inner_blocks:
             return f"this run lacks the inner blocks of run {facts.run}"
+        if changes := "; ".join(self._of_features()):  # an evaluation has no time to encode the images both ways
+            return f"the backbone's {changes} (compare on new images with `quorate evaluate --against {facts.run}`)"
         groups = {client: assignment.get(client) or self.method.adapter_of(client) for client in facts.groups}
         if len(by_group(self.adapter)) > 1 and not (groups and groups == facts.groups):
             return f"version 0 lacks the variants of run {facts.run}"
@@ -64,8 +66,8 @@ class Differences:
             yield f"the model for visitors of run {run} is mixed with zero-shot, and version 0 is not"
         if changes := "; ".join(self._of_features()):
             yield (
-                f"the backbone's {changes}: version 0 and the model of run {run} get slightly other features than in "
-                "that run, so a few of their answers may change"
+                f"version 0 may not answer as the model of run {run} did: the backbone's {changes} (undo that to "
+                "keep its answers, and to compare the two models)"
             )
 
     def renamed_texts(self, changes: ClassChanges) -> Iterator[str]:
@@ -91,7 +93,9 @@ class Differences:
 
     def _of_features(self) -> Iterator[str]:
         backbones = self.adapter.facts.backbone, self.experiment.model.backbone
-        return _changes(*({key: b.params.get(key, default) for key, default in ENCODING.items()} for b in backbones))
+        is_inside_tower = self._earlier and not (self._earlier.traits.cached or self._earlier.traits.mixed)
+        keys = ["reduced_decoding"] if is_inside_tower else list(ENCODING)  # such a model has its own precision
+        return _changes(*({key: b.params.get(key, ENCODING[key]) for key in keys} for b in backbones))
 
     @cached_property
     def _earlier(self) -> Method | None:

@@ -112,17 +112,37 @@ def test_the_comparison_has_the_answers_of_predict_and_version_0_has_them_or_a_w
         assert not said and second.history[0]["accuracy"] == pytest.approx(first.accuracy)
 
 
+def vit(**params):
+    return {"backbone": {"name": "open_clip", "params": {"weights": "vit", **params}}, "inner_blocks": True}
+
+
 @pytest.mark.slow
-def test_the_earlier_model_keeps_its_inner_blocks_and_other_features_are_named(scored):
+def test_the_earlier_model_keeps_its_inner_blocks(scored):
     save_with_inner_blocks(Path("vit"))
-
-    def model(**params):
-        return {"backbone": {"name": "open_clip", "params": {"weights": "vit", **params}}, "inner_blocks": True}
-
-    first = run("first", method("logistic"), model=model(), rounds=ROUNDS | {"versions": 3})
-    second = run("second", method("fedavg"), model=model(reduced_decoding=True), start_from="first")
+    first = run("first", method("logistic"), model=vit(), rounds=ROUNDS | {"versions": 3})
+    run("second", method("fedavg"), model=vit(), start_from="first")
     assert_as_predicted(scored, first)
-    assert "reduced_decoding was false, and is now true" in on_version_0(second.details.warnings)[0]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "params", "reason"),
+    [
+        ("linear", {"reduced_decoding": True}, "reduced_decoding was false, and is now true"),
+        ("linear", {"precision": "int8"}, "precision was fp32, and is now int8"),
+        ("lora", {"precision": "int8"}, ""),
+    ],
+)
+def test_the_earlier_model_is_not_scored_on_other_features(scored, name, params, reason):
+    save_with_inner_blocks(Path("vit"))
+    first = run("first", adapter(name), model=vit())
+    second = run("second", adapter(name), model=vit(**params), start_from="first").details
+    if reason:
+        assert not scored and second.change.mean is None and reason in second.change.not_asked
+        assert reason in on_version_0(second.warnings)[0]
+    else:
+        assert_as_predicted(scored, first)
+        assert not on_version_0(second.warnings)
 
 
 @pytest.mark.slow
