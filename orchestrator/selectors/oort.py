@@ -123,7 +123,7 @@ class Oort(Selector):
 
     def owner_count_warnings(self, owners: int, in_flight: int) -> Iterator[str]:
         """Of a run that leaves no choice."""
-        if in_flight >= owners:
+        if in_flight >= owners > 1:
             yield f"selector oort has no effect, because every owner is asked (set rounds.in_flight below {owners})"
 
     def meet(self, sizes: Mapping[str, int]) -> None:

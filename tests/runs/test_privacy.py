@@ -287,7 +287,8 @@ def test_settings_that_would_not_protect_are_refused(images, keys, cure):
 @pytest.mark.parametrize(
     "keys",
     [
-        *({"method": {"name": m}, "secure_aggregation": True} for m in ("fedprox", "fedins", "pfedmac", "local_only")),
+        *({"method": {"name": m}, "secure_aggregation": True} for m in ("fedprox", "fedins", "local_only")),
+        {"method": {"name": "pfedmac", "params": {"penalty_unit": "weights"}}, "secure_aggregation": True},
         {"method": {"name": "tripleplay", "params": {"generator_steps": 2}}, "secure_aggregation": True},
         *({"codec": {"name": codec}} for codec in ("fp16", "int8", "cvlc", "sparse")),
         {"transforms": [{"name": "momentum"}]},

@@ -73,7 +73,7 @@ class PFedMac(PenalisedTraining):
         optimiser, betas, eps, weight_decay, epochs: not used.
         penalty_unit: with `step`, lam, gamma, rho and shrink work as at a learning rate of 0.01, whatever the real one
         is. With `weights`, their terms do next to nothing at the linear head's small learning rate, and the method is
-        FedAvg with fine-tuning. Null takes `weights`, which is often more accurate, and warns.
+        FedAvg with fine-tuning. Null takes `weights`, which can be more accurate, and warns.
         """
 
         lam: NonNegativeFloat = 1.0
