@@ -61,7 +61,7 @@ def experiment(
     """A run. points: params of `Planted`. every: versions between two evaluations; 0: at its end alone."""
     params = {"seed": seed, "owners": OWNERS, "classes": CLASSES, **points}
     return Experiment.model_validate({
-        "name": "planted", "seed": seed, "method": method, "defaults": process.DEFAULTS,
+        "name": "planted", "seed": seed, "method": method,
         "data": {"name": "benchmarks.planted_groups:Planted", "params": params, "partition": {"name": "by_domain"}},
         "model": {"backbone": {"name": "benchmarks.point_data:Pixels"}},
         "rounds": {"versions": versions, "clients_per_task": OWNERS, **ALL_OF_THEM},

@@ -26,8 +26,8 @@ from quorate.schemas.run_records import Event
 
 RESULTS = Path(__file__).parent / "results"
 LEGEND = """\
-Figures are means ± half of the 95 % interval over the seeds (Student's t), with `defaults: 0.3`. Differences are paired
-by seed. Bold ones are significant at 95 %, not corrected for the number of comparisons.
+Figures are means ± half of the 95 % interval over the seeds (Student's t). Differences are paired by seed.
+Bold ones are significant at 95 %, not corrected for the number of comparisons.
 """
 
 Arm = Callable[[int, Path], dict[str, float]]

@@ -13,6 +13,7 @@ METHODS: dict[str, dict[str, Any]] = {
     "fedavg": {"name": "fedavg", "params": {"weight": "uniform"}},
     "local_only": {"name": "local_only"},
     "perada, no distillation": {"name": "perada", "params": {"distilled": 0}},
+    "perada, no pull": {"name": "perada", "params": {"distilled": 0, "pull": 0}},
     "perada": {"name": "perada", "params": {"distilled": VERSIONS // 2}},
 }
 

@@ -11,12 +11,14 @@ from benchmarks.study import Arm, Study
 VERSIONS, ALPHA = 5, 0.1
 EPOCHS = {"epochs": 2}
 """About as many images per update as pFedMac's ten batches."""
+STEP: dict[str, Any] = {"penalty_unit": "step"}
 METHODS: dict[str, dict[str, Any]] = {
     "fedavg": {"name": "fedavg", "params": {"weight": "uniform", **EPOCHS}},
     "local_only": {"name": "local_only", "params": EPOCHS},
-    "pfedmac": {"name": "pfedmac"},
-    "pfedme": {"name": "pfedmac", "params": {"shrink": 1.0}},
-    "a quarter sent": {"name": "pfedmac", "params": {"sent": 0.25}},
+    "pfedmac": {"name": "pfedmac", "params": STEP},
+    "unit weights": {"name": "pfedmac", "params": {"penalty_unit": "weights"}},
+    "pfedme": {"name": "pfedmac", "params": STEP | {"shrink": 1.0}},
+    "a quarter sent": {"name": "pfedmac", "params": STEP | {"sent": 0.25}},
 }
 
 

@@ -16,12 +16,14 @@ from benchmarks.study import Arm, Study
 
 VERSIONS = 5
 POINTS = {"owners": OWNERS, "classes": 8, "per_class": 10, "noise": 1.5, "shared": 8, "own": 4}
+STEP: dict[str, Any] = {"penalty_unit": "step"}
 METHODS: dict[str, dict[str, Any]] = {
     "fedavg": {"name": "fedavg", "params": {"epochs": 2, "weight": "uniform"}},
     "local_only": {"name": "local_only", "params": {"epochs": 2}},
-    "pfedmac": {"name": "pfedmac"},
-    "pfedme": {"name": "pfedmac", "params": {"shrink": 1.0}},
-    "no correlation": {"name": "pfedmac", "params": {"lam": 1e-9, "eta": 5e8}},
+    "pfedmac": {"name": "pfedmac", "params": STEP},
+    "unit weights": {"name": "pfedmac", "params": {"penalty_unit": "weights"}},
+    "pfedme": {"name": "pfedmac", "params": STEP | {"shrink": 1.0}},
+    "no correlation": {"name": "pfedmac", "params": STEP | {"lam": 1e-9, "eta": 5e8}},
 }
 
 

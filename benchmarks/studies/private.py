@@ -5,6 +5,7 @@ from pathlib import Path
 
 from benchmarks import icon_owners, process
 from benchmarks.study import Arm, Study
+from quorate.orchestrator.experiment.loader import read_experiment
 
 BUDGETS = {f"epsilon {epsilon}": (f"privacy.epsilon={epsilon}",) for epsilon in (8, 3, 1)}
 TWELVE = ("data={name: icons, hold_out: [emoji]}", "rounds={versions: 5, in_flight: 12, quorum: 12, floor: 12}")
@@ -20,7 +21,8 @@ OVERRIDES: dict[str, tuple[str, ...]] = {
 
 def arm(overrides: tuple[str, ...], seed: int, cache: Path) -> dict[str, float]:
     """Accuracies in percent."""
-    report = process.run(process.read("private", *overrides, f"seed={seed}"), cache)[1].report
+    asked = read_experiment(process.EXPERIMENTS / "private.yaml", (*overrides, f"seed={seed}"))
+    report = process.run(asked, cache)[1].report
     return {name: icon_owners.numbers(report)[name] for name in ("own tests", "held out")}
 
 
