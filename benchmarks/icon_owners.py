@@ -59,7 +59,7 @@ def run(
         "name": "icons", "seed": seed, "method": method, "data": data, "codec": {"name": "fp16"},
         "model": {"backbone": {"name": "small"}, "prompts": ["a picture of a {}"]},
         "rounds": {"versions": versions, **everybody, "grace_s": 0, "max_staleness": 0},
-        "evaluate": {"every": 0, "final": True},
+        "evaluate": {"every": 0, "final": True, "alone": False},
     }  # fmt: skip
     return process.run(Experiment.model_validate(asked | more), cache)[1].report
 

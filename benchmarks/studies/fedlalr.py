@@ -14,6 +14,7 @@ METHODS = {
     "fedavg": "",
     "fedavg, equal bytes": "",
     "fedlalr": "both",
+    "default steps": "both",
     "rates alone": "rates",
     "nothing shared": "nothing",
 }
@@ -24,6 +25,8 @@ def arm(method: str, seed: int, cache: Path) -> dict[str, float]:
     """Accuracies and megabytes."""
     shared, versions = METHODS[method], 3 * VERSIONS if method == "fedavg, equal bytes" else VERSIONS
     params = {"lr": LR, "shared": shared} if shared else {"weight": "uniform"}
+    if method == "default steps":
+        del params["lr"]
     asked = {"name": "fedlalr" if shared else "fedavg", "params": {"epochs": 2, **params}}
     images = icon_owners.divided("dirichlet", alpha=ALPHA)
     return icon_owners.numbers(icon_owners.run(asked, images, seed, versions, cache))
@@ -31,6 +34,7 @@ def arm(method: str, seed: int, cache: Path) -> dict[str, float]:
 
 ARMS: dict[str, Arm] = {m: partial(arm, m) for m in METHODS}
 PAIRS = tuple(("fedlalr", m, number) for m in METHODS if m != "fedlalr" for number in ("own tests", "held out"))
+PAIRS += (("default steps", "fedavg", "own tests"),)
 
 
 STUDY = Study(
@@ -40,8 +44,7 @@ STUDY = Study(
     f"the emoji are held out. {VERSIONS} synchronous versions, two epochs, a linear head, equal weights. *fedavg* "
     "trains with SGD. *equal bytes* has three times as many versions, because `fedlalr` sends three times as much "
     "in each. *rates alone* does not share the momentum, and *nothing shared* neither: each client begins AMSGrad "
-    "anew.",
+    "anew. *default steps* is `fedlalr` with `auto_steps` in place of the chosen learning rate.",
     arms=ARMS,
     pairs=PAIRS,
-    notes="FedAvg gained nothing from four or 16 times its learning rate (three other seeds).",
 )

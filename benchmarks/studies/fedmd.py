@@ -47,6 +47,5 @@ STUDY = Study(
     f"*few classes*: Dirichlet({SKEWED}). *held out* are the emoji, for which the shared model of FedMD is zero-shot.",
     arms=ARMS,
     pairs=PAIRS,
-    notes="Owners of few classes are tested on these classes alone, and the mean scores favour none of them. One epoch "
-    "per digest gained 2 points over learning alone where five gained 7 (two other seeds, Dirichlet(10)).",
+    notes="Owners of few classes are tested on these classes alone, and the mean scores favour none of them.",
 )

@@ -42,8 +42,6 @@ STUDY = Study(
     "steps on each batch. Personal models are tested on the owners' own tests, and the shared one on the emoji.",
     arms=ARMS,
     pairs=PAIRS,
-    notes="Each task starts the personal model anew, so in five versions it learns less than that of `local_only`. "
-    "With five times the learning rate it came from 71 to 73 %, and `local_only` had 75 %. Where the correlation "
-    "term is stable, it is too small to change anything; `lam: 5` lost 3 points. These are means over two other "
-    "seeds.",
+    notes="All arms of `pfedmac` but *unit weights* have `penalty_unit: step`. Each task starts the personal model "
+    "anew, so in five versions it learns less than that of `local_only`.",
 )

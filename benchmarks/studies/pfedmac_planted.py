@@ -76,6 +76,6 @@ STUDY = Study(
     "*pfedme* is the same method with `shrink` equal to `lam`. *no correlation* leaves the correlation term out.",
     arms=ARMS,
     pairs=PAIRS,
-    notes="With 16 points of each class, noise of 1 in place of 1.5, and 8 dimensions of each owner's own, owners need "
-    "no others: `local_only` had 92 %, *pfedmac* 88 % and *fedavg* 80 % (one other seed).",
+    notes="All arms of `pfedmac` but *unit weights* have `penalty_unit: step`. This backbone's logit scale is only "
+    "10, so the penalties work in both units.",
 )

@@ -67,6 +67,6 @@ STUDY = Study(
     "weights. *three models*: owners with similar weights share one.",
     arms=ARMS,
     pairs=PAIRS,
-    notes="In *names* the weights leave a part to owners with other names. With `divisor: 1.5` it reached 92 % in "
-    "place of 86 % (two other seeds), about as much as `local_only`.",
+    notes="In *names* the weights leave a part to owners with other names. A smaller `divisor` makes that part "
+    "smaller.",
 )

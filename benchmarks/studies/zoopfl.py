@@ -45,9 +45,8 @@ STUDY = Study(
     "The learning rates were chosen on another seed.",
     arms=ARMS,
     pairs=PAIRS,
-    notes="The whole gain comes from the private output map. These owners differ in their classes and not in their "
-    "inputs; `zoopfl_planted` has owners whose inputs differ. The map does harm where each team owns its icons, as in "
-    "the demo, because half of a team's test images show classes that it has no training image of. There, ten versions "
-    "took zero-shot's 57.1 % to 26.5 %, to 56.8 % with `map_epochs: 0`, and to 48.3 % with `local_only` (seed 0). "
-    "`black_box: clip` was not studied. At the measured commit, neither study counted the queries of evaluations.",
+    notes="These owners differ in their classes and not in their inputs; `zoopfl_planted` has owners whose inputs "
+    "differ. `auto_steps` keeps the output map cautious. Without it, the map gains more here, but does harm where "
+    "owners lack many of their test classes: ten versions of the demo with `defaults: 0.3` took zero-shot's 57.1 % to "
+    "26.5 % (seed 0).",
 )
