@@ -11,12 +11,14 @@ from benchmarks.study import Arm, Study
 VERSIONS, ALPHA = 5, 0.1
 EPOCHS = {"epochs": 2}
 """About as many images per update as pFedMac's ten batches."""
+STEP: dict[str, Any] = {"penalty_unit": "step"}
 METHODS: dict[str, dict[str, Any]] = {
     "fedavg": {"name": "fedavg", "params": {"weight": "uniform", **EPOCHS}},
     "local_only": {"name": "local_only", "params": EPOCHS},
-    "pfedmac": {"name": "pfedmac"},
-    "pfedme": {"name": "pfedmac", "params": {"shrink": 1.0}},
-    "a quarter sent": {"name": "pfedmac", "params": {"sent": 0.25}},
+    "pfedmac": {"name": "pfedmac", "params": STEP},
+    "unit weights": {"name": "pfedmac", "params": {"penalty_unit": "weights"}},
+    "pfedme": {"name": "pfedmac", "params": STEP | {"shrink": 1.0}},
+    "a quarter sent": {"name": "pfedmac", "params": STEP | {"sent": 0.25}},
 }
 
 
@@ -40,8 +42,6 @@ STUDY = Study(
     "steps on each batch. Personal models are tested on the owners' own tests, and the shared one on the emoji.",
     arms=ARMS,
     pairs=PAIRS,
-    notes="Each task starts the personal model anew, so in five versions it learns less than that of `local_only`. "
-    "With five times the learning rate it came from 71 to 73 %, and `local_only` had 75 %. Where the correlation "
-    "term is stable, it is too small to change anything; `lam: 5` lost 3 points. These are means over two other "
-    "seeds.",
+    notes="All arms of `pfedmac` but *unit weights* have `penalty_unit: step`. Each task starts the personal model "
+    "anew, so in five versions it learns less than that of `local_only`.",
 )
