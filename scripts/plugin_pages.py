@@ -96,7 +96,7 @@ Each study compares a plugin with FedAvg and with its own ablations, at equal up
 bundled `small`, usually redistributed among 12 owners, or synthetic points with the effect built in. These are not the
 papers' data, so "no" does not refute a paper.
 
-The studies were measured during the development of 0.25.0, with its default steps unless they name others. Figures are
+The studies use the default steps, unless their setting names others. Figures are
 paired differences over five seeds, ± half the 95 % interval, not corrected for multiple comparisons.
 `python -m benchmarks.study --stored NAME` prints a study's setting, tables and machine, and
 `make bench-methods METHOD=NAME` measures it again.
