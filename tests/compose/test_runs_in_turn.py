@@ -106,6 +106,7 @@ def test_a_run_without_a_copy_waits_for_its_folder_and_names_the_command() -> No
     paste(command)
     wait_for_versions("endless-2", 2)
     (RESULTS / "endless-2").mkdir()  # of the user
+    compose("stop", "results")  # it also copies this run, and may be faster than the copier
     quorate("finish", "endless-2")
     eventually(lambda: "copied run endless-2 to results/endless-2-2" in logs("copier"), "the copy")
     assert owners_of("endless-2-2") == {"north", "south"} and not os.listdir(RESULTS / "endless-2")
