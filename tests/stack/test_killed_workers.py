@@ -219,12 +219,19 @@ def test_a_task_that_is_delivered_twice_counts_once(stage: Field, undisturbed: O
             connection.default_channel.qos.restore_visible(interval=1)
         return len(orders.begun("flat-0", 1)) > 1
 
+    def has_arrived() -> bool:
+        return any(isinstance(said, Manifest) and said.task_id.startswith("v1-flat-0-") for said in stage.said("twice"))
+
     with orders.tell("wait", "flat-0", 1) as waiting, orders.tell("wait", "flat-1", 2):
         orchestrator = stage.run("twice")
         orders.trains("flat-0", 1)
         eventually(redelivered, "another worker has it too")
-        waiting.unlink()
-        eventually(lambda: done(stage, "v1-flat-0-") >= 2, "both have done it")
+        with stage.redis.hold(MANIFEST) as first_report:  # or the run may delete the update under the slower worker
+            waiting.unlink()
+            eventually(lambda: done(stage, "v1-flat-0-") >= 2, "both have done it")
+            orders.trains("flat-1", 2)
+            first_report.release()
+            eventually(has_arrived, "the report arrives while the run goes on")
     orchestrator.leaves()
     stage.equals("twice", undisturbed)
     assert [e for e in stage.events("twice", "ignored") if e.facts["task"].startswith("v1-flat-0-")]
