@@ -15,9 +15,7 @@ from tests.stack.servers import redis_server, s3_server
 __all__ = ["browser", "redis_server", "s3_server"]
 
 pytest.register_assert_rewrite("tests.support")
-pytest_plugins = [
-    f"tests.support.{name}" for name in ("isolation", "tiers", "time_limit", "shared_fits", "same_splits")
-]
+pytest_plugins = [f"tests.support.{name}" for name in ("isolation", "tiers", "shared_fits", "same_splits")]
 
 telemetry.turn_off()  # tests import the libraries before Quorate
 
@@ -27,9 +25,10 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 # `make` does not activate the environment, but tests type `quorate` as the documentation does.
 os.environ["PATH"] = os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exec_path()])
 
-# A busy machine is no fault of the code: no example is timed.
-settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile("untimed")
+# A busy machine is no fault of the code: no example is timed. Only `make test-exhaustive` draws new examples.
+settings.register_profile("random", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=False)
+settings.register_profile("fixed", settings.get_profile("random"), derandomize=True, database=None)
+settings.load_profile("fixed")
 
 
 @given(strategies.none())

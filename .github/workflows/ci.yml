@@ -57,7 +57,7 @@ jobs:
       - run: make demo
       - run: make test
 
-  exhaustive:  # all points and cases of which the jobs above take a sample
+  exhaustive:  # all points of the sweeps, and new random examples
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
     timeout-minutes: 60

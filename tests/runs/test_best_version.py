@@ -77,7 +77,6 @@ def test_a_silent_site_does_not_make_a_version_the_best():
 
 
 @pytest.mark.parametrize("versions", [(2,), (6,), (1, 4), (2, 4), (3, 5)], ids=str)
-@pytest.mark.sample(2)
 def test_the_best_version_is_kept_also_if_the_run_gets_more_versions(images, tmp_path, versions):
     outcome = [run(peaked(images, count), tmp_path) for count in versions][-1]
     assert (outcome.report.version, outcome.report.best.version, outcome.report.reason) == (versions[-1], 2, "")

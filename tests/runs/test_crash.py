@@ -18,7 +18,6 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return paint(tmp_path_factory.mktemp("images"))
 
 
-@pytest.mark.sample(4)
 @pytest.mark.parametrize("mode", MODES)
 def test_killed_anywhere_a_run_ends_as_if_undisturbed(images: Path, tmp_path: Path, mode: str, sweep: Sweep) -> None:
     made = in_mode(images, MODES[mode])
@@ -33,7 +32,6 @@ REMEMBERING = {
 """Methods whose clients or server remember something from one version to the next."""
 
 
-@pytest.mark.sample(3)
 @pytest.mark.parametrize("method", ["fedclip", *REMEMBERING])
 def test_killed_again_and_again_a_run_still_ends_the_same(images: Path, tmp_path: Path, method: str) -> None:
     mode, params = ("k of n", {}) if method == "fedclip" else ("synchronous", REMEMBERING[method])

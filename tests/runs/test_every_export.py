@@ -1,7 +1,6 @@
 """Every adapter and every shipped example is exported, and its load.py computes what `predict` does.
 
-The examples train for one version on a few painted images. A sample of them is enough for a commit, because
-test_shipped_examples.py trains them all, and contracts/test_exported.py exports the model of every method.
+The examples train for one version on a few painted images.
 """
 
 import runpy
@@ -63,7 +62,6 @@ def test_an_adapter_is_exported(adapter: str, tmp_path: Path, monkeypatch: pytes
     check_export(result, tmp_path / "export", monkeypatch)
 
 
-@pytest.mark.sample(6)
 @pytest.mark.parametrize("example", shipped_files())
 def test_an_example_is_exported(example: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     result = quorate.run(example, verbose=False, **shortened(example), **SHORTER.get(example, {}))

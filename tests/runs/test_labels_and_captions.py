@@ -117,7 +117,6 @@ def test_a_run_starts_only_from_one_with_the_same_objective(results, table):
 
 
 @pytest.mark.parametrize(("objective", "method"), [pair for pair in ABLE if pair != ("captions", "promptfl")])
-@pytest.mark.sample(6)
 def test_each_method_runs_with_the_objectives_that_it_names(table, objective, method):
     experiment = scenes_experiment(table, objective, method, 2)
     experiment["rounds"] |= (

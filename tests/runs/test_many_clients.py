@@ -51,7 +51,6 @@ def _calls(asked: Experiment, root: Path) -> float:
     ],
     ids=["eight who come and go", "one by one", "everybody one by one"],
 )
-@pytest.mark.sample(1)
 def test_an_update_takes_as_many_calls_with_many_clients_as_with_few(
     tmp_path: Path, everybody: bool, rounds: dict[str, Any], simulate: dict[str, Any] | None
 ) -> None:

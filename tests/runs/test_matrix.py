@@ -102,7 +102,6 @@ def test_every_cell_is_allowed_or_refused_in_one_sentence_and_most_are_allowed(i
     assert len(refused) / len(found) <= 0.4, reasons.most_common()
 
 
-@pytest.mark.sample(1)
 @pytest.mark.parametrize("third", range(3))
 def test_every_pair_that_is_allowed_runs(images: Path, tmp_path: Path, third: int) -> None:
     allowed = [cell for cell in cells() if not refusal(images, cell)]

@@ -8,7 +8,6 @@ from tests.support.mutations import mutants
 from tests.support.stage import Stage
 
 
-@pytest.mark.sample(1)
 @pytest.mark.parametrize("part", range(4))
 def test_damaged_decisions_never_end_a_replay(part: int) -> None:
     for seed in range(100 * part, 100 * part + 100):

@@ -56,7 +56,6 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return paint(tmp_path_factory.mktemp("images"))
 
 
-@pytest.mark.sample(3)
 @pytest.mark.parametrize("mode", EVERY_MODE)
 def test_killed_at_any_moment_a_run_ends_as_if_undisturbed(images: Path, tmp_path: Path, mode: str) -> None:
     asked = in_mode(images, EVERY_MODE[mode])

@@ -123,7 +123,6 @@ def predict(result: quorate.Result, texts: list[str]) -> None:
     assert exported(backbone.encode_images(pixels) if exported.cached else pixels).device.type == "cpu"
 
 
-@pytest.mark.sample(10)
 @pytest.mark.parametrize(("method", "params"), CASES)
 def test_a_method_runs_on_a_gpu(method: str, params: dict[str, Any]) -> None:
     run_and_predict(painted(method, params))
@@ -144,7 +143,6 @@ def test_the_tower_of_a_real_clip_is_trained_on_a_gpu(method: str, params: dict[
     run_and_predict(asked | {"rounds": asked["rounds"] | {"versions": 1}})
 
 
-@pytest.mark.sample(3)
 @pytest.mark.parametrize(("method", "params"), [*THROUGH_A_TOWER, ("promptfl", {})])
 def test_clients_train_on_the_cpu_through_a_tower_on_the_gpu(method: str, params: dict[str, Any]) -> None:
     run_and_predict(painted(method, params, device="cpu"))
@@ -164,7 +162,6 @@ def test_auto_trains_and_distils_lora_where_the_tower_is() -> None:
     assert {where.type for where in chosen} == {"cuda"}
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(("method", "params"), THROUGH_A_TOWER)
 def test_a_run_with_little_memory_ends_in_the_same_model(method: str, params: dict[str, Any]) -> None:
     roomy, cramped = (
@@ -174,7 +171,6 @@ def test_a_run_with_little_memory_ends_in_the_same_model(method: str, params: di
     torch.testing.assert_close(cramped, roomy, atol=1e-4, rtol=1e-3)
 
 
-@pytest.mark.sample(4)
 @pytest.mark.parametrize(("objective", "method"), [pair for pair in ABLE if pair != ("captions", "promptfl")])
 def test_an_objective_is_learnt_on_a_gpu(objective: str, method: str, table: Path) -> None:
     asked = painted(method, {})

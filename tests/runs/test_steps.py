@@ -90,7 +90,6 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return paint(tmp_path_factory.mktemp("images"))
 
 
-@pytest.mark.sample(4)
 @pytest.mark.parametrize("mode", EVERY_MODE)
 def test_killed_at_each_step_a_run_ends_as_if_undisturbed(
     images: Path, tmp_path: Path, mode: str, sweep: Sweep

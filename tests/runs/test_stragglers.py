@@ -233,7 +233,6 @@ def at_sites(name):
 
 
 @pytest.mark.slow
-@pytest.mark.sample(4)
 @pytest.mark.parametrize("name", list(filter(at_sites, plugins.names(FAMILIES["method"]))))
 def test_it_does_with_every_method(images, tmp_path, name):
     made = joint(NEW | {"versions": 6}, method={"name": name, "params": PARAMS.get(name, {})})

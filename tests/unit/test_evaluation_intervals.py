@@ -60,7 +60,6 @@ def test_the_interval_of_a_balanced_accuracy_holds_with_a_rare_and_weak_class():
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("distance", "are_mixed"), [(1.0, False), (3.0, False), (1.5, True)])
-@pytest.mark.sample(1)
 def test_the_interval_of_an_auc_holds(distance, are_mixed):
     """are_mixed: a patient has images of both classes, and all of them are easy or hard together."""
     random, held, widths = np.random.default_rng(0), 0, []

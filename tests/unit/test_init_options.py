@@ -38,7 +38,6 @@ def test_a_warning_that_a_role_can_cure_lists_the_fields():
 
 
 @pytest.mark.slow
-@pytest.mark.sample(4)
 @pytest.mark.parametrize("method", sorted({*plugins.names("quorate.learning.methods")} - NEED_PUBLIC))
 def test_each_method_gets_a_file_that_passes_the_check(method):
     e = found("data", "--method", method).experiment

@@ -377,7 +377,6 @@ class Watching(io.RawIOBase):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("form", [[], ["--csv"], ["--json"]], ids=str)
-@pytest.mark.sample(1)
 def test_memory_does_not_grow_with_the_number_of_images(run, form, tmp_path, monkeypatch):
     monkeypatch.setattr(given_images, "AHEAD", 50)
     monkeypatch.setattr("sys.intern", str)  # pathlib interns names, and Python rebuilds that large table now and then

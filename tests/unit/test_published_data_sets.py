@@ -65,7 +65,6 @@ def _owners(name: str, overrides: Iterable[str], cache: Path) -> Owners:
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)
-@pytest.mark.sample(3)
 def test_every_layout_of_an_archive_gives_the_same_domains_and_classes(layout: str, tmp_path: Path) -> None:
     name, folders, classes = LAYOUTS[layout]
     root = _unpack(tmp_path / "root", folders, classes)

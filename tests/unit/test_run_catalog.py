@@ -134,7 +134,6 @@ def test_results_that_are_here_are_told_although_the_store_is_away(experiment: E
 
 @pytest.mark.parametrize("damage", [b"", b"{", b"[" * 100_000, b'{"run": "r", "status": "odd"}'])
 @pytest.mark.parametrize("key", ["final.json", "versions/00000004.json"])
-@pytest.mark.sample(3)
 def test_what_is_damaged_is_one_error_and_hides_no_other_run(
     experiment: Experiment, here: Path, key: str, damage: bytes, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -2,9 +2,6 @@
 
 import os
 import re
-import shlex
-import subprocess
-import sys
 
 import pytest
 
@@ -12,7 +9,7 @@ from quorate.cli.app import COMMANDS
 from quorate.infra.plugins import names
 from quorate.infra.settings import Settings
 from tests.support.isolation import isolate
-from tests.support.tiers import TESTS, drawn, few, is_slow, read_table, slow_table, stale
+from tests.support.tiers import TESTS, few, is_slow, read_table, slow_table, stale
 
 TABLE = read_table(["# why", "slow a.py", "  fast test_x[k of n]", "", "fast b.py", "  slow test_x"])
 OTHER_TIERS = r"mark\.(slow|stack|compose|published)"
@@ -70,44 +67,13 @@ def test_every_method_is_trained_in_the_fast_tier():
 
 
 def test_a_short_sweep_takes_early_middle_and_late_points():
-    assert few(range(12)) == [2, 6, 10]
-    assert few("ab") == ["a", "b"]
+    assert few(range(12), offset=2) == [2, 6, 10]
+    assert few("ab", offset=2) == ["a", "b"]
+    assert {point for offset in range(4) for point in few(range(11), offset)} == set(range(11))
 
 
-def test_a_seed_draws_an_early_a_middle_and_a_late_point_and_any_can_come():
-    samples = [drawn(range(11), str(seed)) for seed in range(100)]
-    assert [set(part) for part in zip(*samples, strict=True)] == [{0, 1, 2}, {3, 4, 5, 6}, {7, 8, 9, 10}]
-    assert drawn(range(11), "7") == samples[7]
-    assert drawn("ab", "7") == ["a", "b"]
-
-
-FAMILY = """
-import pytest
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize("case", ["fast", *(pytest.param(f"case {n}", marks=pytest.mark.slow) for n in range(9))])
-def test_family(case, sweep):
-    raise ValueError(case, sweep(range(1000)))
-"""
-
-
-@pytest.mark.slow
-def test_a_failure_names_the_command_that_repeats_its_sample(tmp_path):
-    (tmp_path / "test_family.py").write_text(FAMILY)
-    env = os.environ | {"PYTHONPATH": str(TESTS.parent), "PYTEST_ADDOPTS": "", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-
-    def found(pattern, *arguments):
-        command = [sys.executable, "-m", "pytest", "-p", "tests.support.tiers", *arguments]
-        done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
-        return re.findall(pattern, done.stdout)
-
-    failures = r"(?m)^E +ValueError: (.*)"
-    sampled = found(failures, "--sample=abc")
-    assert len(sampled) == 1 + 2 and "fast" in sampled[0]
-    advice = found("to repeat this sample: pytest (.*)", "--sample=abc")
-    assert found(failures, *shlex.split(advice[-1])) == sampled[-1:]
-    assert found(failures, "--sample=other") != sampled
-    assert len(found(failures, "--sample=abc", "--exhaustive")) == 10
+def test_a_sweep_has_the_same_points_at_every_commit(sweep, pytestconfig):
+    assert sweep(range(300)) == (list(range(300)) if pytestconfig.getoption("--exhaustive") else [83, 183, 283])
 
 
 def test_settings_are_hidden_and_what_steers_tests_stays(monkeypatch, tmp_path):

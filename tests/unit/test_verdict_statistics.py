@@ -54,7 +54,6 @@ def questions(owners):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("patients", "most_frames"), [(100, 1), (15, 40), (100, 10)])
-@pytest.mark.sample(1)
 def test_without_a_true_difference_at_most_5_percent_of_runs_claim_any(patients, most_frames):
     draw, choose = np.random.default_rng(0), random.Random(0)
     population = [simulated_owner(draw, patients, most_frames, 0.8, 0.8) for _ in range(1500)]
