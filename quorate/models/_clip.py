@@ -5,7 +5,7 @@ import hashlib
 from abc import abstractmethod
 from collections.abc import Sequence
 from contextlib import nullcontext
-from functools import cached_property
+from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -277,11 +277,19 @@ class Clip(Backbone):
 
 def _load_tokenizer(checkpoint: Checkpoint) -> Any:
     if not checkpoint.of_transformers:
-        return library(checkpoint.config).get_tokenizer(checkpoint.name)
+        has_own_files = ":" in checkpoint.name or "hf_tokenizer_name" in checkpoint.architecture["text_cfg"]
+        open_clip = library(checkpoint.config)
+        return open_clip.get_tokenizer(checkpoint.name) if has_own_files else _builtin_tokenizer(checkpoint.name)
     length = checkpoint.architecture["text_cfg"]["context_length"]
     if checkpoint.vocabulary:
         return _siglip.load_tokenizer(checkpoint.vocabulary, length)
     return library().SimpleTokenizer(context_length=length)
+
+
+@lru_cache(maxsize=2)
+def _builtin_tokenizer(architecture: str) -> Any:
+    """Backbones share it, because building its vocabulary takes longer than loading a small model."""
+    return library().get_tokenizer(architecture)
 
 
 def is_cut(tokenizer: Any, text: str) -> bool:
