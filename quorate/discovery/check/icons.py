@@ -48,7 +48,8 @@ def _is_icon(path: Path) -> bool:
 
 def _is_flat(image: Image.Image) -> bool:
     pixels = np.asarray(image.resize((THUMBNAIL, THUMBNAIL), Image.Resampling.NEAREST))
-    counts = np.sort(np.unique(pixels.reshape(-1, 3), axis=0, return_counts=True)[1])
+    colours = pixels.reshape(-1, 3) @ np.array([1 << 16, 1 << 8, 1])  # numbers sort much faster than rows
+    counts = np.sort(np.unique(colours, return_counts=True)[1])
     if max(image.size) > THUMBNAIL:
         counts = counts[:-1]  # without the background, because it may be a photo of a product on white
     return bool(counts[-COLOURS:].sum() >= FLAT * counts.sum() and pixels[0, 0].max() > DARK)
