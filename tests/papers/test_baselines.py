@@ -178,7 +178,8 @@ def test_everybody_is_still_judged_on_images_of_its_own(images: Path, tmp_path: 
 
 def test_two_pictures_of_each_of_many_classes_do_not_ruin_the_linear_head(tmp_path: Path) -> None:
     for method in ("fedavg", "local_only"):  # in one test, so that the icons are encoded once
-        asked = read_experiment(EXPERIMENTS / "demo.yaml", [f"method={method}", "rounds.versions=8", "evaluate={}"])
+        changes = [f"method={method}", "rounds.versions=8", "evaluate={alone: false}"]
+        asked = read_experiment(EXPERIMENTS / "demo.yaml", changes)
         accuracy = run(asked, tmp_path, name=method).report.accuracy
         zero_shot = [value for value in accuracy.zero_shot.values() if value is not None]
         assert accuracy.mean is not None

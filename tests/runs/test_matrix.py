@@ -92,6 +92,12 @@ def selection(allowed: list[Cell]) -> Iterator[Cell]:
         yield best
 
 
+@cache
+def to_run(images: Path) -> list[Cell]:
+    allowed = [cell for cell in cells() if not refusal(images, cell)]
+    return allowed if WHOLE else list(selection(allowed))
+
+
 def test_every_cell_is_allowed_or_refused_in_one_sentence_and_most_are_allowed(images: Path) -> None:
     found = {cell: refusal(images, cell) for cell in cells()}
     assert all("\n" not in why and len(why) < 300 for why in found.values())
@@ -104,12 +110,11 @@ def test_every_cell_is_allowed_or_refused_in_one_sentence_and_most_are_allowed(i
 
 @pytest.mark.parametrize("third", range(3))
 def test_every_pair_that_is_allowed_runs(images: Path, tmp_path: Path, third: int) -> None:
-    allowed = [cell for cell in cells() if not refusal(images, cell)]
-    chosen = (allowed if WHOLE else list(selection(allowed)))[third::3]
+    chosen = to_run(images)[third::3]
     for n, cell in enumerate(chosen):
         report = run(experiment(images, cell), tmp_path / str(n)).report
         assert (report.status, report.version) == ("finished", 0 if cell[0] == "zero_shot" else 2), cell
-    print(f"{len(chosen)} of {len(allowed)} allowed cells ran, of {len(cells())}")
+    print(f"{len(chosen)} of {len(to_run(images))} chosen cells ran, of {len(cells())}")
 
 
 @pytest.mark.parametrize(
