@@ -1,4 +1,4 @@
-"""Every adapter and every shipped example is exported, and its load.py computes what `predict` does.
+"""Every adapter and the model of every shipped example is exported, and its load.py computes what `predict` does.
 
 The examples train for one version on a few painted images.
 """
@@ -21,6 +21,8 @@ from tests.support.toys import paint, table
 
 IMAGE = "images/flat/blue/000.png"
 SHORTER = {"tripleplay": {"method": {"params": {"generator_steps": 1, "epochs": 1}}}}
+REPEATS = ("adafl", "ca2fl", "oort", "domainnet", "office_home", "pacs_folder", "vlcs", "shapes", "synchronous")
+"""These train the same model as `robust`, `pacs` or `demo`. test_shipped_examples.py runs them."""
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -62,7 +64,7 @@ def test_an_adapter_is_exported(adapter: str, tmp_path: Path, monkeypatch: pytes
     check_export(result, tmp_path / "export", monkeypatch)
 
 
-@pytest.mark.parametrize("example", shipped_files())
+@pytest.mark.parametrize("example", [name for name in shipped_files() if name not in REPEATS])
 def test_an_example_is_exported(example: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     result = quorate.run(example, verbose=False, **shortened(example), **SHORTER.get(example, {}))
     if plan(read(example, None, {})).method.traits.groups:

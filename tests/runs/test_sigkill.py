@@ -1,4 +1,4 @@
-"""SIGKILL of a real process at random moments, in every mode: started again, the run ends as if undisturbed.
+"""SIGKILL of a real process at random moments: started again, the run ends as if undisturbed.
 
 The fuse of test_crash dies between two operations; here the process dies wherever it is, in the middle of a write too.
 QUORATE_KILLS is how often per mode.
@@ -30,6 +30,8 @@ from tests.support.small_runs import EVERY_MODE, SYNC, in_mode, small
 from tests.support.toys import paint
 
 KILLS = int(os.environ.get("QUORATE_KILLS", "2"))
+MODES = ("init's fedclip", "init's logistic", "shared tasks", "refined", "groups")
+"""Those that write different kinds of files. test_steps.py kills a run in every mode."""
 
 
 def live(asked: str, root: Path) -> None:
@@ -56,7 +58,7 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return paint(tmp_path_factory.mktemp("images"))
 
 
-@pytest.mark.parametrize("mode", EVERY_MODE)
+@pytest.mark.parametrize("mode", MODES)
 def test_killed_at_any_moment_a_run_ends_as_if_undisturbed(images: Path, tmp_path: Path, mode: str) -> None:
     asked = in_mode(images, EVERY_MODE[mode])
     began = time.monotonic()

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -37,9 +38,17 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def experiment(images: Path) -> Experiment:
     return small(images, rounds={**QUORUM, "versions": 4}, simulate=SLOW, seed=3)
+
+
+@pytest.fixture(scope="module")
+def two_runs(experiment: Experiment, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("two-runs")
+    for name in ("r", "other"):
+        run(experiment, folder, name=name)
+    return folder
 
 
 def without_ends(timeline: RunTimeline) -> dict[str, object]:
@@ -135,10 +144,9 @@ def test_results_that_are_here_are_told_although_the_store_is_away(experiment: E
 @pytest.mark.parametrize("damage", [b"", b"{", b"[" * 100_000, b'{"run": "r", "status": "odd"}'])
 @pytest.mark.parametrize("key", ["final.json", "versions/00000004.json"])
 def test_what_is_damaged_is_one_error_and_hides_no_other_run(
-    experiment: Experiment, here: Path, key: str, damage: bytes, capsys: pytest.CaptureFixture[str]
+    two_runs: Path, here: Path, key: str, damage: bytes, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    run(experiment, here)
-    run(experiment, here, name="other")
+    shutil.copytree(two_runs, here, dirs_exist_ok=True)
     (here / "blobs" / "runs" / "r" / key).write_bytes(damage)
     with pytest.raises(BlobError, match=r"cannot be read|is not a commit"):
         archive(here).timeline("r")
