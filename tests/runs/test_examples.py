@@ -26,6 +26,7 @@ ROOT = Path(__file__).parents[2]
 TUTORIAL = ROOT / "docs/tutorial.md"  # tests/stack/test_tutorial.py types it
 PAGES = sorted({*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("experiments/*.ipynb")} - {TUTORIAL})
 FENCE = re.compile(r"^(?: *<!-- ([^\n]*) -->\n)? *```([^\n]*)\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
+FIRST_PAGES = ("README.md", "first-steps.md")
 NO_PROGRAMS = ("", "text", "csv", "json", "yaml")  # tests/unit/test_docs.py checks the YAML
 
 
@@ -75,6 +76,8 @@ def type_line(line: str) -> None:
             assert done.exit_code == 0, f"{line}\n{done.output}"
         case ["python", *arguments]:
             subprocess.run([sys.executable, *arguments], env=os.environ | env, check=True)
+        case ["cp" | "mkdir" | "mv" | "rm" | "head" | "cat" | "ls", *_]:
+            subprocess.run(["sh", "-c", line], check=True)
         case _:
             assert not words, f"say why this is not run: {line}"
 
@@ -96,16 +99,15 @@ def shortened(document: Document, folder: Path) -> Experiment:
 
 @pytest.fixture(scope="module")
 def prepared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """The folder of a reader who has images and has run the demo."""
+    """The folder of a reader who has followed docs/first-steps.md."""
     folder = tmp_path_factory.mktemp("reader")
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
         patch.setenv("QUORATE_CACHE", str(tmp_path_factory.mktemp("cache")))
         patch.setenv("MPLBACKEND", "agg")
         patch.setattr(loader, "parse_experiment", shortened)
-        for line in ("data shapes images --per-class 5", "init images --to mine.yaml", "demo"):
+        for line in ("data shapes images --per-class 5", "init images", "run images.yaml --name first", "demo"):
             type_line(f"quorate {line}")
-        Path("mine.yaml").write_text(Path("mine.yaml").read_text().replace('name: "images"', "name: mine"))
         shutil.copy(min(folder.glob("images/photo/boat/*")), "boat.png")
         yield folder
 
@@ -114,7 +116,8 @@ def prepared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 def test_a_page_runs_from_top_to_bottom(
     page: Path, prepared: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    shutil.copytree(prepared, tmp_path, dirs_exist_ok=True)
+    not_yet_made = ("images.yaml", "first") if page.name in FIRST_PAGES else ()
+    shutil.copytree(prepared, tmp_path, dirs_exist_ok=True, ignore=shutil.ignore_patterns(*not_yet_made))
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
     try:
