@@ -60,6 +60,17 @@ def _cure(run: str, site: str, trouble: Trouble) -> Action:
 
 
 def _upgrades(versions: Mapping[str, str]) -> Iterator[Action]:
+    """Ask each older site to upgrade. docs/upgrade.md has the main limits of such sites, and these are the others.
+
+    Before 0.24, a site finishes a task that is no longer needed.
+    Before 0.23, it sends its scores together with its comparison, so the model waits for both.
+    Before 0.21, it does not tell the new names of renamed classes.
+    Before 0.19, it reports no progress, so it has only `start_s` to describe its data.
+    Before 0.16, if it hangs, a run with `min_updates` waits ten deadlines for it instead of two.
+    Before 0.12, it may exit when the coordinator's disk is full. Celery Flower shows no tasks of such a key holder.
+    Before 0.9, it does not announce its classes, and its images are not used for calibration.
+    Before 0.8, it answers only the first question of the report, and its interval ignores patients.
+    """
     own = release_of(__version__)
     for site, version in sorted(versions.items()):
         if own and (release := release_of(version)) and release < own:

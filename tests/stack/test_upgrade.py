@@ -1,4 +1,4 @@
-"""docs/maintenance.md: coordinators and sites of different releases work together, also if one is upgraded in a run."""
+"""docs/upgrade.md: coordinators and sites of different releases work together, also if one is upgraded in a run."""
 
 import json
 import os
