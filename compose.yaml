@@ -153,7 +153,8 @@ services:
     restart: unless-stopped
 
   # Silo is the MinIO that is still published; few maintain it, so the digest decides what runs. Any S3 does that
-  # honours If-None-Match.
+  # honours If-None-Match. If you set S3_IMAGE, follow https://silo.pgsty.com/about/security-advisories/: in releases
+  # before 16 September 2026, a presigned URL to write one object also lets its holder copy any other.
   minio:
     <<: *hardened
     image: ${S3_IMAGE:-pgsty/silo:RELEASE.2026-11-12T00-00-00Z@sha256:c20d112390b9a9ce8c11b8af95ad35bcaa62f4759663c09c936cd8d2b511f329}

@@ -3,6 +3,9 @@
 Programs on PATH come first, then those beside this Python (conda, `make servers`), then those of the extra `local`.
 Other machines cannot reach the servers: Valkey listens on a unix socket, the S3 on loopback with telemetry off. The
 caller has to stop them.
+
+According to MinIO's advisories, conda-forge's build lets anybody who knows the access key write objects without the
+secret. Every presigned URL shows that key, so sites know it, but strangers must not be able to guess it.
 """
 
 import importlib.util

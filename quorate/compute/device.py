@@ -29,7 +29,7 @@ CPU = torch.device("cpu")
 DRIVERS = {"12": 525, "13": 580}
 """The oldest NVIDIA driver for each major version of CUDA (NVIDIA: "Minor Version Compatibility")."""
 
-OLDER = "`make install TORCH_BUILD=cuda12` (for an image, see docs/deploy.md)"
+OLDER = "`make install TORCH_BUILD=cuda12` (for an image, see docs/compose.md)"
 """How to get the torch for drivers and cards that CUDA 13 does not support."""
 
 REPAIR = "remove other copies of CUDA and cuDNN from LD_LIBRARY_PATH, or install torch again"
