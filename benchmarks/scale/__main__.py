@@ -1,6 +1,6 @@
 """Runs what `quorate init` writes on made-up sets: `python -m benchmarks.scale FOLDER IMAGES,CLASSES,OWNERS...`.
 
-It prints the table of docs/scale.md. FOLDER keeps the sets for the next time; 200,000 images take 4 GB there.
+It prints a table of the results. FOLDER keeps the sets for the next time; 200,000 images take 4 GB there.
 With `--against CHECKOUT` it also runs that release on each set, and scikit-learn on the pooled features. For Linux.
 """
 

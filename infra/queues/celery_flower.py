@@ -3,6 +3,13 @@
 Flower only knows what workers tell it, so the task of a dead worker would stay STARTED for ever. It also takes ids for
 unique. Ours repeat if a deleted run starts again or a resumed one resends a task, and workers of all releases parse
 them. So the earlier use of an id becomes a row of its own, `<id>~1`.
+
+A plain `celery -A quorate.infra.celery_app flower` has none of this. It hides failures of an id that has once
+succeeded, and lists lost tasks under a worker named `orchestrator`. `celery events` needs
+`celery -A quorate.infra.celery_app control enable_events` first.
+
+After a restart, a key holder keeps its row, and so does a site with a key on the same machine. Other workers get a new
+row. The key holder of compose.yaml cannot reach the broker, so it has none.
 """
 
 import re

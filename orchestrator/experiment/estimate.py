@@ -1,6 +1,6 @@
 """Estimates the memory, the disk space and the traffic of a run from the shapes of its tensors. All sizes are bytes.
 
-It loads no weights, and encodes nothing. docs/scale.md compares it with measurements.
+It loads no weights, and encodes nothing. docs/scale.md explains how to read the estimate.
 """
 
 from collections.abc import Sequence
@@ -48,7 +48,7 @@ KEPT_UPDATES = 512 * 2**20
 OUTLINE_ROWS = 1 + MOST_DIRECTIONS + len(BLANK)
 """Features in a model's outline of its training images, which only a worker with the backbone can make."""
 TYPICAL_ROUNDS = 6
-"""`logistic` with `rounds.tolerance` usually settles after 5 to 8."""
+"""`logistic` with `rounds.tolerance` usually converges after 4 to 6 on photographs."""
 
 
 @dataclass(frozen=True)

@@ -20,7 +20,8 @@ def flower(options: tuple[str, ...]) -> None:
 
     It needs a password: set FLOWER_BASIC_AUTH=ops:PASSWORD. OPTIONS are Flower's own, such as --port=5556. Unless they
     say otherwise, it is read-only and listens on 127.0.0.1. With FLOWER_PROTECT_METRICS=true, /metrics asks for the
-    password too.
+    password too; it names the sites. FLOWER_URL_PREFIX=ops serves all pages below /ops, for a reverse proxy.
+    `quorate up` reads these two variables as well.
     """
     environment = settings.read()
     if environment.bus.startswith("local:"):

@@ -120,6 +120,12 @@ def up(
     With --public, sites join by invitation through one TLS port. The folder keeps that address, the options after it,
     and all secrets. The exit code is 1 if a server or the last worker ends by itself. On Linux it first stops what a
     killed `quorate up` has left running in this folder.
+
+    It needs valkey-server or redis-server, and weed (SeaweedFS 4.17 or newer) or minio, on the PATH or beside Python.
+
+    Back up the whole folder. .quorate/up holds the secrets and the stored runs, .quorate/service the submitted runs,
+    and .quorate/key-holder the key of a local key holder. .quorate/deleted keeps the names of deleted runs from being
+    used again.
     """
     refuse_windows("the stack")
     out, options = Console(), _remembered(given)

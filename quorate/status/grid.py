@@ -1,4 +1,7 @@
-"""What has become of each owner in each version of a run, up to the open round."""
+"""What has become of each owner in each version of a run, up to the open round.
+
+A task is named after the version that it starts from, so Celery Flower's `v17` is in column 18.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass

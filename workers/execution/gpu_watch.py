@@ -4,6 +4,9 @@ CUDA spins while it waits for the card, so processor time proves nothing. Finish
 much honest work counts none: a download, a solve on the CPU, a plugin's own loop. So after some time without a batch,
 the card gets a tiny one. All threads share torch's default stream, which works in order. The tiny batch therefore
 finishes at once on an idle card, after the work before it on a busy one, and never on one that hangs.
+
+The card has half of the task's deadline for it, or `rounds.deadline_s` in a round with extra time. Then the
+process ends, and the run sends the task again. A run without workers does not watch its GPU.
 """
 
 from collections.abc import Callable

@@ -1,6 +1,7 @@
 """Compares what a run needs at a site with the site's machine, before anything is encoded.
 
-Sizes would show how many images the site has, so they stay in its log.
+Sizes would show how many images the site has, so they stay in its log. A site that has joined is not checked
+again when the run resumes.
 """
 
 import shutil
