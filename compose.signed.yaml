@@ -1,5 +1,9 @@
 # Signed tasks and answers, and a Redis user per site (docs/access.md):
 # docker compose -f compose.yaml -f compose.signed.yaml up
+# It creates the keys, and publishes Redis and S3 on 127.0.0.1. For a site that comes through SSH, set
+# S3_PUBLIC=http://127.0.0.1:9000 in .env, and add the site:
+# docker compose -f compose.yaml -f compose.signed.yaml run --rm orchestrator \
+#   quorate site add clinic --redis redis://127.0.0.1:6379
 services:
   # Makes the keys at the first start.
   volumes:

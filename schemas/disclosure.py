@@ -1,4 +1,4 @@
-"""The list of everything that leaves a site. The model card, `quorate check` and docs/privacy.md show it.
+"""The list of everything that leaves a site. Model cards, `quorate check` and docs/reference/disclosure.md show it.
 
 A site enforces the same list: its gate keeps only those fields of a message that the run and the policy allow here.
 tests/runs/test_disclosure.py fails if a message has a field or a metric that is not listed.
@@ -367,6 +367,6 @@ def without_scores(result: ClientResult) -> ClientResult:
 
 
 def markdown_table() -> str:
-    """The whole list, as docs/privacy.md has it."""
+    """The whole list, as docs/reference/disclosure.md has it."""
     rows = (f"| {item.what} | {item.when or 'always'} |" for item in DISCLOSURES)
     return "\n".join(["| leaves a site | when |", "|---|---|", *rows])

@@ -13,17 +13,20 @@ DELTA = 1e-5
 class Policy(Frozen):
     """Which runs a site works for, and what it tells them. The default allows every run.
 
-    methods: those allowed. backbones: those allowed: a plugin, a name on the hub, `MODEL:TAG`, or a path of weights.
-    masks: require `secure_aggregation`. epsilon: the most that all runs spend together.
-    delta, unit: with `epsilon`, the largest delta of a run, and the least that it must protect.
+    methods: the methods that a run may use; null allows all.
+    backbones: the backbones that a run may use, each as a plugin, a name on the hub, `MODEL:TAG` or a path of weights.
+    masks: refuse runs without `secure_aggregation`.
+    epsilon: demand differential privacy per image or patient, with this budget for all runs together.
+    delta: with `epsilon`, the largest delta that a run may use.
+    unit: with `epsilon`, `group` demands privacy per patient, and `image` accepts privacy per image or per patient.
     per_class: whether scores per class may leave. min_count: the smallest number of images that may be reported.
     approve: each experiment waits for `quorate approve`.
     share_own_model: a model of this site's images alone may go to other sites, and theirs are scored here.
     inner_blocks: whether runs may have `model.inner_blocks`, whose sums show more of the images, or preset `narrow`.
     cross_validation: whether runs may get sums for each fold. If not, or with a `min_count`, the site keeps its
     validation and test images out of the training, and the other sites cross-validate without it.
-    share_lone_labels: a run with masks may learn a label that fewer than `rounds.floor` owners record. The masks then
-    hide this site's sums for that label among fewer owners, or not at all.
+    share_lone_labels: a run with secure aggregation may learn a label that fewer than `rounds.floor` owners record.
+    This site's sums for that label are then hidden among fewer owners, or not at all.
     """
 
     methods: tuple[Shown, ...] | None = None

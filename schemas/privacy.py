@@ -50,11 +50,15 @@ class Privacy(Frozen):
     unit: what is hidden: all training images of an owner (`client`), one `image`, or one `group`, such as a patient.
     With the last two, owners add the noise, `clip` (0.4) bounds a unit's gradient, and `participations` is
     `rounds.versions`.
-    clip: the L2 norm to which a longer update is scaled down. participations: the most updates that count per owner.
+    clip: the L2 norm to which a longer update is scaled down. The noise is proportional to it, so choose a little less
+    than a typical update's norm. Prefer a small adapter, because every number gets the same noise.
+    participations: the most updates that are aggregated per owner. Choose about `versions * quorum` / owners. The noise
+    grows with its square root, and halves if the quorum doubles. An owner that has used them up is not asked again, and
+    the run ends when fewer than `rounds.floor` owners remain.
     noise_multiplier: the noise's standard deviation divided by `clip`; null is the least that allows `participations`.
     noise_by: who adds the noise; with `clients`, each owner adds a share. With `unit: client`, that needs
-    `secure_aggregation`.
-    adaptive_clip: lets the norm change, starting from `clip`; null keeps it.
+    `secure_aggregation`, and multiplies the noise by sqrt(quorum / floor).
+    adaptive_clip: lets the norm change, starting from `clip`; null keeps it. It needs dozens of owners and versions.
     """
 
     epsilon: float = Field(ge=0.01, le=10_000)
@@ -94,7 +98,8 @@ class SecureAggregation(Frozen):
     """The orchestrator sees only sums of at least `rounds.floor` updates.
 
     max_value: the largest absolute value in an update; numbers are rounded to a millionth of it. It has no effect with
-    `privacy`, which bounds the updates itself.
+    `privacy`, which bounds the updates itself. The sums of `logistic` take 96 bits per number, and may be a million
+    times as large.
     """
 
     max_value: float = Field(default=8.0, ge=1e-9, le=1e9)
@@ -103,7 +108,7 @@ class SecureAggregation(Frozen):
 class Enrolment(Frozen):
     """What `quorate key-holder enrol` prints for a site.
 
-    public_key: of the key holder. tokens: the secret of each owner at the site.
+    public_key: the key holder's public key. tokens: the secret of each owner at the site.
     threshold: the least `rounds.floor` that the site accepts.
     """
 

@@ -1,4 +1,4 @@
-"""The references of two files, made from their schemas: site.yaml and report.json."""
+"""The references that are made from schemas: site.yaml, report.json, and what leaves a site."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -8,6 +8,7 @@ from pydantic import BaseModel
 
 from quorate.orchestrator.experiment import key_list
 from quorate.orchestrator.experiment.parameters import introduction, parameters
+from quorate.schemas.disclosure import markdown_table
 from quorate.schemas.report import Report
 from quorate.schemas.scores.ranking import Ranking
 from scripts.plugin_pages import GENERATED
@@ -19,12 +20,92 @@ The file `site.yaml` tells a site's worker where its images are, and which runs 
 site. `quorate init FOLDER --site` writes one, and `quorate check site.yaml` checks it.
 [Run a site](../sites.md) explains how to use it.
 
-Only `data` is required. It has the same keys as [in an experiment](../experiment.md#data).
+Only `data` is required. It has the same keys as [in an experiment](../experiment.md#data). Paths are relative to
+the folder of this file.
 
 ```yaml
 data: {name: folder, params: {root: images}}
 policy: {methods: [logistic], approve: true}
 ```
+
+Give all workers of a site the same `private` folder, which also holds the ledger and the models. Otherwise they compare
+their data only by the number of files, and cannot work for runs with `logistic` or `start_from`. Each further worker
+also needs a copy of `.quorate/credentials.yaml`.
+
+Workers list the images when a run starts, and keep that list in `QUORATE_CACHE` for 30 days. Added images join the next
+run, and deleted ones are dropped from the next task.
+"""
+
+DISCLOSURE = """\
+# What leaves a site
+
+This is the complete list, for a site's security reviewer. [Privacy](../privacy.md) explains what others can learn from
+it. `quorate check site.yaml --verbose` prints the rows that your [policy](../sites.md#policy) allows in whole or in
+part.
+
+## In a run
+
+A site removes every field that is not listed here, also from the header of an update. The exception is a method that
+the site itself adds under `plugins`. It may report further training metrics, unless the run has `privacy` or
+`secure_aggregation`.
+
+{table}
+
+- The conditions are keys of the coordinator's experiment or of the site's policy. The policy wins: `per_class: false`
+  withholds the rows that need `evaluate.per_class`, and the row on rare classes.
+- `evaluate.per_class` is on by default, unless the run has `privacy`. `quorate init` turns `use_all_labels` on for
+  small data sets.
+- The updates of `logistic` hold the number of images per class, the second moments of the features, weighted sums of
+  the features per class, and validation scores. Each [method's page](../methods.md) says what it sends.
+- The secret key of the digests never leaves the site, so nobody else can test a file against them.
+- A *domain* is a kind of image, often named after a folder. A *private state* is an owner's own tensors, which stay at
+  the site.
+
+## Outside a run
+
+| when | the site sends | in its ledger |
+|---|---|---|
+| it joins | its public key, and a hash of its password | no |
+| a worker with [keys](../access.md) starts | its class names, and whether its data are multi-label | yes |
+| a worker runs | heartbeats and events for Celery Flower, without host names or paths | no |
+
+The site does not announce its classes if its policy has `approve: true`, `per_class: false` or a `min_count`, or allows
+no run. A site without keys also answers the requests of Celery's monitors.
+
+## Connections
+
+A site opens no port, and sends no telemetry. It connects to these parties, which see its network address:
+
+- **The coordinator** receives what is listed above.
+- **The Hugging Face hub** is asked only for a backbone that is neither cached nor [copied in](../offline.md). It sees
+  the model's name, the versions of the libraries, and the machine's Hugging Face token if there is one.
+- **A black-box model** receives the images, but only if both `site.yaml` and the experiment name it.
+
+## Small counts
+
+A site with a `min_count` never rounds a count from which a score is computed. It does this instead:
+
+| if this count is too small, but not zero | the site |
+|---|---|
+| an owner's training, validation or test images | refuses the run |
+| a class's training images | refuses runs without secure aggregation |
+| a cell of a confusion matrix, or a class's patients in the test | withholds that owner's scores per class |
+| test images of rare classes, or of the others | withholds the number and the accuracy of the rare ones |
+| test images with a near copy, or without one | withholds both counts |
+| images with a label, or without it | withholds its mean AUC |
+| the patients in an owner's test | withholds that owner's part of the verdict |
+| unreadable files; with `start_from`, new images or those left out of the test | sends 0, so the run does not warn |
+
+If patients have different numbers of images, the site uses the effective number of patients, which is smaller.
+
+With a `min_count` or `per_class: false`, the site also refuses runs with `evaluate.thresholds: true`, or with an
+`evaluate.score` other than accuracy. With `thresholds: auto` it takes part, and the other sites choose the thresholds.
+
+## The own model
+
+With `share_own_model: true`, a site uploads two linear probes per owner, for at most 16 owners. One gives every image
+the same weight, and the other every class. With 10 classes and SigLIP, a pair has 62 kB, or 430 kB with inner blocks.
+The ledger records it as `own model`. It stays in the coordinator's store until the run is deleted.
 """
 
 REPORT = """\
@@ -46,7 +127,7 @@ while they are empty. Later releases may add keys, so ignore those that you do n
 """
 
 RANKING = """\
-# report.json with several labels
+# report.json of a multi-label run
 
 With [several labels per image](../labels.md), [report.json](report-json.md) also has the key `ranking`.
 """
@@ -63,6 +144,11 @@ MEANINGS = {
     "Answered.wrong": "its wrong answers among these",
     "Benefit.mean": "the mean over the owners",
     "Benefit.clients": "by owner",
+    "Estimate.value": "the score",
+    "Estimate.low": "the lower end of the interval",
+    "Estimate.high": "its upper end",
+    "ScoresOfClass.name": "the name of the class",
+    "ScoresOfClass.images": "the number of its images",
     "Best.version": "its number",
     "LedgerEntry.asked": "how often the owner was asked for an update",
     "PrivacySpent.delta": "the delta of the guarantee",
@@ -92,6 +178,7 @@ def pages() -> dict[str, str]:
         anchor = f"#{model.__name__.lower()}"
         ranking = ranking.replace(f"({anchor})", f"(report-json.md{anchor})")
     found = {
+        "reference/disclosure.md": DISCLOSURE.format(table=markdown_table()),
         "reference/site-yaml.md": site,
         "reference/report-json.md": report.replace("(#ranking)", "(report-ranking.md)"),
         "reference/report-ranking.md": ranking,

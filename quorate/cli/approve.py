@@ -34,7 +34,10 @@ from quorate.workers.governance.summary import summary
 def approve(experiment: str | None, yes: bool, revoke: bool, site: Path | None, refuse: bool = False) -> None:
     """List the experiments that wait for this site, or show that of RUN or HASH and approve or refuse it.
 
-    Experiments wait only if site.yaml has `policy: {approve: true}`. The worker needs no restart.
+    Experiments wait only if site.yaml has `policy: {approve: true}`. The worker needs no restart. A waiting run
+    learns of your answer within 30 seconds. Use the HASH if several experiments have had the same run name.
+
+    A refusal covers the experiment with and without `use_all_labels`, until you approve one of the two.
     """
     if refuse and revoke:
         raise ConfigError("--refuse cannot be combined with --revoke")

@@ -73,6 +73,9 @@ def delete(run: str, yes: bool, keep_result: bool, site: Path | None) -> None:
 
     It lists what would go, and asks. In the folder of `quorate up`, it also erases the run from the files of the
     servers. A site's ledger and its spent epsilon stay. If the command is interrupted, repeat it.
+
+    Erasing takes longer in a larger store, and other runs go on meanwhile. Links are removed, but never followed.
+    A finished run that started from RUN keeps its model, but cannot get more versions.
     """
     environment = settings.read()
     found = _find(keys.valid_run_name(run), environment, site, keep_result=keep_result)

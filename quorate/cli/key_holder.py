@@ -38,7 +38,11 @@ def key_holder() -> None:
 @click.option("--port", type=click.IntRange(0, 65_535), default=7460, show_default=True, help="0 takes a free one.")
 @click.option("--monitor", is_flag=True, help="Show its work in Celery Flower, through the broker in QUORATE_BUS.")
 def serve(folder: Path, host: str, port: int, monitor: bool) -> None:
-    """Answer orchestrators until Ctrl-C. The first start makes the key."""
+    """Answer orchestrators until Ctrl-C. The first start makes the key.
+
+    It prints QUORATE_KEY_HOLDER for the coordinator (KEY_HOLDER in the .env of Compose). It speaks plain HTTP without a
+    password, so let only the coordinator reach it.
+    """
     environment = settings.read()
     logs.setup(environment.log, json=environment.log_json)
     if monitor and urlsplit(environment.bus).scheme not in settings.REDIS:
@@ -70,7 +74,8 @@ def _monitored(holder: KeyHolder, url: str) -> Iterator[Answerer]:
 def enrol(clients: tuple[str, ...], folder: Path) -> None:
     """Print the lines for the site.yaml of one site. Earlier tokens of its OWNERS stop working.
 
-    A site without a partition is one owner with the name of the site.
+    A site without a partition is one owner with the name of the site. Once one owner is enrolled, the key holder
+    accepts only enrolled owners.
     """
     if not is_file(folder / FILE):
         raise ConfigError(f"{folder} holds no key", hint="start `quorate key-holder serve` first, or name its --folder")

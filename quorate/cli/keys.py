@@ -33,7 +33,10 @@ def init() -> None:
 @keys.command()
 @SITES
 def rotate(sites: tuple[str, ...]) -> None:
-    """Make new keys and passwords for SITES, or for everyone. Runs go on, and the old keys stay valid."""
+    """Make new keys and passwords for SITES, or for everyone. Runs go on, and the old keys stay valid.
+
+    Pool workers reread QUORATE_WORKER_KEY_FILE by themselves. Sites restart with their new file or invitation.
+    """
     folder, users = folder_and_users()
     members = folder.rotate(sites)
     users.update(folder.sites())
@@ -45,7 +48,10 @@ def rotate(sites: tuple[str, ...]) -> None:
 @keys.command()
 @SITES
 def retire(sites: tuple[str, ...]) -> None:
-    """Accept only the newest keys and passwords of SITES, or of everyone."""
+    """Accept only the newest keys and passwords of SITES, or of everyone.
+
+    Sites reconnect. If you name SITES, their waiting tasks and answers are deleted from Redis too.
+    """
     folder, users = folder_and_users()
     members = folder.retire(users.now_ms(), sites)
     users.update(folder.sites())

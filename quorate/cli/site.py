@@ -49,7 +49,7 @@ def invite(name: str, key_holder: bool) -> None:
 @NAME
 @click.option("--redis", metavar="URL", help="Redis as the site sees it, if that differs: rediss://HOST:PORT.")
 def add(name: str, redis: str | None) -> None:
-    """Write a site's settings as a file for the shell: for SSH, your own TLS, or workers before 0.6."""
+    """Write a site's settings as a file for the shell: for a site that connects through SSH or your own TLS."""
     settings = operator_settings()
     bus, state = (_at(redis, url) if redis else url for url in (settings.bus, settings.state))
     folder, users = folder_and_users()
@@ -99,7 +99,10 @@ def list_sites(as_json: bool = False) -> None:
 
 @site.command()
 def acl() -> None:
-    """Print the users of all sites as lines for an ACL file or redis.conf. Passwords are hashed."""
+    """Print the users of all sites as lines for an ACL file or redis.conf. Passwords are hashed.
+
+    If your Redis forbids ACL and CLIENT KILL, put these lines into its configuration after each change.
+    """
     for name, member in key_folder().sites().items():
         click.echo(acl_line(name, member))
 

@@ -79,7 +79,7 @@ class Change(ClassChanges, Question):
 
 
 class Benefit(Frozen):
-    """The federation against each owner alone. Reports of Quorate 0.7 and older lack the three questions.
+    """The federation against each owner alone.
 
     `mean` and `clients` have the accuracies of all models for the first question, or if `balanced` for the second.
     """
@@ -102,7 +102,7 @@ class Benefit(Frozen):
         None, exclude_if=operator.not_, description="personal against alone: question 1, or if `balanced` question 2"
     )
     counting_images: tuple[Name, ...] = Field(
-        (), exclude_if=operator.not_, description="owners whose older workers took each image for a patient"
+        (), exclude_if=operator.not_, description="owners whose intervals treat each image as a patient"
     )
 
 

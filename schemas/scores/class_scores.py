@@ -107,8 +107,8 @@ class ClassScores(Frozen):
     auc: Share | None = Field(default=None, description="area under the one-vs-rest ROC curve, 0 to 1")
     auc_error: OptionalShare = Field(
         default=None,
-        description="the most by which `auc` can be off, 0 to 1. Without it, a worker before 0.4 took part: `auc` and "
-        "`average_precision` then compare images of the same owner only",
+        description="the most by which `auc` can be off, 0 to 1. If it is null, `auc` and "
+        "`average_precision` compare images of the same owner only",
     )
     average_precision: OptionalShare = Field(default=None, description="with several labels, 0 to 1")
     threshold: Threshold | None = Field(default=None, exclude_if=operator.not_, description="see `evaluate.thresholds`")

@@ -108,7 +108,7 @@ def test_the_list_has_the_metrics_of_an_evaluation(tmp_path: Path, site: Site) -
 
 
 def test_the_documentation_has_the_list() -> None:
-    assert markdown_table() in (Path(__file__).parents[2] / "docs" / "privacy.md").read_text(encoding="utf-8")
+    assert markdown_table() in (Path(__file__).parents[2] / "docs/reference/disclosure.md").read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize("shares", [True, False])

@@ -13,7 +13,7 @@ from quorate.workers.governance.approvals import Approvals, experiment_hash
 from tests.support.site_federation import command, site_in
 from tests.support.toys import experiment
 
-PAGE = Path(__file__).parents[2] / "docs/what-sums-reveal.md"
+PAGE = Path(__file__).parents[2] / "docs/privacy.md"
 TRUTHS = ("its label", "this site has 18 training images", "masks do not prevent", "privacy per image or patient")
 
 
@@ -59,12 +59,12 @@ def test_join_says_it_before_the_invitation_is_used(monkeypatch, capsys):
 
 
 def test_a_site_learns_what_folds_show_and_how_to_refuse_them(tmp_path):
-    logistic, page = {"method": {"name": "logistic"}}, PAGE.read_text()
+    logistic, page = {"method": {"name": "logistic"}}, " ".join(PAGE.read_text().split())
     for told in (words("check", "site.yaml"), approval(**logistic, use_all_labels=True)):
         assert "the test images enter the sums too" in told and "cross_validation: false" in told
     assert "this site has 30 training images" in told
     assert "test images enter" not in approval(**logistic)
-    assert f"| 5,000 | {_exposure.LABELS_READ[5000]} % | {_exposure.LABELS_READ_FROM_FOLDS} % |" in page
+    assert f"At 5,000 images, it raises {_exposure.LABELS_READ[5000]} % to {_exposure.LABELS_READ_FROM_FOLDS} %" in page
     site_in(tmp_path, policy={"cross_validation": False})
     told = words("check", "site.yaml")
     assert "keeps its validation and test images out of the sums" in told and "sums for each fifth" not in told

@@ -12,11 +12,11 @@ CERTAIN_UP_TO = 1000
 LABELS_READ = {2000: 95, 5000: 75}
 """By the training images in a sum, the most labels in percent that `benchmarks.photos.membership` has read.
 
-docs/what-sums-reveal.md has the whole table.
+docs/privacy.md has the whole table.
 """
 
 LABELS_READ_FROM_FOLDS = 85
-"""The same for 5,000 images with cross-validation. docs/what-sums-reveal.md has the table."""
+"""The same for 5,000 images with cross-validation. docs/privacy.md has it too."""
 
 
 def may_leave(site: SiteData) -> list[Disclosure]:

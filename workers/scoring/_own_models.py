@@ -1,4 +1,8 @@
-"""How an owner's own model travels between sites that allow it: as a blob with a stack of two linear heads."""
+"""How an owner's own model travels between sites that allow it: as a blob with a stack of two linear heads.
+
+A site uploads it at its first evaluation. At the last one it gets those of the others, scores the better head of each,
+and reports their mean accuracy. So a site whose first evaluation is the run's last one takes no part.
+"""
 
 from collections.abc import Sequence
 
