@@ -2,6 +2,8 @@
 
 All updates have the same weight. Weights would change how much one client can move the sum, and an orchestrator could
 choose them so that a sum shows a single update.
+The sums of `logistic` still weigh each owner by its number of images. An owner has at most one update in a version.
+With privacy per owner, updates without a mask are clipped again here.
 """
 
 from collections.abc import Iterable

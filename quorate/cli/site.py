@@ -101,7 +101,7 @@ def list_sites(as_json: bool = False) -> None:
 def acl() -> None:
     """Print the users of all sites as lines for an ACL file or redis.conf. Passwords are hashed.
 
-    If your Redis forbids ACL and CLIENT KILL, put these lines into its configuration after each change.
+    If your Redis forbids `ACL` and `CLIENT KILL`, put these lines into its configuration after each change.
     """
     for name, member in key_folder().sites().items():
         click.echo(acl_line(name, member))
