@@ -3,7 +3,8 @@
 WHAT: overhead, throughput, memory, recovery, embedded, many, crowd, encode, epoch, accuracy,
 hostile, first_run, race. `page` only writes the page, with what `make chaos` and `make soak` have kept by --record;
 `tuning` chooses a preset once more, and `peers` runs the same work on other products, which it installs. `details`
-measures nothing, and prints the method and all stored figures of every benchmark.
+measures nothing, and prints the method and all stored figures of every benchmark. `sprint` is the short part of `race`
+that the page shows.
 """
 
 import sys
@@ -68,6 +69,7 @@ def _measures(cache: Path) -> dict[str, Callable[[], BaseModel]]:
         "hostile": lambda: hostile.measure(page.RESULTS / "hostile.json", cache, here()),
         "first_run": first_run.measure,
         "race": lambda: race.measure(page.RESULTS / "race.json", cache, here()),
+        "sprint": lambda: race.sprint(page.RESULTS / "race.json", cache, here()),
         "peers": lambda: peers.measure(page.RESULTS / "peers.json", cache),
     }
 
@@ -85,7 +87,7 @@ def main(what: tuple[str, ...]) -> None:
         raise click.UsageError(f"no benchmark {', '.join(sorted(unknown))}; there are: {', '.join(measures)}")
     logs.setup("warning")
     page.RESULTS.mkdir(exist_ok=True)
-    for name in what or [name for name in measures if name != "peers"]:
+    for name in what or [name for name in measures if name not in ("peers", "sprint")]:
         if name in measures:
             _measured(name, measures[name])
             if name == "race":

@@ -1,6 +1,9 @@
-"""How often a cross-validated run claims a difference where there is none: a table of docs/measured-training.md.
+"""How often a cross-validated run claims a difference where there is none: see docs/measured-checks.md.
 
 Every simulated run draws new features, and trains `logistic` and the owners' own and personal models again.
+
+The intervals are cautious here. Their doubled variance is needed if two models err independently:
+tests/unit/test_verdict_statistics.py has a case in which the usual variance gives more than 5 % false claims.
 """
 
 from collections.abc import Iterator

@@ -7,11 +7,11 @@ from datetime import UTC, datetime
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 
+from quorate import __version__
 from quorate.infra.local.local_servers import minio, valkey, weed
 from quorate.schemas.base import Frozen
 
 PACKAGES = (
-    "quorate-clip",
     "torch",
     "celery",
     "kombu",
@@ -39,6 +39,7 @@ class Where(Frozen):
 
 def here() -> Where:
     """This machine, now."""
+    ours = {"python": platform.python_version(), "quorate-clip": __version__}  # an editable install's metadata lags
     return Where(
         date=f"{datetime.now(UTC):%Y-%m-%d}",
         commit=_commit(),
@@ -46,7 +47,7 @@ def here() -> Where:
         cores=len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1,
         memory_gb=round(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30),
         system=f"{platform.system()} {platform.machine()}",
-        versions={"python": platform.python_version()} | {p: _version(p) for p in PACKAGES} | _servers(),
+        versions=ours | {p: _version(p) for p in PACKAGES} | _servers(),
         load=round(os.getloadavg()[0], 1),
     )
 

@@ -3,20 +3,22 @@
 from pathlib import Path
 
 from benchmarks.machine import Where
+from quorate.infra.terminal.formatting import counted
 
 BEGIN, END = "<!-- `make docs` writes the page from here ... -->", "<!-- ... to here. -->"
 
 
-def with_generated(page: Path, text: str) -> str:
-    """The text of a page that is partly written by hand, with this text between its marks BEGIN and END."""
-    before, rest = page.read_text(encoding="utf-8").split(BEGIN)
-    return f"{before}{BEGIN}\n\n{text.strip()}\n\n{END}{rest.split(END)[1]}"
+def with_generated(page: Path, *texts: str) -> str:
+    """The text of a page that is partly written by hand, with one of the texts between each pair of its marks."""
+    before, *parts = page.read_text(encoding="utf-8").split(BEGIN)
+    pairs = zip(texts, parts, strict=True)
+    return before + "".join(f"{BEGIN}\n\n{text.strip()}\n\n{END}{part.split(END)[1]}" for text, part in pairs)
 
 
 def table(heads: list[str], rows: list[list[str]]) -> str:
     """A Markdown table."""
-    lines = [heads, ["---"] * len(heads), *rows]
-    return "\n".join(f"| {' | '.join(line)} |" for line in lines) + "\n"
+    head, *lines = (f"| {' | '.join(line)} |" for line in [heads, *rows])
+    return "\n".join([head, "|---" * len(heads) + "|", *lines]) + "\n"
 
 
 def verdict(value: float, most: float) -> str:
@@ -29,6 +31,12 @@ def place(where: Where) -> str:
     versions = ", ".join(f"{name} {number}" for name, number in where.versions.items())
     machine = f"{where.cpu}, {where.cores} cores, {where.memory_gb} GB, {where.system}"
     return f"_{where.date}, commit {where.commit}, {machine}; load {where.load:g} before; {versions}._"
+
+
+def stamp(where: Where, version: str = "") -> str:
+    """The release and the machine, as the manual names them. version: replaces that of `where`."""
+    cpu = where.cpu.replace("(R)", "").partition(" Processor")[0]
+    return f"_({version or release(where)}, {cpu}, {counted(where.cores, 'core')})_"
 
 
 def release(where: Where) -> str:

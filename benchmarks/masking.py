@@ -1,6 +1,6 @@
 """`python -m benchmarks.masking`: bytes and seconds per update with secure aggregation and without it.
 
-Prints the table of docs/privacy.md. Both paths use the code of a run, from a trained update to the mean of all, in
+It prints a table. Both paths use the code of a run, from a trained update to the mean of all, in
 turn. The key holder answers over HTTP on this machine. Training and the object store are left out.
 """
 

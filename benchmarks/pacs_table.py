@@ -2,6 +2,9 @@
 
 Each domain is held out in turn. The preset `paper` runs as in `benchmarks.parity`. The rows `fedclip` and `logistic`
 are what `quorate init` writes for OpenAI's ViT-B/32, at the last version.
+
+The published rows are from the READMEs of the authors' repositories, jindongwang/transferlearning and
+microsoft/PersonalizedFL. The latter does not define its figures; they fit the mean of all four domains.
 """
 
 from collections.abc import Iterator, Sequence
@@ -13,11 +16,11 @@ import click
 from benchmarks import parity
 from benchmarks.new_owner import METHODS, run_without
 from benchmarks.parity import DOMAINS
-from benchmarks.photos.methods_page import PUBLISHED
 from quorate.cli.app import program
 from quorate.infra import logs, settings
 
 BACKBONE = "ViT-B-32:openai"
+PUBLISHED_ZERO_SHOT = (95.85, 97.65, 99.70, 85.47)
 ROWS = ("paper", *METHODS)
 
 
@@ -32,7 +35,7 @@ def published() -> Iterator[str]:
     """The head of the table, and the authors' rows."""
     yield f"| held out | {' | '.join(DOMAINS)} | mean | mean of all four domains |"
     yield "|---" * (len(DOMAINS) + 3) + "|"
-    yield line("zero-shot, published", [value / 100 for value in PUBLISHED["held_out"][2]])
+    yield line("zero-shot, published", [value / 100 for value in PUBLISHED_ZERO_SHOT])
     yield line("FedCLIP, published", of_all=[value / 100 for value in parity.PUBLISHED.values()])
 
 

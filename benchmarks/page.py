@@ -55,7 +55,8 @@ its load before the measurement, and the versions.
 
 def write() -> None:
     """Write the generated part of docs/benchmarks.md."""
-    PAGE.write_text(with_generated(PAGE, overview.page(_results())), encoding="utf-8")
+    sprint = saved_results.newest(RESULTS / "race.json", Race, lambda found: not race.missing(found, race.SPRINTERS))
+    PAGE.write_text(with_generated(PAGE, overview.page(_results() | {"race": sprint})), encoding="utf-8")
 
 
 def details() -> str:

@@ -7,7 +7,7 @@ it, by cancelling the run: here once the horizon is over. Measures; the words an
 import tempfile
 from bisect import bisect_right
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from math import exp, log
 from pathlib import Path
@@ -45,6 +45,8 @@ MODES: dict[str, dict[str, Any]] = {
     "FedBuff, 5": AT_ARRIVAL | {"quorum": 5, "floor": 5, "max_staleness": 80},
 }  # fmt: skip
 """`rounds` of each, beyond the defaults. Enough staleness is allowed for the slowest client's update to count."""
+SPRINTERS = ("synchronous, 20", "k of n", "FedBuff")
+"""The modes of docs/benchmarks.md. They have the same number of owners in flight."""
 EVERY = {"FedAsync": 10, "FedBuff, 5": 2}
 """Versions between two evaluations, where it is not each one: about half a virtual second."""
 
@@ -75,19 +77,26 @@ class Race(Kept):
     courses: dict[str, dict[int, Course]] = {}
 
 
-def measure(results: Path, cache: Path, where: Where) -> Race:
+def measure(
+    results: Path, cache: Path, where: Where, modes: Collection[str] = tuple(MODES), horizon_s: int = HORIZON_S
+) -> Race:
     """Do the runs that are missing in the results of this commit, saving after each. cache: for the data."""
     found = saved_results.begun(results, Race, where)
-    for mode, seed in missing(found):
-        course = run(experiment(MODES[mode], seed, every=EVERY.get(mode, 1)), cache)
+    for mode, seed in missing(found, modes):
+        course = run(experiment(MODES[mode], seed, every=EVERY.get(mode, 1)), cache, horizon_s=horizon_s)
         found.courses.setdefault(mode, {})[seed] = course
         saved_results.keep(results, found)
     return found
 
 
-def missing(found: Race) -> list[tuple[str, int]]:
+def sprint(results: Path, cache: Path, where: Where) -> Race:
+    """Run the SPRINTERS only until the target. They have no curves, so they are kept apart from the commit's race."""
+    return measure(results, cache, where.model_copy(update={"commit": f"{where.commit} (sprint)"}), SPRINTERS, 1)
+
+
+def missing(found: Race, modes: Collection[str] = tuple(MODES)) -> list[tuple[str, int]]:
     """(mode, seed) of the missing runs: all modes of a seed, then the next seed."""
-    return [(mode, seed) for seed in SEEDS for mode in MODES if seed not in found.courses.get(mode, {})]
+    return [(mode, seed) for seed in SEEDS for mode in modes if seed not in found.courses.get(mode, {})]
 
 
 def experiment(rounds: Mapping[str, Any], seed: int, *, every: int = 1, **points: int) -> Experiment:

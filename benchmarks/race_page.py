@@ -94,16 +94,17 @@ def _row(found: Race, mode: str) -> list[str]:
     lag = _pm(values(found, mode, "staleness"), 2)
     arrival = MODES[mode].get("refill") == "at_arrival"
     little = f"{littles(mode):.1f}" if arrival else ""
-    return [mode, *until(found, mode), _pm(final, 1), _pm(wasted, 1), lag, little]
+    seconds, uploads = until(found, mode)
+    faster = _times(found, mode, BASELINE) if uploads and mode != BASELINE else ""
+    return [mode, seconds, faster, uploads, _pm(final, 1), _pm(wasted, 1), lag, little]
 
 
 def until(found: Race, mode: str) -> list[str]:
-    """Seconds to the target, times faster than the baseline, and uploads until then."""
+    """Seconds to the target, and uploads until then."""
     missed = sum(course.to_target_s is None for course in found.courses[mode].values())
     if missed:
-        return [f"missed by {missed} of {len(SEEDS)}", "", ""]
-    faster = "" if mode == BASELINE else _times(found, mode, BASELINE)
-    return [_pm(values(found, mode, "to_target_s"), 1), faster, _pm(values(found, mode, "uploads"), 0)]
+        return [f"missed by {missed} of {len(SEEDS)}", ""]
+    return [_pm(values(found, mode, "to_target_s"), 1), _pm(values(found, mode, "uploads"), 0)]
 
 
 def _times(found: Race, mode: str, than: str) -> str:

@@ -1,6 +1,10 @@
 """Reduced JPEG decoding beside full decoding: the time for an image, and how close SigLIP's features are.
 
-`python -m benchmarks.reduced_decoding FOLDER` prints two tables of docs/measured-speed.md for large photographs.
+`python -m benchmarks.reduced_decoding FOLDER` prints two tables for large photographs.
+
+Quorate keeps twice the backbone's size, because features then change about as much as when a file is saved again with
+quality 90. The lowest cosines were 0.9950 and 0.9946, and 0.9764 with a margin of 1. The files were from Debian's
+mate-backgrounds, ukui-wallpapers, lomiri-wallpapers-16.04 and lomiri-wallpapers-20.04.
 """
 
 import io

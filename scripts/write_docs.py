@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from benchmarks import page
+from benchmarks.photos import page as photos
 from quorate.orchestrator.experiment import key_list
 from scripts import plugin_pages, reference_pages
 
@@ -17,6 +18,7 @@ def main() -> None:
         (DOCS / path).parent.mkdir(exist_ok=True)
         (DOCS / path).write_text(text, encoding="utf-8")
     page.write()
+    photos.PAGE.write_text(photos.text(photos.RESULTS), encoding="utf-8")
 
 
 if __name__ == "__main__":

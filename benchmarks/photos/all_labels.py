@@ -1,4 +1,8 @@
-"""What `use_all_labels` gains: the tables of docs/measured-training.md. No setting was chosen on these figures."""
+"""What `use_all_labels` gains: see docs/photos.md. No setting was chosen on these figures.
+
+The published means are of blood-cells, solar-cells and cracks. With privacy, on eight sets, training on the validation
+images too gained 7 points at epsilon 1, and about 1 point at 3 and 8.
+"""
 
 import random
 import shutil

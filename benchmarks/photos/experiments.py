@@ -1,4 +1,8 @@
-"""The runs of each table. Those on the sets start from the experiment that `quorate init` writes."""
+"""The runs of each table. Those on the sets start from the experiment that `quorate init` writes.
+
+OpenVINO computed most cached features of the stored tables without inner blocks, in float32. They differed from torch's
+by 4e-6, which is far less than the cache's rounding to half precision.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -31,21 +35,13 @@ PRIVATE_ARMS: dict[str, Changes] = {
     "masks, floor 2": {"secure_aggregation": True, "rounds": {"in_flight": 4, "quorum": 3, "floor": 2}},
     "no masks": {"rounds": {"in_flight": 4, "quorum": 3, "floor": 2}},
 }
-"""`quorate init` writes the rounds of the last two for four owners."""
+"""`quorate init` writes the rounds of the last two for four simulated owners. Real sites with masks get floor 3."""
 
 DISTURBANCES = ("a quarter late", "a quarter absent", "secure aggregation")
 SIGLIP2, SIGLIP2_SETS = "google/siglip2-base-patch16-224", ("blood-cells", "solar-cells", "trashnet")
 RESNET_SETS = ("blood-cells", "eurosat")
 
 BACKBONE = "google/siglip-base-patch16-224"
-DOMAINS = ("art_painting", "cartoon", "photo", "sketch")
-PAPER_ARMS: dict[str, tuple[Changes, int, int]] = {
-    "zero-shot": ({"name": "zero_shot"}, 0, 0),
-    "`fedclip`, preset `paper`": ({"name": "fedclip", "params": {"preset": "paper"}}, 200, 10),
-    "`fedclip`, preset `default`": ({"name": "fedclip"}, 20, 5),
-    "`logistic`": ({"name": "logistic"}, 20, 5),
-}
-"""The method, its versions, and how often it is evaluated."""
 
 
 @dataclass(frozen=True)
@@ -77,7 +73,7 @@ def embedding(sets: Sequence[Path]) -> Iterator[Cell]:
 
 
 def visitors(sets: Sequence[Path]) -> Iterator[Cell]:
-    """Each real owner in turn takes no part."""
+    """Each real owner in turn takes no part, and is scored on all its images."""
     for folder in filter(has_real_owners, sets):
         owners = sorted(path.name for path in folder.iterdir() if path.is_dir())
         rounds = dict.fromkeys(("in_flight", "quorum", "floor"), len(owners) - 1)
@@ -108,7 +104,10 @@ def resnet(sets: Sequence[Path]) -> Iterator[Cell]:
 
 
 def private_features(sets: Sequence[Path]) -> Iterator[Cell]:
-    """Privacy per image on the embedding, and on the embedding with the statistics."""
+    """Privacy per image on the embedding, and on the embedding with the statistics.
+
+    The statistics are not standardised, because their variances would have to come out of the privacy budget too.
+    """
     for folder, epsilon in product(sets, EPSILONS[1:]):
         narrow = _private(folder, epsilon, PRIVATE_ARMS["masks, floor 4"])
         whole = Choice(name="benchmarks.photos.whole_feature:WholeFeature", params={"clip": narrow.model.backbone})
@@ -152,34 +151,20 @@ def privacy(sets: Sequence[Path]) -> Iterator[Cell]:
 
 
 def opacus(sets: Sequence[Path]) -> Iterator[Cell]:
-    """The experiments only give the split and the budget."""
+    """The experiments only give the split and the budget.
+
+    Opacus takes full-batch steps without a bias and, unlike Quorate, without private centring. Validation images choose
+    its learning rate and start for each set and epsilon; on trashnet the lowest rate won.
+    """
     for folder, epsilon in product(sets, EPSILONS):
         yield Cell(f"{epsilon}: Opacus", folder.name, _private(folder, epsilon, {}))
-
-
-def icons(sets: Sequence[Path]) -> Iterator[Cell]:
-    for seed, example in product(range(SEEDS), ("demo", "logistic")):
-        experiment = read(example, None, {"seed": seed, "evaluate": LAST_ONLY})
-        yield Cell(experiment.method.name, "icons", experiment)
-
-
-def paper(pacs: Path) -> Iterator[Cell]:
-    for (name, (method, versions, every)), domain in product(PAPER_ARMS.items(), DOMAINS):
-        changes = {
-            "data": {"params": {"root": pacs, "expect": None}, "hold_out": [domain]},
-            "model": {"backbone": BACKBONE},
-            "method": method,
-            "rounds": {"versions": versions},
-            "evaluate": LAST_ONLY | {"every": every},
-        }
-        yield Cell(name, domain, read("pacs_folder", None, changes))
 
 
 ON_SETS: dict[str, Callable[[Sequence[Path]], Iterator[Cell]]] = {
     table.__name__: table
     for table in (
         default, recommended, visitors, disturbed, siglip2, resnet, private_features,
-        embedding, conditions, icons, methods, privacy, opacus,
+        embedding, conditions, methods, privacy, opacus,
     )
 }  # fmt: skip
 

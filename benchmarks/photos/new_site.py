@@ -1,4 +1,4 @@
-"""What a few labels give a new owner: two tables of docs/measured-training.md, and docs/images/new-site.png.
+"""What a few labels give a new owner: see docs/photos.md and docs/images/new-site.png.
 
 A hash divides each owner's images into two halves. The labels come from the first, on which the settings of
 `quorate adapt` were chosen. All figures are from the second.

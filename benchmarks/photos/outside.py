@@ -1,4 +1,4 @@
-"""The accuracy of what `quorate init` writes, on images that the run has never seen: docs/measured-training.md."""
+"""The accuracy of what `quorate init` writes, on images that the run has never seen: docs/photos.md."""
 
 import shutil
 from collections import defaultdict

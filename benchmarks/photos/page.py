@@ -1,205 +1,180 @@
-"""Writes docs/photos.md from the measured tables: what the experiment of `quorate init` reaches."""
+"""Writes the generated parts of docs/photos.md from the measured tables."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 from benchmarks import machine, markdown
-from benchmarks.photos import experiments, resnet
-from benchmarks.photos.layout import Rows, minus, place, table
+from benchmarks.photos import experiments, private, resnet
 from benchmarks.photos.results import QUESTIONS, Table, newest
 
 RESULTS, PAGE = machine.ROOT / "benchmarks" / "results", machine.ROOT / "docs" / "photos.md"
+JOINT = "**`logistic`, joint**"
 
-INTRODUCTION = f"""\
-# Accuracy on photographs
-
-This page shows what `quorate init` and `quorate run` reach: `logistic` on `{experiments.BACKBONE}` with [inner
-blocks](backbones.md#inner-blocks). Figures are the owners' mean accuracy in percent. A set without owners of its own
-gets four simulated ones, whose mixes of classes differ (Dirichlet(0.5)). The three sets with real owners come first in
-each table. [Another page](photos-methods.md) compares all methods.
-
-`make bench-photos SETS=FOLDER` writes both pages. The folder holds one data set per subfolder.
-"""
-
-DEFAULT = f"""\
-## The default beside pooled data
-
-These runs have exactly what `quorate init` writes: the image tower in int8,
-[cross-validation](how-logistic-works.md#cross-validation), and rounds until the model has settled. So each image is
-tested once, by a model that has learned from the other four folds. The figures are means of
-{experiments.CONDITION_SEEDS} seeds.
-
-*Pooled* is what you could do if the images were allowed to move: scikit-learn's logistic regression on the same frozen
-features of all owners, with the same folds. A cross-validation within the four training folds chooses its C from five
-values, and whether it takes the standardised statistics of the inner blocks or only the embedding. *Alone* is the
-owner's own model as the report fits it, on the same features. *Personal* is the joint model after each owner has
-adapted it (`evaluate.personal`).
-"""
-
-QUESTIONS_TEXT = """\
-## Where joining helps
-
-These are the [three questions](reports.md) with which every run ends, from the same runs.
-"""
-
-VERDICTS = """\
-A run says "helped" or "hurt" only if its interval excludes zero. With a few hundred images per owner, the intervals are
-wide. A difference of 5 points stayed undecided on the first question. So did one of 32 on the second, where rare
-classes have few images.
-"""
-
-RECOMMENDED = f"""\
-## With a fixed split
-
-The rest of this page has `use_all_labels: false`, the tower in fp32 and 20 rounds, so that every method and baseline
-has the same split 60/20/20 and the same features. These are means of {experiments.SEEDS} seeds on the test images.
-Here the validation images choose the settings of *pooled*, and *alone* is the same logistic regression on one owner's
-images.
-"""
-
-RESNET = f"""\
-## Beside a fine-tuned ResNet
-
-People who can pool their images often fine-tune a small network. This is `timm/{resnet.MODEL}` with all layers
-trained on the pooled training images: {resnet.EPOCHS} epochs at {resnet.SIDE} pixels, with random crops, flips and
-turns, and AdamW at a peak rate of {resnet.LR:g}. Validation accuracy picks the epoch. Nothing else was tuned, and a
-longer training on larger images may do better. All rows have the split of seed 0.
-"""
-
-VISITORS = """\
-## A new owner
-
-Each real owner in turn is held out, and the others train. The figures are the balanced accuracy on all images of the
-held-out owner, as the mean over these owners, with seed 0. The model for visitors is the one that a run without inner
-blocks trains. Neither model is better everywhere: for single owners, that for visitors was between 11 points worse and
-9 points better.
-"""
-
-DISTURBED = """\
-## Late owners, absent owners and masks
-
-The change of the joint model's accuracy in points, with seed 0. *Late*: a round closes without its slowest quarter, or
-without one of two owners. *Absent*: a quarter of the tasks get no answer.
-"""
-
-SIGLIP2 = f"""\
-## SigLIP 2
-
-The joint model on `{experiments.SIGLIP2}`, as means of {experiments.CONDITION_SEEDS} seeds.
-It gains less than half a point on the validation images, which is not worth a download of 1.5 GB. So `quorate init`
-writes SigLIP.
-"""
-
-PRIVATE = """\
-## Features for privacy per image
-
-`clipped_logistic` adds noise to every number of a feature, so more numbers can cost more than they bring. These are
-accuracies on the validation images, with four owners, masks, floor 4 and one draw of the noise. The statistics are not
-standardised here, because their variances would have to come out of the privacy budget too. Here `blood-cells` has
-simulated owners, and each type of solar cell is split in two.
-"""
-
-SETS = """\
-## The sets of the published figures
-
-They are random samples of public sets, labelled by their authors. The sets are small, so differences below 2 points on
-one set and seed mean little. The defaults were chosen with these sets: most on the training and validation images of
-the fixed split, and [the rule that ends a run](benchmarks.md#ending-early) on all images. So the figures are not
-those of unseen sets.
-
-| set | images | classes | owners | source |
-|---|---|---|---|---|
-| blood-cells | 448 | 4 | 3 laboratories | Zheng et al., and BCCD. Experts did not check the labels |
-| pacs | 1,400 | 7 | 4 styles | Li et al., PACS |
-| solar-cells | 700 | 2 | 2 cell types | Buerhop-Lutz, Deitsch et al., ELPV |
-| brain-mri | 800 | 4 | simulated | Bhuvaji et al. It has near copies, so it only compares methods |
-| eurosat | 1,000 | 10 | simulated | Helber et al., EuroSAT |
-| steel | 600 | 6 | simulated | Song and Yan, NEU surface defects |
-| trashnet | 700 | 6 | simulated | Thung and Yang, TrashNet |
-"""
+Rows = dict[str, list[float]]
+Sections = Mapping[Callable[..., str], tuple[str, ...]]
+"""What writes each section, and the tables that it needs."""
 
 
 def text(folder: Path) -> str:
-    """The page, with the tables that are complete in a folder of results."""
-    return "\n".join([INTRODUCTION, *_sections(folder), SETS])
+    """The page, with the sections whose tables are complete in a folder of results."""
+    default: Sections = {_default: ("default",), _questions: ("default",)}
+    fixed_split: Sections = {
+        _fixed_split: ("recommended",),
+        _visitors: ("visitors",),
+        _resnet: ("resnet", "recommended"),
+        _siglip2: ("siglip2", "recommended"),
+        _conditions: ("disturbed", "recommended", "conditions", "embedding"),
+        _noise: ("privacy", "opacus", "private_features"),
+        _methods: ("methods", "embedding"),
+    }
+    return markdown.with_generated(PAGE, *("\n".join(_written(part, folder)) for part in (default, fixed_split)))
 
 
-def _sections(folder: Path) -> Iterator[str]:
-    if found := newest("default", folder):
-        yield from (DEFAULT, table("", found, _default(found)), place(found))
-        yield from (QUESTIONS_TEXT, table("", found, _questions(found)), VERDICTS, _verdicts(found))
-    if (main := newest("recommended", folder)) is None:
-        return
-    yield from (RECOMMENDED, table("", main, _recommended(main)), place(main))
-    if found := newest("resnet", folder):
-        yield from (RESNET, table("", found, _resnet(found, main.like(found))), place(found))
-    if found := newest("visitors", folder):
-        names = {"held_out_visitors": "the model for visitors", "held_out_owners": "the owners' model"}
-        yield from (VISITORS, table("", found, _named(found, names)), place(found))
-    if found := newest("disturbed", folder):
-        calm = main.like(found).means("logistic", "joint")
-        rows = {row: minus(found.means(row, "joint"), calm) for row in found.rows}
-        yield from (DISTURBED, table("", found, rows, "+z.1f"), place(found))
-    if found := newest("siglip2", folder):
-        yield from (SIGLIP2, table("", found, _siglip2(found, main.like(found))), place(found))
-    if found := newest("private_features", folder):
-        rows = {row: found.means(row, "validation") for row in found.rows}
-        yield from (PRIVATE, table("epsilon", found, rows), place(found))
+def _written(sections: Sections, folder: Path) -> Iterator[str]:
+    for write, names in sections.items():
+        tables = [newest(name, folder) for name in names]
+        if all(tables):
+            yield write(*tables)
+
+
+def _default(found: Table) -> str:
+    names = {"zero_shot": "zero-shot", "own_images_alone": "local-only", "pooled": "pooled", "joint": JOINT}
+    rows = _named(found, names | {"personal": "`logistic`, personal"})
+    rows["rounds"] = [mean / 100 for mean in found.means("logistic", "versions")]
+    return f"""## The default beside pooled data
+
+`make bench-photos SETS=FOLDER` tests each image once, by cross-validation. These are means of
+{experiments.CONDITION_SEEDS} seeds. {_stamp(found)}
+
+{_table(found, rows)}
+*Pooled* is scikit-learn's logistic regression on all owners' frozen features, with the same folds. A nested
+cross-validation chooses its penalty, and whether it uses inner blocks. *Local-only* is each owner's own model.
+*Personal* is the joint model after each owner has adapted it.
+"""
+
+
+def _questions(found: Table) -> str:
+    rows = Rows()
+    for key, words in list(QUESTIONS.items())[1:]:
+        rows |= _named(found, {f"{key}_alone": f"{words}: local-only", f"{key}_joint": f"**{words}: joint**"})
+    signs = [[run.numbers[f"{key}_sign"] for run in found.runs] for key in QUESTIONS]
+    first, second, third = (each.count(1) for each in signs)
+    return f"""## Where joining helps
+
+Every run answers [three questions](reports.md). The table above shows the first, and this one shows the other two.
+
+{_table(found, rows)}
+![The local-only and the joint model on each set](images/photos.png)
+
+Rare classes gain much only with simulated owners, which the last four sets have.
+
+With a few hundred images per owner, even large gains can stay undecided. Of {len(found.runs)} runs, {first} said
+"helped" on the first question, {second} on the second and {third} on the third.
+They said "hurt" {sum(each.count(-1) for each in signs)} times.
+"""
+
+
+def _fixed_split(found: Table) -> str:
+    rows = _named(found, {"pooled": "pooled", "embedding": "`logistic` without inner blocks", "joint": JOINT})
+    return f"""## With a fixed split
+
+`make bench-photos` also measures this whole section. Unlike the default, these runs have a 60/20/20 split, fp32 and 20
+rounds. The table has means of {experiments.SEEDS} seeds. {_stamp(found)}
+
+{_table(found, rows)}"""
+
+
+def _visitors(found: Table) -> str:
+    gains = [100 * (run.numbers["held_out_owners"] - run.numbers["held_out_visitors"]) for run in found.runs]
+    return f"""For an owner who took no part, inner blocks changed the balanced accuracy by {min(gains):+.0f} to
+{max(gains):+.0f} points.
+"""
+
+
+def _resnet(found: Table, main: Table) -> str:
+    return f"""### Beside a fine-tuned ResNet
+
+On {" and ".join(found.columns)}, a ResNet-18 fine-tuned on pooled images averages
+{_mean(found, "resnet", "resnet"):.1f} %, and `logistic` {_mean(main.like(found)):.1f} %. The ResNet had one seed and
+{resnet.EPOCHS} epochs at {resnet.SIDE} pixels, so more tuning may do better.
+"""
+
+
+def _siglip2(found: Table, main: Table) -> str:
+    validation, test = (_mean(found, number=n) - _mean(main.like(found), number=n) for n in ("validation", "joint"))
+    return f"""### SigLIP 2
+
+On {len(found.columns)} sets with {experiments.CONDITION_SEEDS} seeds, SigLIP 2 changes the validation accuracy by
+{validation:+.1f} points, and the test accuracy by {test:+.1f}. So `init` writes the smaller SigLIP.
+"""
+
+
+def _conditions(disturbed: Table, main: Table, harder: Table, embedding: Table) -> str:
+    late, absent, secure = (_mean(disturbed, row) - _mean(main.like(disturbed)) for row in experiments.DISTURBANCES)
+    names = _mean(harder, "class names without meaning") - _mean(embedding.like(harder))
+    skewed, crowd = (
+        _mean(harder, row) - _mean(harder, row, "pooled") for row in ("Dirichlet(0.1), 4 owners", experiments.CROWD)
+    )
+    changes = {
+        "rounds close without their slowest quarter": late,
+        "a quarter of the tasks get no answer": absent,
+        "secure aggregation": secure,
+        "class names without meaning": names,
+        "strongly non-IID, Dirichlet(0.1), against pooled": skewed,
+        f"{experiments.CROWD}, against pooled": crowd,
+    }
+    return f"""### Harder conditions
+
+{markdown.table(["condition", "change in points"], [[name, f"{change:+z.1f}"] for name, change in changes.items()])}
+These are means of one to three seeds. The last three rows use {len(harder.columns)} sets and no inner blocks.
+"""
+
+
+def _noise(found: Table, peer: Table, features: Table) -> str:
+    four, two, plain = (_mean(found, f"3: {arm}") for arm in experiments.PRIVATE_ARMS)
+    inner = _mean(features, "3: with statistics", "validation") - _mean(features, "3: embedding", "validation")
+    return f"""### Choices under privacy
+
+At epsilon 3 with four owners, secure aggregation gains {two - plain:.1f} points with `rounds.floor: 2`, and
+{four - plain:.1f} with a floor of 4. Opacus {private.OPACUS.version} on pooled features differs from
+plain aggregation by {_mean(peer, "3: Opacus", "opacus") - plain:+.1f} points. These means of {len(found.columns)} sets
+rest on few draws of the noise, and Opacus wins on some sets. {_stamp(found)}
+
+Inner blocks would change the validation accuracy by {inner:+.1f} points, so private runs leave them out.
+"""
+
+
+def _methods(found: Table, main: Table) -> str:
+    means = {"logistic": _mean(main.like(found))} | {row: _mean(found, row) for row in found.rows}
+    alike: dict[str, list[str]] = {}
+    for name in sorted(means, key=lambda name: -means[name]):
+        alike.setdefault(f"{means[name]:.0f}", []).append(f"`{name}`")
+    return f"""### All methods
+
+Here only the word after `method:` changes. The runs have one seed, no inner blocks and no blood cells, so they do not
+compare [what `init` writes](#fedclip-beside-logistic). Some are from other commits, or from an Intel Xeon.
+{_stamp(found)}
+
+{markdown.table([f"mean of {len(found.columns)} sets", "methods"], [[m, ", ".join(n)] for m, n in alike.items()])}
+`promptfl` had only {experiments.PROMPT_VERSIONS} rounds, because it is slow. Methods that need public images got those
+of another set, which is a poor choice for distillation.
+"""
+
+
+def _stamp(found: Table) -> str:
+    return markdown.stamp(found.where, f"commit {found.where.commit[:8]}")
+
+
+def _mean(found: Table, row: str = "logistic", number: str = "joint") -> float:
+    return found.means(row, number)[-1]
 
 
 def _named(found: Table, names: dict[str, str]) -> Rows:
     return {name: found.means("logistic", number) for number, name in names.items()}
 
 
-def _questions(found: Table) -> Rows:
-    rows = Rows()
-    for key, words in QUESTIONS.items():
-        rows |= _named(found, {f"{key}_alone": f"{words}: alone", f"{key}_joint": f"**{words}: joint**"})
-    return rows
-
-
-def _verdicts(found: Table) -> str:
-    """How many runs have said what."""
-    lines = []
-    for key, words in QUESTIONS.items():
-        signs = [run.numbers[f"{key}_sign"] for run in found.runs]
-        lines.append([words, *(str(signs.count(sign)) for sign in (1, 0, -1))])
-    return markdown.table([f"of {len(found.runs)} runs", "joining helped", "undecided", "joining hurt"], lines)
-
-
-def _default(found: Table) -> Rows:
-    names = {
-        "zero_shot": "zero-shot",
-        "own_images_alone": "alone",
-        "pooled": "pooled",
-        "joint": "**`logistic`, joint**",
-        "personal": "`logistic`, personal",
-    }
-    return _named(found, names) | {"rounds": [mean / 100 for mean in found.means("logistic", "versions")]}
-
-
-def _recommended(found: Table) -> Rows:
-    names = {
-        "zero_shot": "zero-shot",
-        "alone": "alone",
-        "pooled": "pooled",
-        "embedding": "`logistic` without inner blocks",
-        "joint": "**`logistic`, joint**",
-    }
-    return _named(found, names)
-
-
-def _resnet(found: Table, main: Table) -> Rows:
-    rows = {"ResNet-18, fine-tuned on pooled images": found.means("resnet", "resnet")}
-    return rows | _named(main, {"joint": "**`logistic`, joint**"})
-
-
-def _siglip2(found: Table, main: Table) -> Rows:
-    numbers = {"zero_shot": "zero-shot", "validation": "validation images", "joint": "test images"}
-    rows = Rows()
-    for number, name in numbers.items():
-        rows |= {
-            f"{name}: SigLIP": main.means("logistic", number),
-            f"{name}: SigLIP 2": found.means("logistic", number),
-        }
-    return rows
+def _table(found: Table, rows: Rows) -> str:
+    """A column for each set, and one for the mean."""
+    heads = [column.replace("|", "\\|") for column in found.columns]
+    lines = [[name, *(f"{value:.1f}" for value in values)] for name, values in rows.items()]
+    return markdown.table(["", *heads, "mean"], lines)

@@ -35,9 +35,6 @@ class Table(saved_results.Kept):
     def columns(self) -> list[str]:
         return list(dict.fromkeys(run.column for run in self.runs))
 
-    def first_seeds(self, count: int) -> "Table":
-        return self.model_copy(update={"runs": tuple(run for run in self.runs if run.seed < count)})
-
     def like(self, other: "Table") -> "Table":
         """The runs with the sets and seeds of another table, in its order."""
         cells = dict.fromkeys((run.column, run.seed) for run in other.runs)

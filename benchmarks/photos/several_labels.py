@@ -3,7 +3,7 @@
 A set is a folder whose `labels.csv` has the columns `path` and `labels`, separated by semicolons. Each fifth of the
 images is kept out in turn, and `quorate init` and `quorate run` get the others. The baseline is scikit-learn's logistic
 regression on the pooled, standardised features with inner blocks. A quarter of its images choose its penalty.
-It prints the table of docs/measured-training.md.
+It prints the table of docs/photos.md.
 """
 
 import argparse

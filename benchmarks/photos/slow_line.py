@@ -1,6 +1,8 @@
 """Sites with masks and an invited key holder, each on a line of 10 Mbit/s. It needs root, HAProxy and iproute2.
 
 The machines are network namespaces. They share this machine's feature cache, so encode the images first.
+
+A round of blood-cells took 23 s with cross-validation, and 4 s without (0.10.0, AMD EPYC).
 """
 
 import json

@@ -1,6 +1,6 @@
 """Times `quorate adapt` beside `quorate evaluate`: `python -m benchmarks.scale.adapting FOLDER IMAGES...`.
 
-Both get the same made-up images of a new owner, whose features are cached. It prints the table of
+Both get the same made-up images of a new owner, whose features are cached. It prints the figures of
 docs/measured-speed.md. FOLDER keeps the sets for the next time.
 """
 

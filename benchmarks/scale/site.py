@@ -1,7 +1,7 @@
 """A large site beside two small ones, on real servers and workers: `python -m benchmarks.scale.site FOLDER`.
 
 The experiment is what the coordinator's `init` writes, with the tower of a made-up set. FOLDER keeps that set for the
-next time, and the logs. It prints the table of docs/benchmarks.md. For Linux.
+next time, and the logs. It prints the figures of docs/benchmarks.md. For Linux.
 """
 
 import argparse

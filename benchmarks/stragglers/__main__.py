@@ -27,7 +27,7 @@ NEW = click.Path(resolve_path=True, path_type=Path)
 @click.option("--repeats", type=click.IntRange(1), default=1, help="Runs per case and release.")
 @click.option("--set", "overrides", multiple=True, metavar="KEY=VALUE", help="Change the experiment of all runs.")
 @click.option("--keep", type=NEW, help="Keep the runs and logs in this new folder.")
-@click.option("--to", type=NEW, default=Path(__file__).with_name("results.json"), help="The file of results.")
+@click.option("--to", type=NEW, default=results.FILE, help="The file of results.")
 def main(
     *, images: Path, beside: Path | None, only: tuple[str, ...], repeats: int, overrides: tuple[str, ...],
     keep: Path | None, to: Path,

@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping
 
-from benchmarks.markdown import place, table, verdict
-from benchmarks.stragglers.cases import CASES, GOAL_DEADLINES, LIMIT_DEADLINES, Case
+from benchmarks.markdown import place, stamp, table, verdict
+from benchmarks.stragglers.cases import CASES, GOAL_DEADLINES, LIMIT_DEADLINES, LINE_BITS_PER_S, SLOWER_BY, Case
 from benchmarks.stragglers.results import Measured, Trial
 
 HEADS = [
@@ -23,10 +23,8 @@ IN_WORDS = {
     "healthy": "nothing",
     "slow": "one site is slow",
     "dies-in-training": "one site dies in the training",
-    "dies-at-scoring": "one site dies at the last scoring",
-    "off": "one site is off from the start",
-    "slow-lines": "masks, and 10 Mbit/s per site",
 }
+"""The troubles in the table of docs/benchmarks.md."""
 LEGEND = (
     "The time is from `submit` to the printed result; `run` is the time in the report, without starting Python. "
     "Each cell has the median run of this checkout, and in brackets that of the other release. With a dead site, the "
@@ -45,13 +43,47 @@ def page(results: Mapping[str, Measured]) -> str:
     return "\n".join([table(HEADS, [row(CASES[name], m) for name, m in found.items()]), LEGEND, "", *notes])
 
 
+def section(results: Mapping[str, Measured]) -> str:
+    """The section of docs/benchmarks.md."""
+    origins = dict.fromkeys(_origin(results[case.name]) for case in _shown(results))
+    healthy, lines = results["healthy"], results["slow-lines"]
+    on_lines = lines.releases[0].typical
+    return f"""## Three real sites
+
+`python -m benchmarks.stragglers IMAGES` runs a coordinator and three invited sites on one machine, with what the
+coordinator's `init` writes. The images are those of `{healthy.images}`, and their features are already cached. The time
+runs from `submit` to the printed result, and includes starting these commands. The model can be ready earlier.
+
+{summary(results)}
+Each row is {" or ".join(origins)}.
+
+- The slow site gets 1/{SLOWER_BY} of its processor time. Its updates are still aggregated.
+- A dead site costs about one `rounds.deadline_s`, which is {healthy.releases[0].typical.deadline_s:g} s. The accuracy
+  then covers only the other two owners.
+- With secure aggregation and {LINE_BITS_PER_S / 1e6:g} Mbit/s per site, `logistic` takes {duration(on_lines)} and
+  transfers {on_lines.bytes / 1e6:.0f} MB. That is {_origin(lines)}.
+"""
+
+
 def summary(results: Mapping[str, Measured]) -> str:
     """The table in docs/benchmarks.md."""
     rows = []
-    for case in (case for case in CASES.values() if case.name in results):
-        time, _, versions, megabytes, accuracy, _, _ = _cells(case, results[case.name].releases[0].typical)
+    for case in _shown(results):
+        trial = results[case.name].releases[0].typical
+        time, _, versions, megabytes, accuracy, _, _ = _cells(case, trial)
+        time += "".join(f" (not valid: {flaw})" for flaw in trial.flaws)
         rows.append([f"`{case.method or 'logistic'}`", IN_WORDS[case.trouble], time, versions, megabytes, accuracy])
     return table(["method", "what happens", "time", "versions", "MB", "accuracy"], rows)
+
+
+def _shown(results: Mapping[str, Measured]) -> list[Case]:
+    return [case for case in CASES.values() if case.name in results and case.trouble in IN_WORDS]
+
+
+def _origin(measured: Measured) -> str:
+    ours = measured.releases[0]
+    runs = f"the median of {len(ours.trials)} runs" if len(ours.trials) > 1 else "a single run"
+    return f"{runs} {stamp(measured.where, ours.version)}"
 
 
 def row(case: Case, measured: Measured) -> list[str]:

@@ -8,6 +8,8 @@ from benchmarks.machine import Where
 from quorate.infra.disk.files import write_whole
 from quorate.schemas.base import Frozen
 
+FILE = Path(__file__).with_name("results.json")
+
 
 class Trial(Frozen):
     """One run. seconds: from submission to the result; if `is_over`, the limit at which it was cancelled.

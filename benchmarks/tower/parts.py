@@ -65,7 +65,7 @@ def record(images: Path, parts: Mapping[str, Part], results: Path, backbone: Cho
 
 
 def summary(results: Path) -> str:
-    """The table in docs/measured-speed.md."""
+    """The table of the stored results."""
     stored = json.loads(results.read_text(encoding="utf-8"))
     cells = [
         [row.work, f"{median(row.seconds[QUORATE]):.2f}",

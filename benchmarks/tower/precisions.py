@@ -3,6 +3,9 @@
 Each fifth of a shuffle is kept outside of the run in turn. The runs of a fold differ only in their features, and each
 model answers for the features of every precision. It needs a processor without bf16, and continues after an
 interruption; delete its file to measure again. The figures go to benchmarks/results/tower/precisions.json.
+
+With one laboratory of blood-cells in each of int8, simulated bf16 and fp32, the accuracy was 0.1 points below fp32.
+The int8 scheme was chosen by the distances between the features of 20 of these images, without their labels.
 """
 
 import json
@@ -177,7 +180,7 @@ BY_USE = {
 
 
 def summary() -> list[str]:
-    """The two tables in docs/measured-speed.md."""
+    """A table by set, and the table of means in docs/measured-speed.md."""
     sets = {name: found["figures"] for name, found in json.loads(FILE.read_text(encoding="utf-8")).items()}
 
     def mean(figure: str) -> str:

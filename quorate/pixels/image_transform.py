@@ -14,7 +14,7 @@ from PIL import Image
 FILTERS = {"bicubic": Image.Resampling.BICUBIC, "bilinear": Image.Resampling.BILINEAR}
 
 MARGIN = 2
-"""With reduced decoding, both sides keep at least this many times the model's size. docs/images.md has the figures."""
+"""With reduced decoding, both sides keep at least this many times the model's size (benchmarks/reduced_decoding.py)."""
 
 Bytes = npt.NDArray[np.uint8]
 Box = tuple[int, int, int, int]

@@ -91,7 +91,7 @@ def of_folds(pair: Paired) -> Paired:
     """The pair with twice its variance, for images that were tested by cross-validation.
 
     Each image then also trains the models that test the others. What two images do to each other counts twice in the
-    mean, and the variance of single images has it only once. docs/measured-training.md has a simulation.
+    mean, and the variance of single images has it only once. benchmarks/false_claims.py has a simulation.
     """
     return pair.model_copy(update={"variance": min(1.0, FOLD_FACTOR * pair.variance)})
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from benchmarks.photos import baselines, methods_page, page, results
+from benchmarks.photos import baselines, page, results
 from benchmarks.photos.__main__ import measure
 from benchmarks.photos.experiments import Cell
 from benchmarks.photos.runner import Runner
@@ -13,9 +13,8 @@ ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness
 DEFAULT = {"method": {"name": "logistic"}, "use_all_labels": True, "rounds": ROUNDS, "evaluate": {"personal": True}}
 
 
-@pytest.mark.parametrize("module", [page, methods_page])
-def test_the_page_is_up_to_date(module):
-    assert module.PAGE.read_text() == module.text(page.RESULTS)
+def test_the_page_is_up_to_date():
+    assert page.PAGE.read_text() == page.text(page.RESULTS)
 
 
 def test_a_measured_run_is_on_the_page_and_is_not_repeated(tmp_path):

@@ -163,6 +163,13 @@ def test_a_race_goes_on_where_it_was_interrupted_unless_the_code_is_another(tmp_
     assert race.measure(results, tmp_path, where) == whole()  # nothing is left to run
 
 
+def test_a_sprint_does_not_count_towards_the_whole_race(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(race, "run", lambda *_, **__: course(10.0))
+    found = race.sprint(tmp_path / "race.json", tmp_path, HERE)
+    assert race.missing(found) and not race.missing(found, race.SPRINTERS)
+    assert saved_results.begun(tmp_path / "race.json", Race, HERE) == Race(where=HERE)
+
+
 def test_the_page_says_nothing_of_half_a_race_and_names_who_missed_the_target(tmp_path: Path) -> None:
     courses, path, later = whole().courses, tmp_path / "race.json", HERE.model_copy(update={"commit": "later"})
 

@@ -13,26 +13,16 @@ from quorate.models.tiny import Tiny
 from tests.support.toys import paint
 
 
-def test_the_docs_show_the_stored_results() -> None:
-    page = Path(__file__).parents[2] / "docs" / "measured-speed.md"
-    assert parts.summary(parts.RESULTS / "cpu.json") in page.read_text(encoding="utf-8")
-
-
-def test_the_docs_show_the_stored_accuracy_and_memory() -> None:
-    pages = [Path(__file__).parents[2] / "docs" / f"measured-{name}.md" for name in ("speed", "training")]
-    words = [word for page in pages for word in page.read_text(encoding="utf-8").split()]
-    names = ("lora_accuracy", "memory")
-    trained, memory = (json.loads((parts.RESULTS / f"{name}.json").read_text()) for name in names)
-    shares = [trained["lora"]["accuracy"], trained["logistic"]["accuracy"]]
-    few, many = memory["runs"]
-    growth = [str(many[key] - few[key]) for key in ("features_mb", "encoding_mb", "run_mb")]
-    assert {*(f"{100 * share:.1f}" for share in shares), *growth} <= set(words)
+def test_the_docs_show_the_stored_accuracy_of_lora() -> None:
+    page = (Path(__file__).parents[2] / "docs" / "photos.md").read_text(encoding="utf-8")
+    trained = json.loads((parts.RESULTS / "lora_accuracy.json").read_text())
+    assert all(f"reached {100 * trained[name]['accuracy']:.1f} %" in page for name in ("lora", "logistic"))
 
 
 def test_the_docs_show_the_stored_speed_and_accuracy_of_int8() -> None:
     page = (Path(__file__).parents[2] / "docs" / "measured-speed.md").read_text(encoding="utf-8")
     on_avx512 = int8.summary(int8.FILE.with_name("int8_avx512.json"))
-    assert all(table.strip() in page for table in (int8.summary(), on_avx512, *precisions.summary()))
+    assert all(table.strip() in page for table in (int8.summary(), on_avx512, precisions.summary()[1]))
 
 
 def test_int8_loses_at_most_0_3_points_on_average_and_1_on_any_set() -> None:

@@ -2,7 +2,7 @@
 
 A ridge regression on the frozen features learns the errors of the given model's scores. Scores and features are centred
 on the labelled images, which removes most of what a new camera or stain adds. The settings are fixed, because a few
-images cannot choose them. docs/adapt.md has the measurements.
+images cannot choose them. docs/photos.md has the measurements.
 """
 
 import math

@@ -38,7 +38,7 @@ SMALLEST_DEVIATION = 0.1
 """As a share of the gap. It keeps the border away from scores that hardly vary."""
 
 ALLOWANCE = 2.0
-"""In gaps, for a single image. More would hide wrong labels in a rare class: see docs/measured-checks.md."""
+"""In gaps, for a single image. More would hide wrong labels in a rare class (benchmarks/photos/wrong_labels.py)."""
 
 SLIGHT = 0.02
 """The least suspicion of a doubted label: 51 points."""
