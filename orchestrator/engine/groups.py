@@ -1,4 +1,10 @@
-"""Groups of clients that share one model: which client is in which, and how their rounds go on when one has closed."""
+"""Groups of clients that share one model: which client is in which, and how their rounds go on when one has closed.
+
+A client that the method has not assigned trains the group `all`, or else the first by name. One that is only evaluated
+gets `visitors`, if that exists. The oldest round gets free slots first, and its deadline starts when its first client
+is asked. Only merges of its own group make an update stale, and a client counts once per base version and group. If a
+client is assigned to another group while it trains, its update is rejected as `moved`.
+"""
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field

@@ -1,4 +1,8 @@
-"""The round rule (docs/rounds.md): when a round closes, waits or is retried. Pure functions of numbers."""
+"""The round rule (docs/rounds.md): when a round closes, waits or is retried. Pure functions of numbers.
+
+Without a grace period, k of n would always drop the slowest clients, which are often the largest. With `at_arrival`,
+the mean staleness approaches (in_flight - 1) / quorum.
+"""
 
 from dataclasses import dataclass
 from math import inf
@@ -93,7 +97,14 @@ def _has_long_grace(spec: Rounds, progress: Progress) -> bool:
 
 
 def decide(spec: Rounds, progress: Progress, now: float) -> Verdict:
-    """What to do now: the first line of the table in docs/rounds.md that applies."""
+    """What to do now. The first rule that applies decides.
+
+    1. Wait for the slow clients that the round needs.
+    2. With the quorum, close when the grace is over or all online clients have answered; with `at_arrival`, at once.
+    3. With the floor, close at the deadline, or when all online clients have answered.
+    4. Retry at the deadline, or when nobody can answer any more.
+    5. Wait.
+    """
     if progress.awaited_until is not None:
         return Wait(min(progress.awaited_until, progress.next_expiry))
     reached, all_answered = quorum_at(spec, progress), progress.in_flight <= progress.offline

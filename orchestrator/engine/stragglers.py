@@ -19,7 +19,12 @@ MAX_ENCODING_ATTEMPTS = 200
 
 
 def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
-    """The tasks for which the round of a group stays open, even after its grace period and its deadline."""
+    """The tasks for which the round of a group stays open, even after its grace period and its deadline.
+
+    A live client is awaited if its update cannot wait: one more version would make it too stale, or the client needs
+    all remaining versions for its `min_updates`. It is also awaited if a version without it would gain nothing: the
+    round is below its floor, the others are done, or its site is large and has most of the images.
+    """
     if not state.spec.waits_for_slow_sites:
         return []
     live = [task for task in _live_tasks(state) if task.group == group]

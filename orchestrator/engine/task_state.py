@@ -1,6 +1,9 @@
 """The tasks of a run: which are open, expired and answered, how many slots are free, and how far each task lags.
 
 The base of the run's state (engine.run_state). No I/O, no clock; knows neither updates nor ledger.
+
+A task takes a slot of `in_flight` until it is answered or expires. With `min_updates`, that of an offline site takes
+none. The clients of one task share its deadline, and their results equal those of separate tasks to within 1e-5.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,4 +1,11 @@
-"""When folds are worth their cost, and when a run must do without them, or without a site that cannot fill them."""
+"""When folds are worth their cost, and when a run must do without them, or without a site that cannot fill them.
+
+The sites that answer at the start decide this. If a single site keeps its split, its validation images help to choose
+the settings, and its test images test the delivered model. After a cross-validated run, only its new images can do so.
+
+With `evaluate.error_rate`, the validation images stay out of the folds, and all of them certify the rate. With
+`start_from` half of them do, and the others help to choose the settings.
+"""
 
 from collections.abc import Collection, Iterable, Sequence
 

@@ -2,6 +2,10 @@
 
 A run with sites may also get more of them, and more time. It goes on from its last commit as if it had never ended.
 So its result is that of a run that had as many versions from the start.
+
+A run with sites may change `pause_s`, and raise `start_s`, `deadline_s` and `retries`. With new sites it may also raise
+`in_flight`, `quorum` and `floor`. An experiment without `min_updates` that lowers `floor` must also name the
+`in_flight` and `quorum` that the run has.
 """
 
 import re

@@ -6,6 +6,13 @@ fold that each of the two leaves out. So the labels of a test fold reach neither
 model that it tests. Model 0 gets the settings that are best on all folds.
 
 All models share the second moments of the features, which scale the penalties, and the numbers of images per class.
+
+The first fold also sets the temperature, which the others test. An owner's own model for a fold is tuned on the next
+fold, and then fitted on all four others. The personal model that it keeps is tuned on all folds. The own model that a
+site shares has learned from all its images, which favours it a little.
+
+Adapter files and exports hold the candidates of all models, which `start_from` needs. The models of the folds then
+start from the first candidates of the earlier ones, and only model 0 gets stand-ins.
 """
 
 from collections.abc import Collection, Sequence
