@@ -84,8 +84,8 @@ class Model(Frozen):
     fit: how an image becomes a square: `crop` keeps its middle, `pad` adds black borders, and `squash` distorts it.
     With null the backbone decides: SigLIP squashes, and most others crop.
     backbone: the frozen CLIP: a plugin, or the name of a model on the Hugging Face hub.
-    inner_blocks: also encode statistics of three inner blocks of the image tower, which keep the texture that the
-    embedding has lost. `logistic` and FedCLIP's preset `narrow` use them; others take only the embedding.
+    inner_blocks: also encode statistics of three intermediate layers of the image tower, which keep the texture that
+    the embedding has lost. `logistic` and FedCLIP's preset `narrow` use them; others take only the embedding.
     zero_shot_for_visitors: the share of zero-shot's logits in the model for visitors, which serves new and held-out
     owners. It is 0 if zero-shot only guesses, and for methods that train the tower, variants or personal models.
     prompts: texts with `{}` for the class name; their features are averaged.
@@ -132,9 +132,9 @@ class Evaluate(Frozen):
     `rounds.min_updates`; null never stops early.
     score: what picks the best version and the thresholds. With another one than `accuracy`, all classes count the same
     for `alone` and `personal`. thresholds: choose above which probability an image gets each label. `true` chooses on
-    the validation images, by `score`. `auto` is for several labels, and their default with `logistic`. It also takes
+    the validation images, by `score`. `auto` is for multi-label data, and its default with `logistic`. It also takes
     folds, and balances sensitivity and specificity unless `score` names another goal.
-    alone: at the end, each owner compares the result with a model of its own images alone.
+    alone: at the end, each owner compares the result with its local-only baseline, a model of its own images.
     personal: at the end, each owner adapts the joint model to its own images, and compares it as for `alone`.
     tuning_images: an owner with more than twice so many training images tries all settings of its own model on only so
     many, and then the best four on all. That is several times as fast. Null tries all settings on all images.
@@ -186,15 +186,15 @@ class Experiment(Frozen):
     folder of an export. Images keep their parts. Unset, `model.prompts` and `model.inner_blocks` are as before, and
     `model.classes: null` stands for the earlier classes and then the new ones of the data.
     public: a data set of public images, for methods that need one; only workers of the pool read it.
-    model: the frozen CLIP and its texts. method: what the owners train, and how the server merges it.
+    model: the frozen CLIP and its texts. method: what the owners train, and how the orchestrator aggregates it.
     use_all_labels: `logistic` or FedCLIP's preset `narrow` learns from all images, and cross-validation tests it
-    (docs/how-logistic-works.md). With privacy per image or group, `logistic` also trains on the validation images.
+    (docs/how-logistic-works.md). With privacy per image or patient, `logistic` also trains on the validation images.
     Other methods ignore the key, and so do runs with `evaluate.patience` or `evaluate.thresholds: true`, which need
     validation images. `auto` is `true`, unless the run finds at its start that there are too many images, classes or
     owners for folds.
     rounds: when a round closes. selector: whom to ask. aggregator: how many updates become one step.
     codec: how an update is compressed. transforms: steps applied to an update before compression, such as clipping.
-    privacy: differential privacy per owner, image or group. secure_aggregation: hides each update from the
+    privacy: differential privacy per owner, image or patient. secure_aggregation: hides each update from the
     orchestrator; `true` takes the defaults.
     evaluate: when owners measure the accuracy. simulate: how slow simulated owners are; null is as fast as they are.
     start_s: how many seconds the sites have to answer at the start of a run, before version 0. With the default,
@@ -370,8 +370,8 @@ class SiteData(Frozen):
     several, called `<site>.<name>`. private: the folder for private state and for the records of splits.
     keep_days: when a run begins, the private state of runs unused for this many days is deleted; null keeps all.
     plugins: the `package.module:Class` names that tasks may load here besides the built-in plugins.
-    key_holder: the lines that `quorate key-holder enrol` prints; the site then sends only updates that are masked
-    for this key holder.
+    key_holder: the lines that `quorate key-holder enrol` prints; the site then sends updates only by secure
+    aggregation with this key holder.
     endpoints: the URLs of black-box models to which an experiment may send the images of this site.
     share_domains: tell runs the names of the domains, which may be those of folders.
     policy: which runs the site works for, and what it tells them.

@@ -37,14 +37,24 @@ def counts_for(clients: int, least: int = 1, *, spares_one: bool = True) -> dict
 
 
 class Rounds(Frozen):
-    """When a round closes and which updates count (docs/rounds.md). Times are in seconds of the run's clock.
+    """When a round closes and which updates are aggregated (docs/rounds.md). Times are in seconds of the run's clock.
+
+    If none of `in_flight`, `quorum` and `floor` is set, a run with `logistic` or `min_updates` asks all sites. Its
+    quorum is three quarters of them, and its floor is half, both rounded up. With `min_updates` and without `privacy`,
+    the quorum spares at least one site if the floor allows it. Several owners at one site take turns, unless you raise
+    these numbers.
 
     versions: the number of versions to commit. in_flight: the most owners that are asked at the same time.
     quorum: the number of updates that closes a round. floor: the fewest updates with which it may close at its
-    deadline. grace_s: how long to wait for more updates after the quorum. deadline_s: how long a task may take.
+    deadline. grace_s: how long to wait for more updates after the quorum.
+    deadline_s: how long a round waits for its quorum. It is also how long a task may take, unless `min_updates` extends
+    that, and how long a site may be silent before it is offline.
     refill: whether owners are asked when a round closes or when an update arrives.
-    max_staleness: the largest staleness with which an update still counts. staleness: how late updates are discounted;
-    unset, it is `constant` for a method or aggregator that allows no discount.
+    max_staleness: by how many versions an update may be late and still be aggregated. Unset, it is 20 for `logistic`, 3
+    with `keep_latest`, 0 for other runs with `min_updates` and `at_close`, and otherwise 2.
+    staleness: the discount of an update that is l versions late. `sqrt` is 1 / sqrt(1 + l), `polynomial` is
+    (1 + l)^-a, and `hinge` is 1 up to b and then 1 / (a (l - b) + 1), as in `{name: hinge, params: {a: 10, b: 4}}`.
+    Unset, it is `constant` for a method or aggregator that allows no discount.
     apply: `delta` adds updates to the current model, `mix` (FedAsync) moves it towards base + delta.
     server_lr: how far the model moves towards the mean of the updates; 1 takes it whole. For `logistic` it scales the
     steps of the solver, and its default is 3 with `tolerance` and `model.inner_blocks`.
@@ -53,12 +63,12 @@ class Rounds(Frozen):
     the residual of earlier updates to the norm.
     clients_per_task: the most owners in one task. They share a variant and a site, and a worker may train them
     together. In a file with `device: cuda` the default is a quarter of in_flight, if the method trains them together.
-    tolerance: end before `versions`, when each live owner's last update is in a version that has changed the model by
-    less than this. Only `logistic` measures its change; other methods make all versions.
-    min_updates: how often each live owner must count before the run ends. If set, a slow owner has ten deadlines for a
+    tolerance: end when the model has converged, so that the version with each live owner's last update has changed it
+    by less than this. Only `logistic` measures its change; other methods make all versions.
+    min_updates: how often each live owner must contribute to the run. If set, a slow owner has ten deadlines for a
     task, and unset `in_flight`, `quorum` and `floor` follow the number of sites, so that the others go on without it.
-    keep_latest: while a slow owner works, its latest model stays in the mean of every version. Late updates then count
-    in full, and the default of `max_staleness` is 3. Runs with masks, privacy, `at_arrival` or `mix` ignore the key,
+    keep_latest: while a slow owner works, its latest model stays in the mean of every version. Late updates then get no
+    discount. Runs with secure aggregation, privacy, `at_arrival` or `mix` ignore the key,
     and so do methods that do not simply average models.
     grace_factor: extends the grace period by so many times the time that the quorum took, so that it suits short and
     long tasks. The deadline does not cut it short. An owner that has already missed a round gets only `grace_s`.

@@ -10,7 +10,9 @@ Probability = Annotated[float, Field(ge=0, lt=1)]
 
 
 class Simulate(Frozen):
-    """The behaviour of simulated owners.
+    """The behaviour of simulated owners. The seed decides who is slow or absent, so a run can be repeated.
+
+    Evaluations are never delayed. If all owners have left, the run fails within `deadline_s * (1 + retries)` seconds.
 
     latency: how long an owner takes, in seconds; with real workers its answer is admitted `latency * time_scale`
     seconds after it was asked, at the earliest. dropout: the probability that an owner never answers.

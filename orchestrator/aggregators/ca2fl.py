@@ -14,14 +14,13 @@ class Ca2fl(Plugin, Aggregator):
     """The mean of updates, each minus its owner's last one, plus the mean of all owners' last updates.
 
     v = 1/N sum_i h_i + 1/M sum_(i in the version) (delta_i - h_i) over N owners and the M updates of the version; h_i
-    is the owner's last counted update, or 0. For runs in which fast owners answer more often than slow ones with
-    different data. It keeps references to the last updates, and their sum. Weights are ignored. Staleness is not
+    is the owner's last aggregated update, or 0. For runs in which fast owners answer more often than slow ones with
+    non-IID data. It keeps references to the last updates, and their sum. Weights are ignored. Staleness is not
     discounted, because the calibration corrects for it.
     """
 
     when = (
-        "Fast owners answer more often than slow ones that have different data. Try `quorate run "
-        "experiments/ca2fl.yaml`."
+        "Fast owners answer more often than slow ones that have non-IID data. Try `quorate run experiments/ca2fl.yaml`."
     )
     costs = (
         "The last update of each owner stays in the store, and the orchestrator reads it again with the next one, so "

@@ -36,7 +36,7 @@ An experiment is a YAML file that says what to train, on whose images, and when 
 one for [your images](first-steps.md#your-own-images). Only `name`, `method` and either `data` or `sites` are required:
 
 ```yaml
-name: mine
+name: images
 data: {name: folder, params: {root: images}, partition: {name: by_domain}}
 model: {backbone: google/siglip-base-patch16-224}
 method: {name: fedclip, params: {epochs: 5}}
@@ -45,8 +45,8 @@ rounds: {versions: 10, in_flight: 3, quorum: 2, floor: 1}
 
 - A *plugin* is written with its parameters, like `method` here, or by its name alone: `method: logistic`.
 - Relative paths start at the folder of the file. An unknown key is an error.
-- `quorate check mine.yaml --verbose` prints the file with all defaults.
-- `quorate run mine.yaml --set rounds.quorum=3` changes a value for one run.
+- `quorate check images.yaml --verbose` prints the file with all defaults.
+- `quorate run images.yaml --set rounds.versions=5` changes a value for one run.
 - `quorate list rounds` prints one table of this page.
 """
 
@@ -74,7 +74,8 @@ def section_as_text(name: str) -> str:
 
 def as_markdown() -> str:
     """The page docs/experiment.md."""
-    return "\n".join([START, *(_section(name) for name in SECTIONS if name not in _OF_SITE), _END])
+    text = "\n".join([START, *(_section(name) for name in SECTIONS if name not in _OF_SITE), _END])
+    return re.sub(r"\bdocs/([\w-]+)\.md\b", r"[\1](\1.md)", text)
 
 
 def _site_sections() -> list[str]:
@@ -87,7 +88,7 @@ def _section(name: str) -> str:
     if model in (Experiment, SiteData):
         head = "## Keys of the file"
     else:
-        head = f"## `{name}`\n\n{introduction(model)}".rstrip().replace("docs/rounds.md", "[rounds](rounds.md)")
+        head = f"## `{name}`\n\n{introduction(model)}".rstrip()
     return "\n".join([head, "", *parameter_table(map(_linked, parameters(model))), ""])
 
 

@@ -30,7 +30,7 @@ class Csv(Plugin):
     """Image files listed in a table with columns `path` and `label`, and optionally `domain`, `client` and `split`.
 
     The table is a CSV file or a workbook. `client` names the owner of an image and replaces a partition; `split` says
-    what it is for (train, val, test). In the place of `label`, `labels` has several labels, and `caption` a text.
+    what it is for (train, val, test). In place of `label`, use `labels` for multi-label data, or `caption` for a text.
     """
 
     class Params(Frozen):

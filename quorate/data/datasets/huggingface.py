@@ -34,7 +34,8 @@ class HuggingFace:
         name: on the hub, e.g. flwrlabs/pacs. folder: parquet files, or what `save_to_disk` wrote.
         split: which of its splits is read, and then split again; null reads all, and keeps them as the split.
         image, label, domain, client, group: columns; null where there is none. on_unreadable: as in `folder`.
-        labels, caption: a column with several labels, or with one or more captions, to read in the place of `label`.
+        labels: a multi-label column, to read in place of `label`.
+        caption: a column with one or more captions, to read in place of `label`.
         """
 
         name: str | None = None

@@ -12,7 +12,10 @@ LARGEST = torch.finfo(torch.float16).max
 class Fp16(Plugin):
     """float16: 2 bytes per number, relative error at most 2^-11, absolute error below 2^-24 near zero."""
 
-    when = "Nearly always: it halves the bytes of `raw`."
+    when = (
+        "To halve the uploads of a method that averages, such as `fedavg`. Methods that need exact sums refuse it, "
+        "including the default, `logistic`. FedCLIP cannot use its preset `narrow` with it."
+    )
     costs = "Hardly any time. Owners keep the rounding errors as private state, which is as large as the update."
     sends = "Up: 2 bytes per number. Down: float32, as with every codec."
     lossless = False

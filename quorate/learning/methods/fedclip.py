@@ -56,7 +56,7 @@ class FedClip(LocalMethod):
 
     when = (
         "You want an adapter as in the paper, or owners have few images per class. For photographs, take what "
-        "`quorate init --method fedclip` writes (docs/measured-training.md). With preset `default` and very few "
+        "`quorate init --method fedclip` writes (docs/photos.md). With preset `default` and very few "
         "images, set `epochs: 5`. Try `quorate run experiments/demo.yaml`."
     )
     costs = "One local training per update, on cached features."

@@ -38,7 +38,7 @@ class FedIns(LocalMethod):
     when = (
         "Images come from several scanners, sites or styles, and one model should suit them all. Also try `match: 0`."
     )
-    costs = "Owners of one task are trained one after the other. With many classes the heads are large: see `sends`."
+    costs = "Owners of one task are trained one after the other. With many classes the updates are large."
     sends = (
         "Up and down: `slots` times (3 + classes) numbers per number of a feature, and with `inside` two more per slot "
         "and output of a layer."

@@ -59,7 +59,7 @@ class FedLalr(LocalTraining):
     """
 
     when = (
-        "Owners have different classes, or no single learning rate suits them all, and bytes matter less than rounds. "
+        "Owners have non-IID classes, or no single learning rate suits them all, and bytes matter less than rounds. "
         "For the linear head, start with `lr: 0.001`. Try `quorate run experiments/fedlalr.yaml`."
     )
     costs = (

@@ -54,7 +54,7 @@ class FedMD(SeveralAdapters):
         "owners train adapters of a frozen CLIP, which start from zero-shot instead of from a training on "
         "labelled public images",
         "an owner digests the scores of the last round in the task in which it sends its next ones",
-        "scores that arrive after their round has closed do not count",
+        "scores that arrive after their round has closed are not aggregated",
         "the shared model, with which held-out owners are evaluated, stays zero-shot",
     )
     traits = Traits(needs_public=True, lossy=False, aggregates=False)

@@ -28,7 +28,7 @@ class FedProx(PenalisedTraining):
         "owners train an adapter on a frozen CLIP instead of a whole network, unless the adapter is `tower`",
         "adapters other than the linear head are trained with AdamW instead of SGD",
         "in the unit `step`, the term has the weight mu / lr, and is applied after each step instead of in the loss",
-        "every owner trains all epochs; the update of a slow owner counts later, instead of being trained for less",
+        "every owner trains all epochs; a slow owner's update is aggregated later, instead of being trained for less",
         "owners are drawn uniformly and weighted by images; the paper draws them by images and weights them equally",
     )
     traits = Traits(objectives=OBJECTIVES)

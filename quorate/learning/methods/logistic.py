@@ -6,6 +6,12 @@ With `model.inner_blocks` a second solver works on the embedding and the statist
 is trained all the same: it serves sites that took no part, and the owners too if it validates better.
 
 With `use_all_labels` each solver also trains the models of cross-validation (see `learning.linear.folds`).
+
+With inner blocks, weak penalties usually win, and they converge slowly. So such a run with a tolerance takes steps
+three times as long (`rounds.server_lr`). Other runs do not, because strong penalties converge more slowly with long
+steps: the sample icons lose two points after five rounds.
+
+On multi-label data, all labels share Z^T Z, and the Brier score over all labels chooses one candidate for them.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -72,19 +78,20 @@ log = structlog.get_logger()
 class Logistic(Method):
     """Logistic regression as if all images were in one place, tuned within the run. The recommended method.
 
-    It trains a linear head for each pair of a penalty and a weight of the zero-shot prior, all in the same rounds. Each
-    version is the head with the best Brier score on the validation images of all owners.
+    It trains a linear probe for each pair of a penalty and a weight of the zero-shot prior, all in the same rounds.
+    Each version is the probe with the best Brier score on the validation images of all owners.
     """
 
     when = (
-        "Start here, for one class per image or for several labels (docs/labels.md). It needs no tuning and few "
-        "rounds, whatever the owners or class names (docs/photos.md). It trains on the images that an owner had at "
-        "its first update, so start a new run for new images. With `model.inner_blocks` it trains one model for the "
-        "owners and one for visitors (docs/backbones.md). Try `quorate run experiments/logistic.yaml`."
+        "Start here, for single-label or multi-label data (docs/labels.md). It needs no tuning and few "
+        "rounds, even with non-IID data or odd class names (docs/photos.md). It trains on the images that an owner "
+        "had at its first update, so start a new run for new images. With `model.inner_blocks` it trains one model "
+        "for the owners and one for visitors, who took no part (docs/backbones.md). Try `quorate run "
+        "experiments/logistic.yaml`."
     )
     costs = (
         "Owners: one pass over their features per update; they keep one number for each image, class and candidate. "
-        "The orchestrator: one linear system per penalty, which it factors again when a new owner counts. With "
+        "The orchestrator: one linear system per penalty, which it factors again when a new owner joins. With "
         "hundreds of classes, name fewer candidates."
     )
     sends = (
@@ -123,8 +130,8 @@ class Logistic(Method):
         inner_penalties: as `penalties`, for the candidates that also use the statistics of `model.inner_blocks`.
         These all have the first prior.
         priors: weights of zero-shot, or of the model of `start_from`, in the head that the penalty pulls towards.
-        class_weight: `balanced` gives each class the same total weight in training and validation; with several labels,
-        the images with a label and those without it. The adapter then shows the shares of the classes.
+        class_weight: `balanced` gives each class the same total weight in training and validation; on multi-label
+        data, the images with a label and those without it. The adapter then shows the shares of the classes.
         """
 
         penalties: tuple[Annotated[float, Field(ge=1e-6, le=1e6)], ...] = Field(

@@ -36,7 +36,7 @@ class PerAda(PenalisedTraining):
     )
     costs = (
         "Owners train twice, and each keeps an adapter as private state. In each of the first `distilled` versions a "
-        "worker reads all counted updates and takes `steps` steps of distillation, and the next version waits for it. "
+        "worker reads the round's updates and takes `steps` steps of distillation, and the next version waits for it. "
         "The public images are encoded once."
     )
     sends = (
@@ -54,7 +54,7 @@ class PerAda(PenalisedTraining):
         "released code uses a labelled validation set at the server",
         "the pull has no factor 1/2, like the released code",
         "in the unit `step`, the pull has the weight 0.1 pull / lr, and is applied after each step",
-        "late updates count at a discount, but all teachers have equal weight, whichever version they started from",
+        "late updates are discounted, but all teachers have equal weight, whichever version they started from",
     )
     traits = Traits(needs_public=True, sees_each=True)
     strengths = ("pull",)

@@ -31,7 +31,7 @@ class PromptFl(LocalTraining):
     traits = Traits(objectives=OBJECTIVES)
 
     class Params(Training):
-        """How a client trains the prompt."""
+        """How an owner trains the prompt. lr: the learning rate."""
 
         adapter: AdapterChoice = Choice(name="prompt")
         lr: PositiveFloat = 1e-3

@@ -37,7 +37,7 @@ class ZooPFL(Method):
     In the first versions owners train a shared auto-encoder, whose decoder is then frozen. After that, an input is
     encoded, joined with the owner's private embedding, decoded and sent to the black box. Differences of the loss
     estimate the gradient for this short code, which trains the shared encoder and the embedding. A private linear map
-    of the scores learns with ordinary gradients. docs/methods.md shows how to use your own model.
+    of the scores learns with ordinary gradients. You can also use your own model (docs/methods/zoopfl.md).
     """
 
     when = (
