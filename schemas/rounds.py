@@ -40,9 +40,9 @@ class Rounds(Frozen):
     """When a round closes and which updates are aggregated (docs/rounds.md). Times are in seconds of the run's clock.
 
     If none of `in_flight`, `quorum` and `floor` is set, a run with `logistic` or `min_updates` asks all sites. Its
-    quorum is three quarters of them, and its floor is half, both rounded up. With `min_updates` and without `privacy`,
-    the quorum spares at least one site if the floor allows it. Several owners at one site take turns, unless you raise
-    these numbers.
+    quorum is three quarters of them, and its floor is half, both rounded up. With `min_updates`, the quorum spares at
+    least one site if the floor allows it. Under `privacy`, `min_updates` does not affect these numbers. Several owners
+    at one site take turns, unless you raise them.
 
     versions: the number of versions to commit. in_flight: the most owners that are asked at the same time.
     quorum: the number of updates that closes a round. floor: the fewest updates with which it may close at its

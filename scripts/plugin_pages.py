@@ -47,9 +47,9 @@ CHOICES = {
 
 WITHOUT_STUDY = {
     "logistic": "Quorate's own method; [measured](photos.md)",
-    "clipped_logistic": "[measured](photos.md)",
-    "fedclip": "[reproduced](data-sets.md) on PACS",
-    "promptfl": "no study; [weak on photographs](photos.md)",
+    "clipped_logistic": "[measured](photos.md#the-price-of-privacy)",
+    "fedclip": "[reproduced](data-sets.md#the-papers-table-with-its-backbone) on PACS",
+    "promptfl": "no study; [weak on photographs](photos.md#all-methods)",
 }
 """The last cell of methods that were measured elsewhere."""
 
@@ -97,7 +97,7 @@ depend on your data, such as a `batch` above every owner's number of images.
 ## Methods
 
 Each method's page has an example, and says what the method costs and sends. `quorate list NAME` prints a summary.
-The last four rows are other plugins that come from a paper.
+[Measurements](photos.md#all-methods) compare their accuracy. The last four rows are other kinds of plugins.
 
 {table}
 No plugin is known to have been checked against the full text of its paper. Each page lists its deviations.
