@@ -1,6 +1,8 @@
 """The state of a run. Decisions and arrivals change it; a commit stores it, and loading that commit restores it.
 
 The same calls in the same order give the same state, in a first run and in a replay. No I/O, no clock.
+
+The time per update hardly grows with the number of clients, except with the selectors `adafl` and `oort`.
 """
 
 from collections.abc import Collection
