@@ -1,5 +1,6 @@
 # DomainNet, leave one domain out, with the settings of the FedCLIP paper (see pacs.yaml for the folds and for
 # personalisation). Its six archives go to data/DomainNet. How many images there are depends on the release: not checked.
+# The number of classes is unconfirmed too. If your numbers differ, add --set data.params.expect=null.
 name: domainnet
 seed: 0
 data:

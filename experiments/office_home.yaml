@@ -1,5 +1,6 @@
 # Office-Home, leave one domain out, with the settings of the FedCLIP paper (see pacs.yaml for the folds and for
 # personalisation). The archive's folder goes to data/OfficeHome.
+# Only the total of 15,588 images is confirmed. If your numbers differ, add --set data.params.expect=null.
 name: office_home
 seed: 0
 data:

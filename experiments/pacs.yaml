@@ -3,6 +3,7 @@
 # Generalisation: `sketch` in the result's line "Version N did best on the validation images", because the paper reports that
 # version and not the last; the other folds by --set 'data.hold_out=[photo]' and so on. Personalisation: each
 # owner's accuracy on its own 20 %, in the same run; with all four domains by --set 'data.hold_out=[]'.
+# This file evaluates every tenth version. `python -m benchmarks.parity --root PACS` chooses among all, like the paper.
 name: pacs
 seed: 0
 data:

@@ -1,5 +1,7 @@
 # VLCS, leave one domain out, with the settings of the FedCLIP paper (see pacs.yaml for the folds and for personalisation).
 # The archive's folder goes to data/VLCS. One archive names class folders, another numbers them and has a folder `full`.
+# Only the total of 10,729 images is confirmed, not the numbers per domain or the numbered folders.
+# If your numbers differ, add --set data.params.expect=null.
 name: vlcs
 seed: 0
 data:

@@ -1,4 +1,7 @@
-"""Reads tables as users save them: CSV with commas, semicolons or tabs in any encoding, a workbook, or JSON."""
+"""Reads tables as users save them: CSV with commas, semicolons or tabs in any encoding, a workbook, or JSON.
+
+Python's `csv` limits a cell to 131,072 characters.
+"""
 
 import csv
 import io

@@ -1,4 +1,9 @@
-"""Decides which classes of the model in `start_from` go on under another name, and warns where that is unclear."""
+"""Decides which classes of the model in `start_from` go on under another name, and warns where that is unclear.
+
+Two classes may exchange their names, and new images under an old name form a new class. In a multi-label run, a renamed
+label keeps its threshold, but merged labels stay in the model, with a warning. A site tells no new names if its policy
+has `min_count` or `per_class: false`, or if the run has `privacy`.
+"""
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass

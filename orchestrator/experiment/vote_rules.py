@@ -3,6 +3,11 @@
 An owner that does not record a label sends no change for it, and one without images of a class votes against it.
 A robust aggregator cannot tell the few others from hostile owners. If only they had a vote, one of them could set the
 label's weights at will. So all votes count, and the run warns.
+
+`trimmed_mean` needs a label in more updates than `hostile`, `median` in half of them, `krum` in all but `hostile`, and
+`geometric_median` in over half of the weight. If 1 of 5 owners recorded a label, these reached an AUC of 23 to 26 %,
+and `mean`, `centered_clipping` and `norm_bound` 95 %. With 1 of 10, the latter fell to 45 %. With 3 of 5, all reached
+99 %. (15 versions of `fedavg` on 750 drawn pictures, `tiny`, one seed, CPU.)
 """
 
 from collections import defaultdict
@@ -23,7 +28,7 @@ from quorate.schemas.messages import Description
 from quorate.schemas.names import reading
 
 SMALL_SHARE = 0.15
-"""The share of the weight below which a mean learns a label slowly (docs/labels.md)."""
+"""The share of the weight below which a mean learns a label slowly."""
 
 FEW_BITS = 8
 """With so many bits per number, `cvlc` cost the median one point of accuracy; with 2 it cost five."""

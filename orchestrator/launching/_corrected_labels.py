@@ -1,4 +1,8 @@
-"""Tells the user that a run which goes on does not use labels that were corrected since it began."""
+"""Tells the user that a run which goes on does not use labels that were corrected since it began.
+
+If workers hold the images, the changes cannot be counted. A worker that has lost its cache lists the images again, and
+uses the new labels from then on.
+"""
 
 from contextlib import suppress
 from pathlib import Path

@@ -1,6 +1,9 @@
 """Finds copies among images, also those that were saved again in another quality, format or size.
 
 Sorting by sketches brings likely copies together, in time that grows about linearly. Only these are compared.
+
+Small or nearly flat pictures that were compressed again are missed. Pictures that differ only in what a thumbnail does
+not show, such as a tiny defect, count as copies. All copies are still used, and stay with their owners.
 """
 
 from collections import Counter

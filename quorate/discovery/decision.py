@@ -1,4 +1,8 @@
-"""Takes the reading that the user has chosen, or the preselected one. Asks if that one is doubtful."""
+"""Takes the reading that the user has chosen, or the preselected one. Asks if that one is doubtful.
+
+Only grave doubts (see `check.doubts`) lead to a question; the others are warnings. The question shows one reading in
+full, so that one more command can settle the classes, the groups and the split.
+"""
 
 from collections import Counter
 from collections.abc import Sequence

@@ -8,6 +8,10 @@ The models stay as they are. They get other texts, and `Examples.y` has another 
 - captions: the texts are the D unit vectors, so the logits are the image's embedding times the logit scale.
   y: float32 (N, D + 1), the unit feature of the caption and a checksum of its words. The checksum keeps captions apart
   that the backbone cannot distinguish, which would otherwise count as found.
+
+The objective's loss replaces that of the method, and simulated owners that share a task train one after the other. With
+captions, the text tower is frozen, `linear` is a square matrix that starts as the identity, and reports add recall@5
+and the direction from text to image.
 """
 
 import math

@@ -1,6 +1,10 @@
 """How an image is brought into a backbone's square (`model.fit`), in the terms of open_clip's preprocessing.
 
 The fit becomes a part of the checkpoint, and so of the fingerprint and of everything that is exported.
+
+Naming the backbone's default keeps the fingerprint. `start_from` takes over the earlier fit. A plugin's backbone needs
+a parameter `fit`. The public images of `fedmd` are always cropped. With `pad` at 32 pixels, open_clip scales an image
+of 64 : 1 or more to no rows, so `load.py` and `result.model.preprocess` refuse it.
 """
 
 import operator

@@ -1,4 +1,9 @@
-"""Decodes a JPEG at a half, a quarter or an eighth of its size, which saves most of the work."""
+"""Decodes a JPEG at a half, a quarter or an eighth of its size, which saves most of the work.
+
+Lossless JPEG, and JPEG inside DICOM or TIFF, are decoded in full. So are all images of a backbone with unusual
+preprocessing, such as an input that is not square. If `reduced_decoding` is switched, only the files that it reduces
+are encoded again.
+"""
 
 import re
 import struct

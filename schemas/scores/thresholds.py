@@ -1,4 +1,9 @@
-"""Chooses above which probability an image gets a label, and counts what that gives on other images."""
+"""Chooses above which probability an image gets a label, and counts what that gives on other images.
+
+The counts come from the owners' histograms. A site with `min_count` or `per_class: false` sends none. With `auto` it
+still trains, and the other sites choose. The report shows the delivered model's threshold, which is chosen on all
+folds.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

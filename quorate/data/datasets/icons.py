@@ -1,4 +1,8 @@
-"""Icons by thirteen design teams: a data set that needs no download."""
+"""Icons by thirteen design teams: a data set that needs no download.
+
+It keeps the split of its published results: groups count only in each owner's stratified split, and copies are not
+looked for.
+"""
 
 import shutil
 import tempfile

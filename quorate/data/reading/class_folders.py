@@ -1,6 +1,9 @@
 """Finds images in the usual folders, `<root>/<domain>/<class>/<file>`, with or without domains and a split.
 
 Names decide which folders are domains, parts of a split and classes.
+
+Without domain folders, all images have the domain `all`. A class folder may be empty. Any file in it that is not a side
+file counts as an image, so `notes.docx` is an unreadable one, and a circular link is refused. A layout leaves both out.
 """
 
 import os

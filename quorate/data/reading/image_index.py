@@ -1,4 +1,7 @@
-"""Finds the image that a table or a list means by an id, a bare name, or a path from another machine."""
+"""Finds the image that a table or a list means by an id, a bare name, or a path from another machine.
+
+The folders that other columns name may be at any level, so `1/2` and `2/1` are not told apart.
+"""
 
 import filecmp
 import re

@@ -1,4 +1,8 @@
-"""Images with several labels or with captions. A data set lists such an image once for each of its texts."""
+"""Images with several labels or with captions. A data set lists such an image once for each of its texts.
+
+Several captions of an image count as one, because their features are averaged. Partitions treat all images with
+captions as one class.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence

@@ -1,4 +1,7 @@
-"""Reads a column of 0 and 1 for each of several labels: which labels an image has, and which are unknown."""
+"""Reads a column of 0 and 1 for each of several labels: which labels an image has, and which are unknown.
+
+An image whose labels are all unknown is left out. A label that no image is known to have is not a class.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Sequence

@@ -1,4 +1,7 @@
-"""The rule `neighbours` of the parameter `groups`: images that follow each other in number or in time form a group."""
+"""The rule `neighbours` of the parameter `groups`: images that follow each other in number or in time form a group.
+
+Images of different owners or domains are never neighbours. Blocks begin at 1, or at 0 if there is a file 0.
+"""
 
 import os
 import re

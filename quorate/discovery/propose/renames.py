@@ -1,4 +1,7 @@
-"""Turns a pattern of `--rename`, such as `*_forg=forged`, into an entry of `classes` for each class that it fits."""
+"""Turns a pattern of `--rename`, such as `*_forg=forged`, into an entry of `classes` for each class that it fits.
+
+An exact name wins, then the longest pattern, and then the first.
+"""
 
 from collections.abc import Collection, Mapping
 

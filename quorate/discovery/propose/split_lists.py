@@ -1,4 +1,7 @@
-"""Notices text files that list the images of each part of a split, such as `real_train.txt`."""
+"""Notices text files that list the images of each part of a split, such as `real_train.txt`.
+
+Lists with plain names are used if they name the share COVERED of the images. Others are only offered.
+"""
 
 import re
 from collections import defaultdict
