@@ -9,6 +9,10 @@ PIP is `uv pip` or a command that runs pip for this Python. CHOICE is one of the
     cpu     torch-cpu.txt
     auto    cuda if it can use the NVIDIA GPU, if it is installed already, or if cpu fails; otherwise cpu
     a URL   the pinned versions from that index; they stay if they are there and the variable LAST_TORCH is that URL
+
+Only `auto` falls back to another build, and it keeps an installed cuda12 while the driver or the card needs it. Only
+torch.txt has hashes; compile.sh adds those of torch-cpu.txt if it can reach PyTorch's index. The builds may differ in
+the last bits of a result. The figures in docs/ were measured with torch.txt.
 """
 
 import ctypes

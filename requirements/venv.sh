@@ -6,6 +6,7 @@
 #   venv.sh prepare PYTHON...  unless it can stay, clear it for that Python; or say what to do, and exit with 2
 #
 # Variables: VENV, UV and ANY_PYTHON as in the Makefile, and ASKED, the Python that make's command line names.
+# A venv remembers ANY_PYTHON. A conda environment is never cleared, nor is a venv elsewhere with the user's own packages.
 
 NAMES="python3 python3.11 python3.12 python3.13 python3.14 python"
 GET_PYTHON="install Python 3.14 (uv python install 3.14, brew install python@3.14, or from python.org) \

@@ -48,6 +48,10 @@ def check(experiment: Path | None, overrides: tuple[str, ...], verbose: bool = F
 
     --gpu encodes and trains on the GPU, and compares the results with the CPU. It reads no data. It takes the backbone
     of the EXPERIMENT, or else SigLIP.
+
+    The GPU's results must be within 2 % of the CPU's, or 10 % in half precision. The exit code is 1 if a trial fails,
+    and 2 without a usable GPU. The five minutes include the download, so on a slow connection run `quorate weights`
+    first.
     """
     if gpu:
         _check_gpu(experiment, overrides)

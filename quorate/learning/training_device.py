@@ -1,4 +1,8 @@
-"""Chooses the device of a task that trains, evaluates or merges. Everything that its method gets is then there."""
+"""Chooses the device of a task that trains, evaluates or merges. Everything that its method gets is then there.
+
+A small adapter gains from a GPU only if several simulated owners share a task (`rounds.clients_per_task`). If the
+owners of a task have different models, as with `fedmd`, the report names the device of the first one.
+"""
 
 import torch
 

@@ -3,6 +3,8 @@
 Threads of one process share Python's lock, so on many cores they get little further than on two. The processes are not
 those of `multiprocessing`: a Celery worker may not have any, a fork can hang after torch has started threads, and a
 container may have little shared memory. They import no torch, and answer through pipes.
+
+Each process takes about 40 MB.
 """
 
 import hashlib
