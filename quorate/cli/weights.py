@@ -26,6 +26,9 @@ def weights(backbone: str | None, to: Path | None) -> None:
 
     BACKBONE is OWNER/NAME or OWNER/NAME@REVISION on the Hugging Face hub, or MODEL:TAG of open_clip. The default is the
     one that `quorate init` writes for photographs. A copy that exists is checked, and stays as it is.
+
+    Quorate looks for a copy first, then in Hugging Face's cache, and then on the hub. A folder holds one revision of
+    each model, which also serves experiments that name no revision.
     """
     if backbone and not re.fullmatch(f"{HUB_NAME}|{_TAG}", backbone):
         hint = "write OWNER/NAME or MODEL:TAG; `small` and `tiny` come with Quorate, and need no copy"

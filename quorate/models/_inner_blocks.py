@@ -1,4 +1,8 @@
-"""Which inner blocks of an image tower give statistics (`model.inner_blocks`), and a backbone that encodes them."""
+"""Which inner blocks of an image tower give statistics (`model.inner_blocks`), and a backbone that encodes them.
+
+With SigLIP, blocks 3, 6 and 9 add six vectors to the embedding, which makes 5,376 numbers. Their cache also serves runs
+without inner blocks. If the tower needs `inspect_tower`, those runs must set it too.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

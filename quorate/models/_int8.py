@@ -3,6 +3,9 @@
 Each output of a layer has its own scale for the weights, and each token has its own for the inputs. Nothing is
 calibrated, so a feature depends on no other image. Caches outlive this code, so a change of its arithmetic needs a new
 `image_variant`.
+
+Features can differ between kinds of processor, because a difference in the last bit can change a rounding. The
+quantised weights take one more byte each, which is 85 MB for SigLIP.
 """
 
 from collections.abc import Mapping

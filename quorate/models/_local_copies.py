@@ -1,6 +1,9 @@
 """Copies of published weights, for machines without internet. `quorate weights` writes them into QUORATE_WEIGHTS.
 
 A copy is a folder of plain files, so it survives any way of carrying it. It has the fingerprint of the original.
+
+`quorate check` and the first `quorate join` compare the hashes in copy.json. A run checks only the sizes, because
+changed weights give another fingerprint anyway. A running worker finds a new copy in its next run.
 """
 
 import hashlib

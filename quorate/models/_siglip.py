@@ -142,6 +142,9 @@ class GemmaTokenizer(Tokenizer):
     """Gives the tokens of transformers' Siglip2Tokenizer: lower case, one end token, then padding.
 
     Punctuation and spaces stay as they are.
+
+    A local folder needs the published `tokenizer.model`. The tokenizer in an export differs in two details: it joins
+    white space, and gives a capital sigma at the end of a word its final form.
     """
 
     @property

@@ -1,4 +1,8 @@
-"""Finds the config of a text tower of transformers, which an architecture of open_clip only names."""
+"""Finds the config of a text tower of transformers, which an architecture of open_clip only names.
+
+It looks beside the weights, at the path in `hf_model_name`, in Hugging Face's cache, among the bundled configs
+(BiomedCLIP's), and last on the hub. The fingerprint does not cover the file, so all sites must have the same one.
+"""
 
 import os
 from contextlib import suppress

@@ -1,4 +1,8 @@
-"""Finds out whether an image tower is a stack of transformer blocks. Inner blocks and int8 need one."""
+"""Finds out whether an image tower is a stack of transformer blocks. Inner blocks and int8 need one.
+
+Of timm's towers, those of BiomedCLIP, PE-Core, EVA, ViTamin and MobileCLIP2-B are such stacks. Those of ConvNeXt, Swin
+and MobileCLIP2-S0 are not.
+"""
 
 import json
 import re

@@ -1,7 +1,7 @@
 """Finds a CLIPModel or SiglipModel of transformers in a folder, and describes it as an architecture of open_clip.
 
 transformers leaves defaults out of its files, so those below must be its own. Whatever open_clip would compute
-differently is refused.
+differently is refused. Only a centre crop may differ, by one pixel.
 """
 
 from pathlib import Path

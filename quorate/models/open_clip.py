@@ -69,7 +69,7 @@ class OpenClip(Clip):
         reduced_decoding: decode a large JPEG at a half, a quarter or an eighth of its size, which is several times as
         fast and changes its feature slightly. `quorate init` sets it.
         inspect_tower: try out whether an image tower of timm, such as BiomedCLIP's, allows inner blocks and int8. A new
-        simulation sets it where it matters. With `sites`, set it yourself once all have release 0.17 or newer.
+        simulation sets it where it matters. With `sites`, set it yourself.
         """
 
         model: str | None = None

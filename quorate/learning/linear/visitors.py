@@ -1,6 +1,10 @@
 """The model for an owner that took no part, for any method.
 
 A model also learns its owners' cameras. So this one leaves out the inner blocks if it can, and is mixed with zero-shot.
+
+The mixing changes neither the training nor the main model. It is left out if zero-shot only guesses
+(`schemas.zero_shot_share`). That test needs `evaluate.per_class`, and for a site's own copy of the model it uses only
+that site's images.
 """
 
 from dataclasses import replace
