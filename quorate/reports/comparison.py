@@ -1,6 +1,9 @@
 """Compares runs by their events. Never imports torch.
 
 Runs that had the same images and differ only in their seed form a group.
+
+A simulation recognises images by their contents and names, so a renamed image counts as another one. Of runs with
+sites, only the numbers of images are compared. Intervals use Student's t, and need three seeds.
 """
 
 import re

@@ -2,6 +2,9 @@
 
 The tower is shared: it is neither copied nor sent, and stays in evaluation mode on the backbone's device. The model
 itself may be elsewhere: its parameters and images are then copied to the tower in each step.
+
+Every epoch and evaluation reads the images again, and counts them as encoded, so a second run is no faster. If an image
+can no longer be read, its owner is left out of that version. The owners of one task train one after the other.
 """
 
 import copy
