@@ -4,6 +4,10 @@ One model, the joint one or zero-shot, is scored by all owners. If it takes the 
 dogs for cats, and gets both right at the others, the two sides label differently. Another camera does not do that: it
 makes a model guess, or prefer one class. The joint model follows the side with more images, so it cannot say which side
 is right.
+
+If the owners' images look different, the joint model can learn each owner's labels separately. An exchange is then
+found only if zero-shot knows the classes, or if there are just two. It is also missed if two equally large sides
+exchange two of many classes that zero-shot does not know.
 """
 
 from collections import Counter, defaultdict

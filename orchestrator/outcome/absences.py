@@ -1,4 +1,9 @@
-"""Who was missing in a run: finds them in its journal, and says so in words."""
+"""Who was missing in a run: finds them in its journal, and says so in words.
+
+These are sites that never answered or missed many versions, owners that were asked and never aggregated, and owners
+whose last scores did not arrive. Only new updates count, also with `keep_latest`. An owner is not missing if it was not
+sampled, has no test images or withholds its scores.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence

@@ -5,6 +5,9 @@ A name is the path of an export, a run's folder or an adapter file, or it is the
 
 A model on this disk is returned as the path of its adapter file, and any other as a Snapshot.
 Loading this module must not load torch.
+
+In `start_from`, a path starts at the experiment's folder, and `runs/NAME` is tried there first. In Python, `./NAME`
+must be text, because a Path drops the dot.
 """
 
 import os

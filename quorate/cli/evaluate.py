@@ -62,6 +62,7 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
 
     IMAGES is a folder or a table that `quorate init` reads, an experiment, or a site.yaml.
     The exit code is 1 if an image cannot be read, or if a site sends no scores.
+    --at takes no personal or adapted model, and none of zero_shot, local_only or centralised.
     """
     sites, overrides = options.pop("sites"), options.pop("overrides")
     page = None if html is None else Path(html or "evaluation.html")

@@ -22,7 +22,11 @@ from quorate.orchestrator.storage.model_lookup import Wanted
 @click.option("--single-output", is_flag=True, help="With --onnx: only the probabilities, without the flags.")
 @MODEL
 def export(run: str, to: Path, *, onnx: bool, single_output: bool = False, **choice: Any) -> None:
-    """Write the result of RUN into a folder that needs open_clip but not Quorate, with a model card."""
+    """Write the result of RUN into a folder that needs open_clip but not Quorate, with a model card.
+
+    RUN can also be an export, to add an ONNX model; files that you have added to it are not copied. For a personal
+    model in ONNX, add --owner.
+    """
     print_starting(None)
     with loading_torch():
         from quorate.orchestrator.monitoring._encoding_status import status_line  # noqa: PLC0415

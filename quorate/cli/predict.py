@@ -42,7 +42,7 @@ def predict(
 ) -> None:  # fmt: skip
     """Print the likeliest classes of IMAGES (files or folders) by an ADAPTER (a run, an export or a file).
 
-    With several labels per image, all above their thresholds (or else 50 %) are printed, also beyond --top.
+    A multi-label model prints all labels above their thresholds (or else 50 %), also beyond --top.
     With one class and evaluate.thresholds, each line also has the classes that are above theirs.
     A line ends with [unfamiliar] or [unsure] if the model flags the image.
     The exit code is 1 if an image cannot be read.

@@ -46,6 +46,10 @@ def review(images: Path, to: Path | None, force: bool, pictures: int, backbone: 
 
     IMAGES is a folder or a table that `quorate init` reads, an experiment, or a site.yaml. With --apply, that
     experiment or site.yaml gets the table as data.corrections; --set then applies to the training.
+
+    For a folder or a table, --apply first writes an experiment. Answers from the page replace your edits of the same
+    rows in a spreadsheet, but only --saved can change a row that is checked already. The browser keeps unsaved answers,
+    without file names, unless its window is private.
     """
     if not options["apply"] and (options["saved"] or options["overrides"]):
         raise ConfigError("--saved and --set work only with --apply", hint="add it, or leave them out")

@@ -34,7 +34,8 @@ def serve(
     Post an image to /predict, or drop it on the page at /. The server also speaks the Open Inference Protocol at /v2,
     and has /health and /metrics. It keeps no image and no feature.
 
-    If QUORATE_SERVE_TOKEN is set, HTTP clients must send it as a bearer token.
+    If QUORATE_SERVE_TOKEN is set, HTTP clients must send it as a bearer token. QUORATE_SERVE_TOKEN_FILE can name a file
+    that holds it. The server never redirects, so callers stay on the address of a proxy.
     """
     token = settings.read().serve_token.get_secret_value()
     check_exposure(host, token)

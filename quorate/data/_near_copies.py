@@ -6,6 +6,9 @@ distances to its neighbours grow evenly. The frames of a video, the slices of a 
 a small cluster with a gap around it.
 
 Everything here is on the CPU, and the same images give the same result.
+
+A whole class is a cluster too, so a cluster may hold at most half of the images of its class and domain. The search
+therefore misses a class that consists of one or two videos.
 """
 
 from dataclasses import dataclass

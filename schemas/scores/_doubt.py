@@ -5,6 +5,10 @@ the method.
 
 The images of a patient or other group, and copies, form a unit. Units are independent; images are not. So whatever
 allows for chance counts how many independent images there are, from the pairs of images in one unit (`_units`).
+
+That count assumes that the images of a unit are all right or all wrong. If they differ much, a run corrects and warns
+less than it could. A patient whom separate sites share counts once at each. Thresholds of classes are chosen on
+uncalibrated probabilities, so a model that has them gets no temperature.
 """
 
 import math

@@ -1,4 +1,8 @@
-"""How far a review of the labels has shaped the images that a score is about."""
+"""How far a review of the labels has shaped the images that a score is about.
+
+A changed label counts only if its image is tested, as all are with cross-validation. An image that is left out counts
+unless a given split keeps it for training.
+"""
 
 import operator
 from typing import Annotated

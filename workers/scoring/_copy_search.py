@@ -2,6 +2,10 @@
 
 The test images of each owner are compared with the training images of all owners here, because the joint model learns
 from all of them. Only counts leave. The names of the files go into a table on this machine.
+
+The search runs twice. Features find shifted, cropped and slightly turned pictures, and grey thumbnails find
+neighbouring slices and mirrored pictures. A worker of a pool reads the features of all owners for it, and encodes those
+that its cache lacks. If the counts stay at a site, its log and its own export still warn.
 """
 
 import math

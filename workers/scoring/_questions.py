@@ -2,6 +2,9 @@
 
 Each question scores the joint model and a model without the federation on the same test images. That model is the
 owner's own, the owner's own with all classes counting the same, or those of the other owners.
+
+This costs each owner two fits, and a run that may stop early asks at every evaluation. The joint model is not corrected
+for rare classes in the second question. With several variants, the other owners are those of the same one.
 """
 
 import math

@@ -1,4 +1,8 @@
-"""Compares an adapted model with the original one and with the labels alone, by cross-validation over groups."""
+"""Compares an adapted model with the original one and with the labels alone, by cross-validation over groups.
+
+Images that the original model has learned from are known only if the record of its run is on this machine. For the
+model for visitors, that needs `--variant visitors` in place of the folder `visitors/`.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,8 @@
-"""Runs the load.py of an export on drawn pictures, and compares its answers with those of `quorate predict`."""
+"""Runs the load.py of an export on drawn pictures, and compares its answers with those of `quorate predict`.
+
+With `precision: bf16` or `fp16`, it only checks that the program runs. It does not run those in `visitors/` and
+`clients/`.
+"""
 
 import io
 import sys

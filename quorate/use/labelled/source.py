@@ -1,4 +1,7 @@
-"""Reads the labelled images that a command names: a folder, a table, an experiment or a site's file."""
+"""Reads the labelled images that a command names: a folder, a table, an experiment or a site's file.
+
+For an experiment or a site, unused tables are sought only directly in its `root` and beside its tables.
+"""
 
 import os
 import re

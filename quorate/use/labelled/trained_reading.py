@@ -2,6 +2,8 @@
 
 A column with the same name and a renamed class are taken over. A place in the paths, or a column of another table, may
 mean something else in new data, so it is only offered.
+
+The user's options win. `exclude`, `skip` and `separator` are never taken over.
 """
 
 import re

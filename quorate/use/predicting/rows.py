@@ -1,4 +1,8 @@
-"""The answers that `quorate predict` prints: one for each image, or one for each group."""
+"""The answers that `quorate predict` prints: one for each image, or one for each group.
+
+Memory holds the names in the current folders, those of unreadable and skipped files, and a sum for each group.
+`--table` also keeps the table and all paths. Groups are printed at the end.
+"""
 
 import os
 from collections.abc import Iterator

@@ -1,4 +1,7 @@
-"""The value of each image for `--by`: from a column of its table, from its folders, or from a DICOM tag."""
+"""The value of each image for `--by`: from a column of its table, from its folders, or from a DICOM tag.
+
+`PatientAge` is in whole years. Other columns of a Hugging Face data set cannot be used.
+"""
 
 import re
 from collections.abc import Sequence

@@ -2,6 +2,9 @@
 
 One thread decodes, so memory holds one image of full size at most. The other runs the model, on all images that are
 waiting for it. An unreadable image is therefore refused without waiting for the model.
+
+On one machine, an image gets exactly the probabilities that `quorate predict` gives for that file alone, whatever else
+the server does. The last digits can differ if `predict` gets several files, or uses a cached feature on a GPU.
 """
 
 import asyncio
