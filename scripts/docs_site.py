@@ -1,6 +1,6 @@
 """Hooks of MkDocs that make a site of the Markdown files, which are written to be read in the repository.
 
-The README becomes the home page, and its table of pages becomes the navigation. Files outside docs/ that a page links
+The README becomes the home page, and its lists of pages become the navigation. Files outside docs/ that a page links
 to are copied into the site: Markdown as pages, and everything else as plain text.
 """
 
@@ -59,9 +59,10 @@ def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
 
 
 def navigation(readme: str) -> list[Any]:
-    """A section for each row of the README's table of pages, and for each of FOLDERS."""
-    sections: dict[str, list[Any]] = {}
-    listed = set()
+    """A section for the guide, for each row of the README's table of pages, and for each of FOLDERS."""
+    steps = guide(readme)
+    sections: dict[str, list[Any]] = {"Guide": [{title: place(path)} for title, path in steps.items()]}
+    listed = set(steps.values())
     for topic, cell in re.findall(r"(?m)^\| (.+?) \| (.*\]\(.*) \|$", readme.partition("\n## Documentation\n")[2]):
         for title, path in re.findall(r"\[([^]]+)\]\(([^)#]+\.md)\)", cell):
             if path not in listed:
@@ -71,6 +72,12 @@ def navigation(readme: str) -> list[Any]:
         paths = (f"docs/{folder}/{page.name}" for page in sorted((ROOT / "docs" / folder).glob("*.md")))
         sections.setdefault(topic, []).extend(place(path) for path in paths if path not in listed)
     return [{"Home": "index.md"}, *({topic: pages} for topic, pages in sections.items())]
+
+
+def guide(readme: str) -> dict[str, str]:
+    """The path of each page in the README's numbered list, by its number and title."""
+    steps = re.findall(r"(?m)^(\d+\. )\[([^]]+)\]\(([^)]+)\)$", readme)
+    return {number + title: path for number, title, path in steps}
 
 
 def place(source: str) -> str:

@@ -4,6 +4,7 @@ import importlib
 import re
 import shlex
 from collections.abc import Iterator
+from itertools import pairwise
 from pathlib import Path
 
 import click
@@ -26,13 +27,15 @@ from quorate.schemas.base import Choice
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import parse
-from scripts import plugin_pages, reference_pages
+from scripts import docs_site, plugin_pages, reference_pages
 from tests.support import embedded
 from tests.support.toys import client, experiment, paint, setting
 
 ROOT = Path(__file__).parents[2]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("quorate/models/**/*.md")])
 IDS = [str(p.relative_to(ROOT)) for p in PAGES]
+GUIDE = list(docs_site.guide((ROOT / "README.md").read_text()).values())
+BUDGETS = {"README.md": 800, "CHANGELOG.md": 400, "CONTRIBUTING.md": 2_100, "docs/photos.md": 2_400}
 
 
 def blocks(text: str, language: str) -> list[str]:
@@ -81,14 +84,23 @@ def read(page: str) -> str:
     return (ROOT / page).read_text()
 
 
-def word_counts() -> dict[Path, int]:
-    """The words of each page under docs/, as `wc -w` counts them."""
-    return {page: len(page.read_text().split()) for page in ROOT.glob("docs/**/*.md")}
+def words_in(page: str) -> int:
+    """As `wc -w` counts them."""
+    return len(read(page).split())
 
 
-def test_the_readme_names_every_page_and_every_method() -> None:
-    wanted = [f"(docs/{page.name})" for page in ROOT.glob("docs/*.md")] + [f"`{n}`" for n in names(FAMILIES["method"])]
-    assert [text for text in wanted if text not in read("README.md")] == []
+def test_the_readme_names_every_page() -> None:
+    assert [page.name for page in ROOT.glob("docs/*.md") if f"(docs/{page.name})" not in read("README.md")] == []
+
+
+def test_the_page_of_methods_leads_to_every_method() -> None:
+    assert [name for name in names(FAMILIES["method"]) if f"(methods/{name}.md)" not in read("docs/methods.md")] == []
+
+
+def test_each_page_of_the_guide_leads_to_the_next() -> None:
+    assert (GUIDE[0], GUIDE[-1]) == ("docs/install.md", "docs/tutorial.md")
+    for page, following in pairwise(GUIDE):
+        assert re.search(rf"\nNext: \[.*\]\({Path(following).name}\)\.\n$", read(page)), page
 
 
 def test_the_pages_of_the_plugins_are_up_to_date() -> None:
@@ -109,9 +121,12 @@ def test_the_page_of_a_method_has_a_command_that_runs_this_method(name: str) -> 
     assert plan(read_experiment(shipped_files()[example], options[1::2])).experiment.method.name == name
 
 
-@pytest.mark.parametrize("page", word_counts(), ids=lambda page: page.name)
-def test_no_page_has_more_than_3000_words(page: Path) -> None:
-    assert word_counts()[page] <= 3000
+def test_the_manual_stays_short() -> None:
+    generated = {"experiment.md", *plugin_pages.pages(), *reference_pages.pages()} - {"methods.md"}
+    written = [page for page in IDS if page.removeprefix("docs/") not in generated and not page.startswith("quorate/")]
+    assert sum(map(words_in, written)) <= 45_000
+    assert sum(map(words_in, GUIDE)) <= 12_500
+    assert [page for page in written if words_in(page) > BUDGETS.get(page, 1_600)] == []
 
 
 def test_the_page_of_the_experiment_file_is_up_to_date() -> None:

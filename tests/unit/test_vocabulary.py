@@ -19,6 +19,7 @@ NOT_PROSE = re.compile(r"(?ms)^ *```.*?^ *```$|`[^`]*`|\]\([^)]*\)|<!--.*?-->|--
 
 OTHER_MEANINGS = re.compile(
     r"(?:HTTP|S3|Redis|Triton|Python|KServe)(?:'s)?\s+clients?"
+    r"|\(the clients of federated learning\)"  # the README says once that an owner is a client
     r"|Client certificates"  # of TLS
     r"|Client-Specific Adaptive"  # the title of a paper
     r"|\| (?:client, image, group|server, clients) \|"  # the values of two keys, in a generated table
