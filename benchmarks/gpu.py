@@ -247,7 +247,7 @@ One {found.device}; random weights and pixels, TF32 off.
 In Quorate 0.1.0 threads decoded the files, and the card was busy a fifth of the time. Now processes
 [decode them](#from-image-files-to-features). Workers encode 64 images per pass on CUDA, because two passes of ViT-L/14
 at 336 pixels must fit into 8 GB. The rule of `device: auto` comes from these figures
-(docs/install.md).
+(docs/gpus.md).
 
 `python -m scripts.bench_gpu` measures this again and writes docs/benchmarks.md, in at most ten minutes.
 

@@ -31,6 +31,8 @@ _OWN_TESTS = "Each run is scored on its own test images. They differ if the site
 def compare(names: tuple[str, ...], as_json: bool, html: str | None) -> None:
     """Compare RUNs. Those that differ only in their seed share a setting, which gets 95 % intervals.
 
+    Runs on different images, or from different versions of Quorate, are never averaged.
+
     At a site, show the site's own scores in these runs.
     """
     if not (own := _only_at_site(names)):

@@ -37,7 +37,7 @@ EXAMPLES = """\b
 --role group=name:1..-2        or all parts but the last
 --role group=neighbours:20     blocks of 20 running numbers are one scene
 --role group=a/name:1 --role group=b/name:2    each folder has its own names
---role group=id --role group=slide             either field ties a group
+--role group=id --role group=slide             group images that share either
 --role domain=scanner          a source of images that you can hold out
 --role owner=                  there are no owners; also for group and split
 --role test=fold=1,2           test on these values, and train on the rest

@@ -4,7 +4,7 @@ The fit becomes a part of the checkpoint, and so of the fingerprint and of every
 
 Naming the backbone's default keeps the fingerprint. `start_from` takes over the earlier fit. A plugin's backbone needs
 a parameter `fit`. The public images of `fedmd` are always cropped. With `pad` at 32 pixels, open_clip scales an image
-of 64 : 1 or more to no rows, so `load.py` and `result.model.preprocess` refuse it.
+of 64 : 1 or more to a height of zero, so `load.py` and `result.model.preprocess` refuse it.
 """
 
 import operator

@@ -1,6 +1,6 @@
 """Notices text files that list the images of each part of a split, such as `real_train.txt`.
 
-Lists with plain names are used if they name the share COVERED of the images. Others are only offered.
+Lists with plain names are used if they cover enough of the images (COVERED). Others are only offered.
 """
 
 import re
