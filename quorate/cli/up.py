@@ -56,6 +56,12 @@ _NO_FIXES = (
     "warning: the object store is MinIO, which gets no more security fixes. Install SeaweedFS (`make servers`, or "
     "`conda install -c conda-forge seaweedfs`), and start once with `quorate up --move-store`."
 )
+_EPILOG = """\
+It needs valkey-server or redis-server, and weed (SeaweedFS 4.17 or newer) or minio, on the PATH or beside Python.
+
+Back up the whole folder. .quorate/up holds the secrets and the stored runs, .quorate/service the submitted runs, and
+.quorate/key-holder the key of a local key holder. .quorate/deleted keeps the names of deleted runs from being reused.
+"""
 
 
 @dataclass
@@ -103,7 +109,7 @@ class Stack:
         (self.folder / "pids").unlink(missing_ok=True)
 
 
-@click.command()
+@click.command(epilog=_EPILOG)
 @click.option("--workers", type=click.IntRange(0, 64), help="Workers for simulations: 2, 1 with GPUs, 0 with --public.")
 @click.option(
     "--site", "sites", type=SiteName(), multiple=True, metavar="NAME", help="Let this site join from its own machine."
@@ -120,12 +126,6 @@ def up(
     With --public, sites join by invitation through one TLS port. The folder keeps that address, the options after it,
     and all secrets. The exit code is 1 if a server or the last worker ends by itself. On Linux it first stops what a
     killed `quorate up` has left running in this folder.
-
-    It needs valkey-server or redis-server, and weed (SeaweedFS 4.17 or newer) or minio, on the PATH or beside Python.
-
-    Back up the whole folder. .quorate/up holds the secrets and the stored runs, .quorate/service the submitted runs,
-    and .quorate/key-holder the key of a local key holder. .quorate/deleted keeps the names of deleted runs from being
-    used again.
     """
     refuse_windows("the stack")
     out, options = Console(), _remembered(given)
