@@ -64,7 +64,7 @@ def test_a_site_learns_what_folds_show_and_how_to_refuse_them(tmp_path):
         assert "the test images enter the sums too" in told and "cross_validation: false" in told
     assert "this site has 30 training images" in told
     assert "test images enter" not in approval(**logistic)
-    assert f"At 5,000 images, it raises {_exposure.LABELS_READ[5000]} % to {_exposure.LABELS_READ_FROM_FOLDS} %" in page
+    assert f"from {_exposure.LABELS_READ[5000]} % to {_exposure.LABELS_READ_FROM_FOLDS} % at 5,000 images" in page
     site_in(tmp_path, policy={"cross_validation": False})
     told = words("check", "site.yaml")
     assert "keeps its validation and test images out of the sums" in told and "sums for each fifth" not in told
