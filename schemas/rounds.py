@@ -41,8 +41,8 @@ class Rounds(Frozen):
 
     If none of `in_flight`, `quorum` and `floor` is set, a run with `logistic` or `min_updates` asks all sites. Its
     quorum is three quarters of them, and its floor is half, both rounded up. With `min_updates`, the quorum spares at
-    least one site if the floor allows it. Under `privacy`, `min_updates` does not affect these numbers. Several owners
-    at one site take turns, unless you raise them.
+    least one site if the floor allows it. Under `privacy`, `min_updates` does not affect these numbers. They count
+    sites, so several owners at one site take turns unless you set higher numbers.
 
     versions: the number of versions to commit. in_flight: the most owners that are asked at the same time.
     quorum: the number of updates that closes a round. floor: the fewest updates with which it may close at its
@@ -63,7 +63,7 @@ class Rounds(Frozen):
     the residual of earlier updates to the norm.
     clients_per_task: the most owners in one task. They share a variant and a site, and a worker may train them
     together. In a file with `device: cuda` the default is a quarter of in_flight, if the method trains them together.
-    tolerance: end when the model has converged, so that the version with each live owner's last update has changed it
+    tolerance: end when the model has converged: the version with each live owner's last update has changed the model
     by less than this. Only `logistic` measures its change; other methods make all versions.
     min_updates: how often each live owner must contribute to the run. If set, a slow owner has ten deadlines for a
     task, and unset `in_flight`, `quorum` and `floor` follow the number of sites, so that the others go on without it.

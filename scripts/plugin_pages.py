@@ -78,7 +78,8 @@ A method decides what the owners train, and how the orchestrator aggregates thei
   [reaches the accuracy of pooled data](photos.md) without tuning. It also handles [multi-label data](labels.md) and
   [rare classes](accuracy.md#rare-classes).
 - **Choose `fedclip`** to train the adapter of the FedCLIP paper. With few classes it is about as accurate. Use
-  `quorate init images --method fedclip`, because changing only the key `method` gives a weaker preset for photographs.
+  `quorate init images --method fedclip --to fedclip.yaml`. If you change only the key `method`, you get a preset
+  that is weaker on photographs.
 - **For [differential privacy](privacy.md),** add `privacy: {{epsilon: 3, unit: image}}`. That turns `logistic` into
   `clipped_logistic`.
 - **To fine-tune the image tower,** use `fedavg` with [LoRA](plugins/adapter.md#lora). It cannot use cached features, so

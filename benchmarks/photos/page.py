@@ -66,9 +66,9 @@ Every run answers [three questions](reports.md). The table above shows the first
 {_table(found, rows)}
 ![The local-only and the joint model on each set](images/photos.png)
 
-Rare classes gain much only with simulated owners, which the last four sets have.
+With each class counting the same, the gain is large only on the last four sets, whose owners are simulated.
 
-With a few hundred images per owner, even large gains can stay undecided. Of {len(found.runs)} runs, {first} said
+With a few hundred images per owner, even a large gain may not be significant. Of {len(found.runs)} runs, {first} said
 "helped" on the first question, {second} on the second and {third} on the third.
 They said "hurt" {sum(each.count(-1) for each in signs)} times.
 """
@@ -132,12 +132,15 @@ These are means of one to three seeds. The last three rows use {len(harder.colum
 
 def _noise(found: Table, peer: Table, features: Table) -> str:
     four, two, plain = (_mean(found, f"3: {arm}") for arm in experiments.PRIVATE_ARMS)
+    strict_four, strict_two, strict = (_mean(found, f"1: {arm}") for arm in experiments.PRIVATE_ARMS)
     inner = _mean(features, "3: with statistics", "validation") - _mean(features, "3: embedding", "validation")
     return f"""### Choices under privacy
 
 At epsilon 3 with four owners, secure aggregation gains {two - plain:.1f} points with `rounds.floor: 2`, and
-{four - plain:.1f} with a floor of 4. Opacus {private.OPACUS.version} on pooled features differs from
-plain aggregation by {_mean(peer, "3: Opacus", "opacus") - plain:+.1f} points. These means of {len(found.columns)} sets
+{four - plain:.1f} with a floor of 4. At epsilon 1, it gains {strict_two - strict:.1f} and {strict_four - strict:.1f}.
+
+At epsilon 3, Opacus {private.OPACUS.version} on pooled features differs from Quorate without secure aggregation
+by {_mean(peer, "3: Opacus", "opacus") - plain:+.1f} points. These means of {len(found.columns)} sets
 rest on few draws of the noise, and Opacus wins on some sets. {_stamp(found)}
 
 Inner blocks would change the validation accuracy by {inner:+.1f} points, so private runs leave them out.

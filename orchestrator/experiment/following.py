@@ -112,9 +112,9 @@ def fitting_codec(experiment: Experiment, traits: Traits, is_chosen: IsChosen, *
 def _with_fitting_counts(experiment: Experiment, traits: Traits) -> Rounds:
     """The rounds of an experiment that sets no counts.
 
-    With secure aggregation and `min_updates`, the floor is at least 3 for `logistic`, and 4 for methods that average,
-    or all sites if there are fewer. With privacy, `min_updates` changes no count. A run that does not ask all sites
-    keeps the defaults, but without protection its floor is half of the sites if there are fewer than 4.
+    With secure aggregation and `min_updates`, the floor is at least 3 for `logistic`, and exactly 4 for methods that
+    average, or all sites if there are fewer. With privacy, `min_updates` changes no count. A run that does not ask all
+    sites keeps the defaults, but without protection its floor is half of the sites if there are fewer than 4.
     """
     rounds, sites = experiment.rounds, len(experiment.sites or ())
     spares_one = rounds.waits_for_slow_sites and not experiment.privacy

@@ -13,6 +13,10 @@ from quorate.models.tiny import Tiny
 from tests.support.toys import paint
 
 
+def test_the_stored_times_can_be_shown() -> None:
+    assert "× open_clip" in parts.summary(parts.RESULTS / "cpu.json")
+
+
 def test_the_docs_show_the_stored_accuracy_of_lora() -> None:
     page = (Path(__file__).parents[2] / "docs" / "photos.md").read_text(encoding="utf-8")
     trained = json.loads((parts.RESULTS / "lora_accuracy.json").read_text())
