@@ -60,8 +60,8 @@ Each row is {" or ".join(origins)}.
 - The slow site gets 1/{SLOWER_BY} of its processor time. Its updates are still aggregated.
 - A dead site costs about one `rounds.deadline_s`, which is {healthy.releases[0].typical.deadline_s:g} s. The accuracy
   then covers only the other two owners.
-- With secure aggregation and {LINE_BITS_PER_S / 1e6:g} Mbit/s per site, `logistic` takes {duration(on_lines)} and
-  transfers {on_lines.bytes / 1e6:.0f} MB. That is {_origin(lines)}.
+- With secure aggregation and {LINE_BITS_PER_S / 1e6:g} Mbit/s per site, `logistic` takes {on_lines.seconds:.0f} s
+  and transfers {on_lines.bytes / 1e6:.0f} MB. That is {_origin(lines)}.
 """
 
 
