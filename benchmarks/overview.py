@@ -48,7 +48,7 @@ def _peers(found: Peers) -> str:
     return f"""### Beside other products
 
 `python -m benchmarks peers` (Linux, root) gives each product the same work, with the best settings that we found.
-The peers are {peers}.
+The peers are {peers}. A ratio above 1 means that Quorate is slower.
 
 {summary([*found.rounds.rows(), *found.simulation.rows()])}
 - In a round, four owners add 1.0 to a model of 2 MiB. S3 is the fair comparison for a deployment. Only NVFLARE uses TLS

@@ -119,7 +119,7 @@ class Report(Frozen):
     virtual_seconds: float | None = Field(None, description="virtual seconds; null for a run on the wall clock")
     objective: StoredObjective = Field("single_label", description="decides what accuracy means (docs/labels.md)")
     accuracy: Accuracies
-    ranking: Ranking | None = Field(None, exclude_if=operator.not_, description="with several labels: the AUC")
+    ranking: Ranking | None = Field(None, exclude_if=operator.not_, description="if multi-label: the AUC")
     missing: tuple[Absence, ...] = Field((), exclude_if=operator.not_, description="who missed versions or scores")
     pace: tuple[Pace, ...] = Field((), exclude_if=operator.not_, description="if a site cost much time")
     cross_validated: tuple[Name, ...] = Field(

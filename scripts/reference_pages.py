@@ -129,7 +129,7 @@ while they are empty. Later releases may add keys, so ignore those that you do n
 RANKING = """\
 # report.json of a multi-label run
 
-With [several labels per image](../labels.md), [report.json](report-json.md) also has the key `ranking`.
+With [multi-label data](../labels.md), [report.json](report-json.md) also has the key `ranking`.
 """
 
 MEANINGS = {

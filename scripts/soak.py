@@ -155,7 +155,7 @@ def _pages(pid: int) -> int:
 @click.command(help=__doc__)
 @click.option("--minutes", default=30.0, show_default=True)
 @click.option("--versions", default=VERSIONS, show_default=True, help="Of each run.")
-@click.option("--record", is_flag=True, help="Keep the figures for docs/benchmarks.md.")
+@click.option("--record", is_flag=True, help="Keep the figures for `python -m benchmarks details`.")
 @click.option(
     "--orchestrate",
     "orchestrate_versions",

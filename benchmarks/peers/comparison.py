@@ -52,7 +52,7 @@ def summary(rows: Sequence[Row]) -> str:
     """The table of docs/benchmarks.md."""
     heads = ["work", "Quorate", "peers", "Quorate / best peer"]
     cells = [
-        [row.work, f"**{row.figures[QUORATE]:.2f} {row.unit}**",
+        [row.work, f"{row.figures[QUORATE]:.2f} {row.unit}",
          ", ".join(f"{name} {x:.2f} {row.unit}" for name, x in row.figures.items() if name != QUORATE),
          f"{row.ratio:.2f}"]
         for row in rows

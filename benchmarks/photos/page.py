@@ -144,6 +144,7 @@ by {_mean(peer, "3: Opacus", "opacus") - plain:+.1f} points. These means of {len
 rest on few draws of the noise, and Opacus wins on some sets. {_stamp(found)}
 
 Inner blocks would change the validation accuracy by {inner:+.1f} points, so private runs leave them out.
+That is at epsilon 3, with four owners, secure aggregation, a floor of 4 and one draw of the noise.
 """
 
 

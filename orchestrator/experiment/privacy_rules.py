@@ -15,7 +15,7 @@ from quorate.schemas.objective import IN_WORDS
 
 MAX_IN_FLIGHT = 1000
 LOUD = 0.05
-"""Noise per number of a step, in clipping norms. On icons 0.03 beat zero-shot and 0.08 did not (docs/methods.md)."""
+"""Noise per number of a step, in clipping norms. On icons 0.03 beat zero-shot and 0.08 did not (study `private`)."""
 
 
 def privacy_conflicts(plan: Plan) -> Iterator[str]:

@@ -132,7 +132,7 @@ class Result:
 
     @property
     def auc(self) -> float | None:
-        """With several labels: their mean AUC on all test images. `details.ranking` has its interval, and more."""
+        """With multi-label data: their mean AUC on all test images. `details.ranking` has its interval, and more."""
         return self.details.ranking.auc.value if self.details.ranking else None
 
     @property

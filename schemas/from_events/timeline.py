@@ -75,7 +75,7 @@ class TimelineRound(Frozen):
     accuracy: dict[Name, float] = Field(default={}, description="per owner and held-out domain, 0 to 1")
     mean: float | None = Field(default=None, description="mean accuracy of the training owners, 0 to 1")
     auc: dict[Name, float] = Field(
-        default={}, exclude_if=operator.not_, description="with several labels: as `accuracy`, the mean AUC"
+        default={}, exclude_if=operator.not_, description="if multi-label: as `accuracy`, the mean AUC"
     )
     mean_auc: OptionalShare = Field(default=None, description="its mean over the training owners, 0 to 1")
     left_out: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_, description="who is missing from `mean`")

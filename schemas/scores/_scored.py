@@ -26,7 +26,7 @@ OptionalCount = Annotated[int, Field(exclude_if=operator.not_)]
 class ScoresOfClass(Frozen):
     """One class against all others. A score is null if there are no images to measure it on.
 
-    With several labels, only the images count for which the label is known.
+    With multi-label data, only the images count for which the label is known.
     """
 
     name: str
@@ -35,8 +35,8 @@ class ScoresOfClass(Frozen):
     specificity: Estimate | None = Field(description="share of the other images that are not taken for it")
     precision: Estimate | None = Field(description="share of the images taken for it that are of it")
     auc: Estimate | None = Field(description="area under the ROC curve")
-    average_precision: OptionalEstimate = Field(default=None, description="with several labels")
-    threshold: OptionalShare = Field(default=None, description="with several labels: above it, an image gets the label")
+    average_precision: OptionalEstimate = Field(default=None, description="multi-label only")
+    threshold: OptionalShare = Field(default=None, description="if multi-label: above it, an image gets the label")
     unknown: OptionalCount = Field(default=0, description="images of which the data do not say whether they have it")
 
 
@@ -53,12 +53,12 @@ class Scores(Frozen):
 
     images: int
     groups: int = Field(description="patients or other groups; an image without a group and without a copy is one")
-    accuracy: Estimate = Field(description="with several labels, the share of images whose known labels are right")
+    accuracy: Estimate = Field(description="if multi-label, the share of images whose known labels are right")
     balanced_accuracy: Estimate | None = Field(description="mean sensitivity of the classes that have images")
     auc: Estimate | None = Field(description="mean over the classes that have one, and the means of their bounds")
     classes: tuple[ScoresOfClass, ...] = Field(description="those of the model, and then those that it lacks")
     flags: Flags
-    mean_auc: OptionalEstimate = Field(default=None, description="with several labels: `auc` with its own interval")
+    mean_auc: OptionalEstimate = Field(default=None, description="if multi-label: `auc` with its own interval")
     average_precision: OptionalEstimate = Field(default=None, description="mAP: mean over the labels that have an AUC")
     unknown: OptionalCount = Field(default=0, description="the sum of that of the classes")
 
@@ -85,7 +85,7 @@ class Mistake(Frozen):
     image: str
     labels: tuple[str, ...]
     predicted: tuple[str, ...] = Field(description="without the labels that are unknown for this image")
-    probability: float = Field(description="of the wrong class; with several labels, of the surest wrong decision")
+    probability: float = Field(description="of the wrong class; if multi-label, of the surest wrong decision")
 
 
 class Gain(Frozen):
@@ -95,9 +95,7 @@ class Gain(Frozen):
     p: float = Field(description="two-sided, by McNemar's test for groups; below 0.05 the interval excludes 0")
     only_model: int = Field(description="images that only the model gets right")
     only_other: int = Field(description="images that only the other model gets right")
-    mean_auc: OptionalEstimate = Field(
-        default=None, description="with several labels: over those that both models have"
-    )
+    mean_auc: OptionalEstimate = Field(default=None, description="if multi-label: over those that both models have")
     mean_auc_p: OptionalShare = Field(default=None, description="its two-sided p, by DeLong's test for groups")
 
 

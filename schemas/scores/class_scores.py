@@ -110,7 +110,7 @@ class ClassScores(Frozen):
         description="the most by which `auc` can be off, 0 to 1. If it is null, `auc` and "
         "`average_precision` compare images of the same owner only",
     )
-    average_precision: OptionalShare = Field(default=None, description="with several labels, 0 to 1")
+    average_precision: OptionalShare = Field(default=None, description="if multi-label, 0 to 1")
     threshold: Threshold | None = Field(default=None, exclude_if=operator.not_, description="see `evaluate.thresholds`")
 
 
@@ -122,7 +122,7 @@ class Scores(Frozen):
     f1: Share | None = Field(default=None, description="macro F1")
     auc: Share | None = None
     auc_error: OptionalShare = None
-    average_precision: OptionalShare = Field(default=None, description="with several labels: mAP")
+    average_precision: OptionalShare = Field(default=None, description="if multi-label: mAP")
     retrieval: Retrieval | None = Field(
         default=None, exclude_if=operator.not_, description="with captions: the mean over owners"
     )

@@ -1,4 +1,4 @@
-"""The result of a run with several labels, in terms of how well it ranks images. Shares are 0 to 1."""
+"""The result of a multi-label run, in terms of how well it ranks images. Shares are 0 to 1."""
 
 from pydantic import Field
 
