@@ -45,5 +45,5 @@ def test_the_times_of_whole_runs_are_the_stored_ones():
     healthy, slow, dead = (WHOLE_RUNS[f"fedclip-{case}"].releases[0].typical for case in cases)
     assert f") takes {healthy.seconds:.0f} s, and reaches {100 * healthy.accuracy:.1f} %" in WORDS
     assert f"slower, it takes {slow.seconds:.0f} s, and reaches {100 * slow.accuracy:.1f} %" in WORDS
-    assert f"dies, it takes {dead.seconds:.0f} s" in WORDS
+    assert f"dies, it takes {dead.seconds:.0f} s, and the other two get {100 * dead.accuracy:.1f} %" in WORDS
     assert summary(WHOLE_RUNS) in (ROOT / "docs" / "benchmarks.md").read_text(encoding="utf-8")
