@@ -42,6 +42,14 @@ SIGLIP2, SIGLIP2_SETS = "google/siglip2-base-patch16-224", ("blood-cells", "sola
 RESNET_SETS = ("blood-cells", "eurosat")
 
 BACKBONE = "google/siglip-base-patch16-224"
+DOMAINS = ("art_painting", "cartoon", "photo", "sketch")
+PAPER_ARMS: dict[str, tuple[Changes, int, int]] = {
+    "zero-shot": ({"name": "zero_shot"}, 0, 0),
+    "`fedclip`, preset `paper`": ({"name": "fedclip", "params": {"preset": "paper"}}, 200, 10),
+    "`fedclip`, preset `default`": ({"name": "fedclip"}, 20, 5),
+    "`logistic`": ({"name": "logistic"}, 20, 5),
+}
+"""The method, its versions, and how often it is evaluated."""
 
 
 @dataclass(frozen=True)
@@ -160,11 +168,29 @@ def opacus(sets: Sequence[Path]) -> Iterator[Cell]:
         yield Cell(f"{epsilon}: Opacus", folder.name, _private(folder, epsilon, {}))
 
 
+def icons(sets: Sequence[Path]) -> Iterator[Cell]:
+    for seed, example in product(range(SEEDS), ("demo", "logistic")):
+        experiment = read(example, None, {"seed": seed, "evaluate": LAST_ONLY})
+        yield Cell(experiment.method.name, "icons", experiment)
+
+
+def paper(pacs: Path) -> Iterator[Cell]:
+    for (name, (method, versions, every)), domain in product(PAPER_ARMS.items(), DOMAINS):
+        changes = {
+            "data": {"params": {"root": pacs, "expect": None}, "hold_out": [domain]},
+            "model": {"backbone": BACKBONE},
+            "method": method,
+            "rounds": {"versions": versions},
+            "evaluate": LAST_ONLY | {"every": every},
+        }
+        yield Cell(name, domain, read("pacs_folder", None, changes))
+
+
 ON_SETS: dict[str, Callable[[Sequence[Path]], Iterator[Cell]]] = {
     table.__name__: table
     for table in (
         default, recommended, visitors, disturbed, siglip2, resnet, private_features,
-        embedding, conditions, methods, privacy, opacus,
+        embedding, conditions, icons, methods, privacy, opacus,
     )
 }  # fmt: skip
 

@@ -73,6 +73,15 @@ class Runner:
         """The accuracy of a ResNet that is fine-tuned on the images of all owners."""
         return resnet.fine_tuned(list(baselines.owners_in(experiment, self.cache).clients.values()), experiment.seed)
 
+    def best_version(self, experiment: Experiment) -> Numbers:
+        """The accuracy on the held-out domain and the mean of all domains, at the best version by validation."""
+        outcome = self._run(experiment)
+        evaluations = Evaluations(outcome.events)
+        best = evaluations.at(outcome.best.number if outcome.best else outcome.report.version)
+        ((domain, held_out),) = best.held_out.items()
+        found = {"held_out": held_out, "domains": fmean([held_out, *best.clients.values()])}
+        return found | {"version": best.version, "images": evaluations.examples[domain]}
+
     def opacus(self, experiment: Experiment) -> Numbers:
         """The owners' mean test accuracy with Opacus on all their training images, and its settings."""
         assert experiment.privacy is not None
