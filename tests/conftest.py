@@ -25,7 +25,8 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 # `make` does not activate the environment, but tests type `quorate` as the documentation does.
 os.environ["PATH"] = os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exec_path()])
 
-# A busy machine is no fault of the code: no example is timed. Only `make test-exhaustive` draws new examples.
+# A busy machine is no fault of the code: no example is timed. Only `make test-exhaustive` draws a new seed.
+# Hypothesis also tries constants from the loaded modules, so a fixed seed does not fix every example.
 settings.register_profile("random", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=False)
 settings.register_profile("fixed", settings.get_profile("random"), derandomize=True, database=None)
 settings.load_profile("fixed")

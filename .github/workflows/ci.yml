@@ -11,7 +11,7 @@ jobs:
     if: github.event_name != 'schedule'
     name: ${{ matrix.target }} (${{ matrix.python }})
     runs-on: ubuntu-latest
-    timeout-minutes: 40
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:

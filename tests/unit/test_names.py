@@ -13,7 +13,7 @@ from quorate.schemas.names import alike, difference, matching_name, normalise_na
 
 ODD = "\u00ad\u034f\u061c\u200b\u200c\u200d\u200e\u202c\u2060\ufe0f\ufeff\u00a0\u3000\u0301\u0308éüßﬁ²İＡ蛙ه❤\t _-"
 NAMES = st.text(st.one_of(st.characters(exclude_categories=("Cs", "Cc")), st.sampled_from(ODD)), max_size=12)
-QUICK = settings(max_examples=300, derandomize=True, deadline=None, database=None)
+QUICK = settings(max_examples=300, deadline=None, database=None)
 
 
 @QUICK

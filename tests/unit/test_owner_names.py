@@ -15,7 +15,7 @@ TEXTS = st.text(
 )
 
 
-@settings(max_examples=300, derandomize=True, deadline=None, database=None)
+@settings(max_examples=300, deadline=None, database=None)
 @given(st.sets(TEXTS, max_size=6), st.sampled_from([None, "clinic"]))
 def test_every_text_has_a_safe_name_of_its_own_that_does_not_depend_on_their_order(
     texts: set[str], site: str | None

@@ -42,7 +42,7 @@ CELLS = st.text(st.characters(exclude_categories=["C", "Z"]) | st.sampled_from('
 ENCODINGS = {"utf-8": b"", "utf-8-sig": b"", "utf-16-le": codecs.BOM_UTF16_LE, "utf-16-be": codecs.BOM_UTF16_BE}
 
 
-@settings(deadline=None, suppress_health_check=list(HealthCheck), max_examples=150, derandomize=True)
+@settings(deadline=None, suppress_health_check=list(HealthCheck), max_examples=150)
 @given(
     rows=st.lists(st.lists(CELLS, min_size=2, max_size=2).filter(any), max_size=5),
     dialect=st.fixed_dictionaries(

@@ -52,7 +52,7 @@ def test_whatever_can_be_written_plainly_is_read_back(value: object) -> None:
     assert parse(yaml.safe_dump(value, allow_unicode=True), "here")[0] == value
 
 
-@settings(deadline=None, suppress_health_check=SLOW, max_examples=100, derandomize=True)
+@settings(deadline=None, suppress_health_check=SLOW, max_examples=100)
 @given(VALUES)
 def test_json_is_read_with_any_white_space(value: object) -> None:
     for indent, ascii_only in (None, True), (2, False), ("\t", True):
@@ -60,7 +60,7 @@ def test_json_is_read_with_any_white_space(value: object) -> None:
         assert parse(text, "here")[0] == value
 
 
-@settings(deadline=None, suppress_health_check=SLOW, max_examples=200, derandomize=True)
+@settings(deadline=None, suppress_health_check=SLOW, max_examples=200)
 @given(
     number=st.floats(allow_nan=False, allow_infinity=False),
     spelled=st.sampled_from(["{!r}", "{:e}", "{:E}", "{:+.17g}", "{:.17f}", "0{!r}"]),
