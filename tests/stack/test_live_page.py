@@ -5,6 +5,7 @@ import re
 import signal
 import sys
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -66,9 +67,23 @@ class Federation:
         """The causes of Flower's tasks in a state, by id."""
         return {id: task["exception"] for id, task in self.ask_flower(f"/api/tasks?state={state}").items()}
 
-    def signal(self, part: str, number: int) -> None:
+    def listed_workers(self) -> dict[str, dict]:
+        """Flower's rows of workers, by site."""
+        return {row["hostname"].partition("@")[0]: row for row in self.ask_flower("/?json=1")["data"]}
+
+    def pid(self, part: str) -> int:
         lines = (self.root / ".quorate/up/pids").read_text().splitlines()
-        os.kill(next(int(line.split()[0]) for line in lines if line.endswith(f" {part}")), number)
+        return next(int(line.split()[0]) for line in lines if line.endswith(f" {part}"))
+
+
+@contextmanager
+def frozen(pid: int) -> Iterator[None]:
+    """Freeze one process. Its children go on."""
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
 
 
 @pytest.fixture(scope="module")
@@ -143,38 +158,46 @@ def test_a_site_awaits_its_owner_is_slow_dies_and_returns(federation: Federation
         expect(page.locator("#sites tr", has_text="south")).to_contain_text("offline")
         expect(page.locator("#run-jan [data-owner=south]")).to_contain_text("offline")
         expect(page.locator("#to-do")).to_contain_text("at south: start the site, because run jan waits for it")
+        eventually(lambda: bool(federation.tasks("FAILURE")), "Flower knows of the lost task")
         ((lost, cause),) = federation.tasks("FAILURE").items()
         assert lost.startswith("south:jan:") and cause == "given up: worker gone"
-        workers = {row["hostname"].partition("@")[0]: row for row in federation.ask_flower("/?json=1")["data"]}
-        assert (workers["south"]["task-failed"], workers["south"]["status"]) == (1, False)
-        assert "orchestrator" not in workers
+        eventually(lambda: not federation.listed_workers()["south"]["status"], "Flower shows south as offline")
+        assert federation.listed_workers()["south"]["task-failed"] == 1
+        assert "orchestrator" not in federation.listed_workers()
 
     federation.start_site("south")
     expect(page.locator("#runs tbody tr")).to_contain_text("finished")
     expect(cells(page, "south", "counted")).to_have_count(3)
     expect(page.locator("#sites tr", has_text="south")).to_contain_text("online")
     expect(page.locator("#run-jan .incidents")).to_contain_text("south lost a task in version 2 (worker gone)")
-    assert federation.tasks("STARTED") == {}
+    eventually(lambda: not federation.tasks("STARTED"), "the sites' last events reach Flower")
+    assert "its run has ended" not in federation.tasks("REVOKED").values()
     page.click("#run-jan >> text=report")
     expect(page.locator(".standing")).to_contain_text("finished, version 3")
 
 
 def test_no_task_stays_started_after_its_run_has_ended(federation: Federation, page: Page) -> None:
+    """The worker's parent process is frozen, or it could report the stop before Flower notices the end of the run."""
+
+    def causes(state: str) -> list[str]:
+        return [cause for id, cause in federation.tasks(state).items() if id.startswith("north:feb:v0-north-")]
+
     with federation.orders.tell("wait", "north", 0):
-        federation.submit("feb")
-        expect(page.locator("#run-feb [data-owner=north] td.working")).to_have_count(1)
-        federation.type("cancel", "feb")
-        eventually(lambda: not federation.tasks("STARTED"), "Flower knows that the run has ended")
-        revoked = federation.tasks("REVOKED")
-        assert "its run has ended" in [cause for id, cause in revoked.items() if "north:feb" in id]
+        federation.submit("feb", sites=["north", "south"], rounds=ROUNDS | {"in_flight": 2, "quorum": 2, "floor": 2})
+        expect(cells(page, "north", "working", "feb")).to_have_count(1)
+        federation.orders.trains("north", 0)
+        eventually(lambda: bool(causes("STARTED")), "Flower knows that north trains")
+        with frozen(federation.workers["north"].process.pid):
+            federation.type("cancel", "feb")
+            eventually(lambda: not federation.tasks("STARTED"), "Flower knows that the run has ended")
+            assert causes("REVOKED") == ["its run has ended"]
+        eventually(lambda: bool(causes("RETRY")), "north reports the stop")
+        assert causes("RETRY")[0].startswith("stopped: ")
 
 
 @pytest.mark.parametrize(("part", "words"), [("s3", "the runs were last read"), ("flower", "has not answered since")])
 def test_the_page_says_when_it_is_stale(federation: Federation, page: Page, part: str, words: str) -> None:
     expect(page.locator("#to-do")).to_have_text("Nobody has to act.")
-    federation.signal(part, signal.SIGSTOP)
-    try:
+    with frozen(federation.pid(part)):
         expect(page.locator(".alarm:visible", has_text="This page is stale")).to_contain_text(words)
-    finally:
-        federation.signal(part, signal.SIGCONT)
     expect(page.locator(".alarm:visible")).to_have_count(0)
