@@ -1,7 +1,7 @@
 """What a Redis or Valkey answers when it cannot serve for a while, and what a run makes of that."""
 
-import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -19,8 +19,8 @@ from quorate.schemas.errors import BusError, StoreUnavailable
 from tests.stack.servers import eventually, settings
 from tests.support.toys import Office, experiment
 
-LONG = "local t = redis.call('TIME')[1] while redis.call('TIME')[1] - t < 2 do end return 1"
-"""A script that takes one to two seconds."""
+LONG = "local t = redis.call('TIME')[1] while redis.call('TIME')[1] - t < 120 do end return 1"
+"""A script that runs until it is killed, and two minutes at most."""
 
 
 @contextmanager
@@ -89,12 +89,19 @@ class TestServer:
 
     def test_a_server_that_is_busy_at_the_start_is_waited_for(self, redis_server: Redis) -> None:
         told: list[str] = []
-        with configured(redis_server, "busy-reply-threshold", 50):
-            script = threading.Thread(target=lambda: client(redis_server.url).eval(LONG, 0))
-            script.start()
+
+        def end_script(line: str) -> None:
+            told.append(line)
+            server.script_kill()
+
+        with (
+            configured(redis_server, "busy-reply-threshold", 50),
+            redis.Redis.from_url(redis_server.url, socket_timeout=None) as server,
+            ThreadPoolExecutor(1) as pool,
+        ):
+            pool.submit(server.eval, LONG, 0)
             eventually(lambda: _is_busy(redis_server), "the script is long")
-            RedisState(redis_server.url, told.append)
-            script.join()
+            RedisState(redis_server.url, end_script)
         assert told == ["the Redis of QUORATE_STATE is not ready yet; waiting for it, at most 30 s"]
 
     def test_a_server_that_evicts_is_named_once_at_the_start(

@@ -6,18 +6,20 @@ from pathlib import Path
 import pytest
 
 from quorate.schemas.report import Report
+from tests.support.held_method import held
 from tests.support.long_run import long, started
 
 LEFT = "quorate: interrupted; continue with: quorate run --resume long"
 
 
 def test_an_interrupted_run_says_how_to_go_on_and_ends_in_the_same_bytes(tmp_path: Path) -> None:
-    asked = str(long(tmp_path))
+    asked = str(long(tmp_path, method=held(290, tmp_path / "signalled")))
     first = started(tmp_path / "a", asked)
     for line in first.stderr:
         if line.startswith("version 30 "):
             break
     first.send_signal(signal.SIGINT)
+    (tmp_path / "signalled").touch()
     said = first.communicate()[1]
     assert first.returncode == 130, said
     assert said.splitlines()[-1] == LEFT
@@ -45,12 +47,13 @@ def test_an_interrupt_that_a_library_makes_light_of_ends_the_run_all_the_same(
 
 
 def test_interrupted_among_seeds_none_begins_after_it_and_the_same_command_goes_on(tmp_path: Path) -> None:
-    asked = [str(long(tmp_path)), "--seeds", "0,1"]
+    asked = [str(long(tmp_path, method=held(290, tmp_path / "signalled"))), "--seeds", "0,1"]
     first = started(tmp_path / "a", *asked)
     for line in first.stderr:
         if line.startswith("version 30 "):
             break
     first.send_signal(signal.SIGINT)
+    (tmp_path / "signalled").touch()
     out, said = first.communicate()
     assert (first.returncode, out) == (130, ""), said
     assert said.splitlines()[-1] == LEFT + "-s0"

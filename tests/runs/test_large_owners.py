@@ -95,7 +95,7 @@ def test_a_fit_stops_when_nobody_waits_for_it(threads):
 
     def fitting():
         began.set()
-        for _ in range(200):
+        for _ in range(20_000):  # far longer than any pause of the other threads
             fit_alone(train, train, torch.zeros(CLASSES, DIM))
         ended.append(True)
 

@@ -24,6 +24,7 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
 from tests.support.crashes import facts
 from tests.support.embedded import run
+from tests.support.held_method import held
 from tests.support.long_run import ROOT, WITHIN_S, started
 from tests.support.run_audit import whole
 from tests.support.small_runs import EVERY_MODE, SYNC, in_mode, small
@@ -82,7 +83,7 @@ def test_killed_at_any_moment_a_run_ends_as_if_undisturbed(images: Path, tmp_pat
 def test_a_killed_command_is_resumed_and_its_history_passes_the_audit(tmp_path: Path) -> None:
     data = {"name": "folder", "params": {"root": str(paint(tmp_path / "images"))}, "partition": {"name": "by_domain"}}
     asked = {
-        "name": "long", "method": {"name": "fedclip"},
+        "name": "long", "method": held(50, tmp_path / "signalled"),
         "model": {"backbone": {"name": "tests.support.toys:ToyBackbone"}},
         "data": data, "rounds": {**SYNC, "versions": 60, "in_flight": 3, "quorum": 3, "floor": 3},
         "evaluate": {"every": 0},
@@ -93,6 +94,7 @@ def test_a_killed_command_is_resumed_and_its_history_passes_the_audit(tmp_path: 
         if line.startswith("version 12 "):
             break
     first.kill()
+    (tmp_path / "signalled").touch()
     first.communicate()
     assert first.returncode == -signal.SIGKILL
     resumed, whole_run = (

@@ -71,6 +71,7 @@ def served(model: Classifier, limits: Limits = LIMITS, token: str = "") -> Itera
     """A client of a server on a free port of loopback. It does not send the token by itself."""
     with bound_socket("127.0.0.1", 0) as bound, closing(Predictor(model)) as predictor:
         server = make_server(make_app(predictor, limits, token))
+        server.config.timeout_keep_alive = int(HANGS_S)  # or it closes after 5 s, just when httpx may still send
         bound.listen()
         client = httpx.Client(base_url=url_of(bound), timeout=HANGS_S, trust_env=False, verify=False)
         thread = threading.Thread(target=server.run, args=([bound],))

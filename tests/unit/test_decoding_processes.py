@@ -4,7 +4,6 @@ import multiprocessing
 import os
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import numpy as np
@@ -14,6 +13,7 @@ from PIL import Image
 from quorate.pixels.decoding_processes import DecodingProcesses, read_resized
 from quorate.pixels.image_transform import ImageTransform
 from quorate.schemas.errors import DataError
+from tests.stack.servers import eventually
 from tests.support.capabilities import can_create, needs_proc
 from tests.support.odd_images import png
 
@@ -103,7 +103,11 @@ def test_if_the_program_is_killed_its_processes_end(photo: Path) -> None:
         own = Path("/proc", program.stdout.readline().strip(), "cmdline")
         assert b"decoding_processes" in own.read_bytes()
         program.kill()
-    deadline = time.monotonic() + 60
-    while own.exists() and own.read_bytes() and time.monotonic() < deadline:
-        time.sleep(0.05)
-    assert not own.exists() or not own.read_bytes()  # ended, though perhaps not waited for
+
+    def has_ended() -> bool:
+        try:
+            return not own.read_bytes()  # ended, though perhaps not waited for
+        except (FileNotFoundError, ProcessLookupError):
+            return True
+
+    eventually(has_ended, "the decoding process ends")

@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -42,7 +43,7 @@ def state(tmp_path: Path) -> Iterator[Taken]:
 @pytest.fixture
 def now(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     moments = [1000.0]
-    monkeypatch.setattr(time, "monotonic", lambda: moments[0])
+    monkeypatch.setattr(lease_module, "time", SimpleNamespace(monotonic=lambda: moments[0]))
     return moments
 
 
@@ -142,11 +143,12 @@ def test_a_loop_keeps_its_lease_while_it_moves_a_large_object(
 
 
 def test_a_loop_that_loses_its_lease_while_it_moves_a_large_object_hears_of_it(
-    tmp_path: Path, state: Taken, quick: None
+    tmp_path: Path, state: Taken, quick: None, now: list[float]
 ) -> None:
     owner = Lease("r", "me", state)
     owner.acquire()
-    slow, before = Slow(tmp_path / "blobs"), threading.active_count()
+    slow, before = Slow(tmp_path / "blobs"), set(threading.enumerate())
+    now[0] += lease_module.RENEW_EVERY_S / 2  # too little for the loop itself to extend the lease
     slow.enough = lambda: state.saves > 2
     blobs, lived = LeasedBlobs(slow, owner), owner.extended
     blobs.put("k", LARGE)
@@ -155,11 +157,11 @@ def test_a_loop_that_loses_its_lease_while_it_moves_a_large_object_hears_of_it(
     slow.enough = lambda: state.saves > 0
     with pytest.raises(LeaseLost):
         blobs.put("l", LARGE)
-    assert threading.active_count() == before
+    assert set(threading.enumerate()) <= before
 
 
 def test_a_state_store_that_is_away_for_a_moment_does_not_end_a_long_transfer(
-    tmp_path: Path, state: Taken, quick: None, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, state: Taken, quick: None, now: list[float], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     owner = Lease("r", "me", state)
     owner.acquire()

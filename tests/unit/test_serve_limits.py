@@ -2,6 +2,7 @@
 
 import gc
 import json
+import select
 import socket
 import struct
 import threading
@@ -10,11 +11,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from http.client import HTTPConnection, HTTPResponse
+from queue import SimpleQueue
 
 import pytest
 from PIL import Image
 
-from quorate.use.serving import server
+from quorate.use.serving import predictor, server
 from tests.stack.servers import eventually
 from tests.support.odd_images import chunk, picture, saved
 from tests.support.serving import HANGS_S, LIMITS, begin_upload, coloured, metrics, opened, run, served
@@ -107,8 +109,17 @@ def test_a_slow_upload_gets_408_and_is_cut_off(run, limit, cause):
 
 
 def test_a_connection_that_never_finishes_its_headers_is_closed_but_an_upload_is_not(run, monkeypatch):
-    image = coloured("blue")
+    image, connection_made = coloured("blue"), server._Connection.connection_made
+
+    def at_first_bytes(connection, transport):
+        """A pause of this test between connecting and sending does not count as idle time."""
+        readable = select.poll()
+        readable.register(transport.get_extra_info("socket"), select.POLLIN)
+        readable.poll(1000 * HANGS_S)
+        connection_made(connection, transport)
+
     with served(opened(run)) as client, ExitStack() as stack:
+        monkeypatch.setattr(server._Connection, "connection_made", at_first_bytes)
         monkeypatch.setattr(server, "IDLE_S", 0.3)
         upload = stack.enter_context(begin_upload(client, len(image)))
         for _ in range(2):  # after the second, the server has looked twice at the upload
@@ -156,7 +167,8 @@ def status_of(client, body):
 
 
 def test_overload_gets_503_with_flat_memory_and_admitted_requests_are_answered(run, monkeypatch):
-    large = PHOTO.ljust(10**6, b"\0")
+    large, waiting = PHOTO.ljust(10**6, b"\0"), SimpleQueue()
+    monkeypatch.setattr(predictor, "SimpleQueue", lambda: waiting)
     with served(opened(run)) as client, ThreadPoolExecutor(4) as pool:
         with held_tower(monkeypatch) as batches:
             admitted = [pool.submit(status_of, client, large)]
@@ -166,6 +178,7 @@ def test_overload_gets_503_with_flat_memory_and_admitted_requests_are_answered(r
             assert status_of(client, b"text") == 400  # without waiting for the tower
             admitted += [pool.submit(status_of, client, large)]
             eventually(lambda: metrics(client)["requests_in_progress"] == 4, "all places are taken")
+            eventually(lambda: waiting.qsize() == 3, "their bodies have arrived and are decoded")
             with traced_without_collection():
                 assert {status_of(client, large) for _ in range(60)} == {503}
                 assert tracemalloc.get_traced_memory()[1] < 6 * len(large)

@@ -19,6 +19,7 @@ from quorate.schemas.errors import ConfigError
 from tests.support.call_counts import ctrl_c_at
 from tests.support.command_line import Quorate, quorate
 from tests.support.embedded import run
+from tests.support.held_method import held
 from tests.support.long_run import long, started
 from tests.support.small_runs import QUORUM, SLOW, small
 from tests.support.toys import paint
@@ -71,9 +72,13 @@ def test_a_run_that_was_interrupted_is_drawn_once_and_from_its_beginning(
 ) -> None:
     monkeypatch.setenv("QUORATE_TENSORBOARD", str(tmp_path / "live"))
     rounds = {"versions": 80, "in_flight": 3, "quorum": 3, "floor": 3, "max_staleness": 0, "grace_s": 0}
-    first = started(tmp_path / "a", str(long(tmp_path, rounds=rounds, evaluate={"every": 20, "final": True})))
+    asked = long(
+        tmp_path, method=held(70, tmp_path / "signalled"), rounds=rounds, evaluate={"every": 20, "final": True}
+    )
+    first = started(tmp_path / "a", str(asked))
     lines = list(takewhile(lambda line: not line.startswith("version 16 "), first.stderr))
     first.send_signal(signal.SIGINT)
+    (tmp_path / "signalled").touch()
     lines.append(first.communicate()[1])
     assert first.returncode == 130, "".join(lines)
     before = read(tmp_path / "live" / "long")
