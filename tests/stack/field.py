@@ -32,7 +32,7 @@ from quorate.orchestrator.audit.auditor import audit
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
-from quorate.schemas.decisions import Decision, read_entry
+from quorate.schemas.decisions import Decision, Sent, Started, read_entry
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import Event
@@ -185,7 +185,7 @@ class Field:
         return math.inf if left_ms == -1 else max(0, left_ms) / 1000
 
     def passes_on(self, name: str, owner: str, within_s: float = HANGS_S) -> None:
-        """Wait until another loop than this one holds the lease."""
+        """Wait until another loop than this one holds the lease. Hold the run up meanwhile, or it may end unseen."""
         eventually(lambda: self.owner(name) not in ("", owner), f"another takes {name} over", within_s)
 
     def uses(self, process: Process) -> None:
@@ -200,6 +200,15 @@ class Field:
             cursor = entries[-1].id
             found += [read_entry(e.author, e.body) for e in entries]
         return found
+
+    def records(self, name: str, kind: type[Sent | Started], client: str, base: int) -> None:
+        """Wait until the loop has recorded a training task as sent or started. A worker can begin before either."""
+
+        def is_recorded() -> bool:
+            tasks = (task for said in self.said(name) if isinstance(said, kind) for task in said.task_ids)
+            return any(task.startswith(f"v{base}-{client}-") for task in tasks)
+
+        eventually(is_recorded, f"{name} records {kind.__name__} for {client} from version {base}")
 
     def events(self, name: str, kind: str) -> list[Event]:
         """The events of a kind in the journal of all commits."""

@@ -7,6 +7,7 @@ import redis
 
 from quorate.infra.celery_app import KEYS
 from quorate.orchestrator.storage.run_folder import Outcome
+from quorate.schemas.decisions import Sent
 from tests.stack.field import Field, stage, undisturbed
 from tests.stack.processes import held_up
 from tests.stack.servers import eventually
@@ -27,6 +28,7 @@ def test_killed_and_started_again_on_its_log(stage: Field, undisturbed: Outcome)
     with orders.tell("wait", "flat-0", 1) as waiting:
         orchestrator = stage.run("killed")
         orders.trains("flat-0", 1)
+        stage.records("killed", Sent, "flat-0", 1)
         stage.memory.kill()
         waiting.unlink()  # its manifest has nowhere to go meanwhile
         eventually(lambda: stage.s3.seen.count(("PUT", upload(stage, "killed"))) == 1, "it has done its work")
@@ -108,14 +110,21 @@ def trainings(stage: Field, name: str, version: int) -> int:
 
 
 def test_emptied_with_nobody_there_the_run_goes_on_from_its_commits(stage: Field, undisturbed: Outcome) -> None:
+    """No copy of a task may outlast the run or be withdrawn: either leaves a key, which the next test would find."""
     orders = stage.orders("both")
-    with orders.tell("wait", "flat-0", 1):
-        orchestrator = stage.run("both")
-        orders.trains("flat-0", 1)
-        orchestrator.kill()
-        redis.Redis.from_url(stage.memory.server.url).flushall()
-        resumed = stage.resume("both")
-        stage.passes_on("both", "")
+    with orders.tell("wait", "flat-0", 2), orders.tell("wait", "flat-1", 2):
+        with orders.tell("wait", "flat-0", 1), orders.tell("wait", "flat-1", 1):
+            orchestrator = stage.run("both")
+            orders.trains("flat-0", 1)
+            orders.trains("flat-1", 1)
+            stage.records("both", Sent, "flat-0", 1)
+            orchestrator.kill()
+            redis.Redis.from_url(stage.memory.server.url).flushall()
+            resumed = stage.resume("both")
+            stage.passes_on("both", "")
+            stage.records("both", Sent, "flat-0", 1)
+        orders.trains("flat-0", 2)
+        orders.trains("flat-1", 2)  # so both workers are through with the copies
     resumed.leaves()
     stage.equals("both", undisturbed)
 

@@ -57,12 +57,18 @@ def test_each_gpu_keeps_one_process_when_one_fails_its_test_and_another_hangs(st
     def ready() -> list[str]:
         return [line["gpu"] for line in map(json.loads, cards.text.split("\n")[:-1]) if line["event"] == "ready"]
 
-    (tmp_path / "hang").touch()
     cards = worker(stage, CARDS="0,1", BROKEN="0", HANG=str(tmp_path / "hang"), PATIENCE="1")
-    loop = stage.run("one-left", **RUN)
-    eventually((tmp_path / "hang.begun").exists, "it hangs")
-    (tmp_path / "hang").unlink()
-    loop.leaves()
+    with stage.s3.hold("PUT", "one-left/updates/v0-") as first_update:
+        loop = stage.run("one-left", **RUN)
+        first_update.wait()
+        with stage.s3.hold("GET", "one-left/setting") as next_process:  # or it may hang too, and pause
+            (tmp_path / "hang").touch()
+            first_update.release()
+            eventually((tmp_path / "hang.begun").exists, "it hangs")
+            next_process.wait()
+            (tmp_path / "hang").unlink()
+            next_process.release()
+            loop.leaves()
     assert ready() == ["1", "1"] and len(sessions()[cards.child.process.pid]) == 2
     ends_at_sigterm(cards)
 

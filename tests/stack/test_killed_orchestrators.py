@@ -10,6 +10,7 @@ import pytest
 
 from quorate.orchestrator.storage.lease import LEASE_S
 from quorate.orchestrator.storage.run_folder import Outcome
+from quorate.schemas.decisions import Sent
 from quorate.schemas.experiment import Experiment
 from tests.stack.field import SYNC, Field, stage, undisturbed
 from tests.stack.proxy import Hold
@@ -48,6 +49,7 @@ def test_killed_at_each_step_of_a_version_it_goes_on_and_ends_as_if_undisturbed(
     run, versions = "steps", len(MOMENTS) + 1
     with contextlib.ExitStack() as standing:
         doors = [standing.enter_context(moment(stage, run, n)) for n, moment in enumerate(MOMENTS.values(), 1)]
+        end = standing.enter_context(stage.s3.hold("PUT", f"{run}/final.json"))
         orchestrator = stage.run(run, versions=versions)
         for version, (name, there) in enumerate(zip(MOMENTS, doors, strict=True), 1):
             there.wait()
@@ -58,7 +60,8 @@ def test_killed_at_each_step_of_a_version_it_goes_on_and_ends_as_if_undisturbed(
             orchestrator = stage.resume(run)
             stage.passes_on(run, owner)
             stage.reaches(run, version + 1)
-    orchestrator.leaves()
+        end.release()
+        orchestrator.leaves()
     alone = embedded.run(Experiment.model_validate(stage.experiment(run, versions)), stage.folder / "alone")
     stage.equals(run, alone)
 
@@ -77,7 +80,7 @@ HANDED_ON: dict[str, dict[str, Any]] = {
 def test_what_a_part_keeps_between_versions_survives_the_orchestrator(stage: Field, part: str) -> None:
     stage.staff(1 if "method" in HANDED_ON[part] else 2)  # which group closes first must not depend on who is faster
     changes: dict[str, Any] = HANDED_ON[part] | {"versions": 4}
-    with stage.s3.hold("PUT", f"{part}/versions/{3:08d}") as commit:
+    with stage.s3.hold("PUT", f"{part}/versions/{3:08d}") as commit, stage.s3.hold("PUT", f"{part}/final.json") as end:
         orchestrator = stage.run(part, **changes)
         commit.wait()
         owner = stage.owner(part)
@@ -85,7 +88,8 @@ def test_what_a_part_keeps_between_versions_survives_the_orchestrator(stage: Fie
         commit.drop()
         again = stage.resume(part)
         stage.passes_on(part, owner)
-    again.leaves()
+        end.release()
+        again.leaves()
     alone = embedded.run(Experiment.model_validate(stage.experiment(part, **changes)), stage.folder / f"{part}-alone")
     assert stage.outcome(part).report.adapter_sha256 == alone.report.adapter_sha256
 
@@ -95,6 +99,7 @@ def test_killed_or_told_to_stop_while_it_waits_a_standby_goes_on(stage: Field, u
     with orders.tell("wait", "flat-0", 0), orders.tell("wait", "flat-0", 1) as waiting:
         first = stage.run("waiting")
         orders.trains("flat-0", 0)
+        stage.records("waiting", Sent, "flat-0", 0)
         first.child.process.send_signal(signal.SIGTERM)
         first.leaves(130)
         assert "quorate run --resume waiting" in first.text
@@ -108,9 +113,11 @@ def test_killed_or_told_to_stop_while_it_waits_a_standby_goes_on(stage: Field, u
             asks.release()
         second.kill()
         assert stage.lease_left_s("waiting") <= LEASE_S
-        waiting.unlink()
-        stage.passes_on("waiting", owner)
-    standby.leaves()
+        with stage.s3.hold("PUT", "waiting/final.json") as end:
+            waiting.unlink()
+            stage.passes_on("waiting", owner)
+            end.release()
+            standby.leaves()
     stage.equals("waiting", undisturbed)
     assert len(orders.begun("flat-0", 0)) == 1, "what was at work was not sent again"
 

@@ -14,6 +14,7 @@ from quorate.infra.object_store.blobs import BlobStore, FileBlobs
 from quorate.learning.pipeline import RESIDUAL
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.run_folder import Outcome
+from quorate.schemas.decisions import Sent, Started
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Manifest, attempt_id
 from tests.stack.field import Field, stage, undisturbed
@@ -25,7 +26,7 @@ __all__ = ["stage", "undisturbed"]
 pytestmark = [pytest.mark.stack, pytest.mark.faults]
 MANIFEST = r'manifest\r\n.*"task_id":"v1-flat-0-'
 QUORUM = {"in_flight": 4, "quorum": 3, "floor": 2, "grace_s": 2, "deadline_s": 60, "max_staleness": 2}
-"""The grace is longer than the first task of a new worker takes, and shorter than a frozen one is believed to live."""
+"""The grace is shorter than a frozen one is believed to live."""
 
 
 @pytest.fixture(autouse=True)
@@ -40,6 +41,7 @@ def test_killed_in_training_it_is_done_elsewhere_before_its_deadline(stage: Fiel
     with orders.tell("wait", "flat-0", 1) as waiting:
         orchestrator = stage.run("killed")
         pid = orders.trains("flat-0", 1)
+        stage.records("killed", Started, "flat-0", 1)  # or the task counts as lost on the way
         stage.worker_of(pid).kill()
         orders.trains("flat-0", 1, besides=[pid])
         waiting.unlink()
@@ -182,25 +184,27 @@ def test_a_task_that_kills_its_worker_is_given_up_after_three_attempts_and_shows
 
 @pytest.mark.parametrize("how", ["frozen", "asleep"])
 def test_a_version_closes_without_a_silent_worker_at_quorum_and_grace(stage: Field, how: str) -> None:
+    """It is silent in the first round, because any round before could close without a worker that is just slow."""
     orders = stage.orders(how)
-    with orders.tell("wait", "flat-0", 1) as asleep, orders.tell("wait", "flat-1", 2) as next_round:
-        orchestrator = stage.run(how, rounds=QUORUM, versions=4)
-        worker = stage.worker_of(orders.trains("flat-0", 1))
+    with orders.tell("wait", "flat-0", 0) as asleep, orders.tell("wait", "flat-1", 1) as next_round:
+        orchestrator = stage.run(how, rounds=QUORUM, versions=3)
+        worker = stage.worker_of(orders.trains("flat-0", 0))
         with worker.frozen() if how == "frozen" else contextlib.nullcontext():
-            stage.reaches(how, 2)
+            stage.reaches(how, 1)
+        stage.records(how, Sent, "flat-1", 1)  # or flat-0 may be asked in this round too, and be late twice
         asleep.unlink()
         eventually(lambda: "flat-0" in answered(stage, how), "its update arrives")
         next_round.unlink()
     orchestrator.leaves()
     found = stage.outcome(how)
-    second, third = Commits(how, stage.runtime.blobs).all()[2:4]
-    assert second.without == ("flat-0",)
-    arrivals = sorted(a.at for a in second.counted)
-    assert QUORUM["grace_s"] <= second.at - arrivals[-1]
+    first, second = Commits(how, stage.runtime.blobs).all()[1:3]
+    assert first.without == ("flat-0",)
+    arrivals = sorted(a.at for a in first.counted)
+    assert QUORUM["grace_s"] <= first.at - arrivals[-1]
     assert found.report.ledger["flat-0"].lost == 0, "the round did not wait for the deadline"
-    assert [(a.client, a.base) for a in third.counted if a.base < 2] == [("flat-0", 1)]
-    (closed,) = [e for e in found.events if e.event == "closed" and e.version == 3]
-    weight = sum(a.weight * (1 + 2 - a.base) ** -0.5 for a in third.counted if a.client == "flat-0")
+    assert [(a.client, a.base) for a in second.counted if a.base < 1] == [("flat-0", 0)]
+    (closed,) = [e for e in found.events if e.event == "closed" and e.version == 2]
+    weight = sum(a.weight * (1 + 1 - a.base) ** -0.5 for a in second.counted if a.client == "flat-0")
     assert closed.facts["weights"]["flat-0"] == pytest.approx(weight)  # less for being a version behind
     assert found.report.ledger["flat-0"].late == 1
 

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from tests.stack.field import ROOT, SYNC, Field, stage
+from tests.stack.servers import eventually
 
 __all__ = ["stage"]
 pytestmark = pytest.mark.stack
@@ -13,9 +14,10 @@ METHOD = {"name": "tests.stack.plugins:Failing"}
 
 def test_a_gpu_that_fails_for_good_in_one_of_two_workers_costs_no_client(stage: Field) -> None:
     sick = stage.worker({"FAILS_AFTER": "1"}, ready=False)
-    well = stage.worker()
-    stage.serves(sick)
-    stage.run("sick", method=METHOD, versions=5, rounds={**SYNC, "retries": 0}).leaves()
+    loop = stage.run("sick", method=METHOD, versions=5, rounds={**SYNC, "retries": 0})
+    eventually(lambda: "stopping this process" in sick.text, "its GPU fails")
+    well = stage.worker()  # only now, or it may do all tasks
+    loop.leaves()
     found = stage.outcome("sick").report
     assert {share.lost for share in found.ledger.values()} == {0}
     assert {(share.asked, share.accepted) for share in found.ledger.values()} == {(5, 5)}

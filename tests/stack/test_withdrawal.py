@@ -18,6 +18,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.withdrawals import MARKS, mark_id
 from quorate.workers.governance.ledger import Ledger
 from tests.stack.orders import Orders
+from tests.stack.processes import Process
 from tests.stack.servers import HANGS_S, eventually, without_forks
 from tests.stack.sites import CLI, ROOT, exported, start_site, wait_until_ready
 from tests.support.fork_server import run, start
@@ -59,8 +60,8 @@ class Stack:
         return loop
 
     def assert_finishes_at_once(self, name: str, **keys: object) -> None:
-        loop = self.run(name, method="logistic", **keys)
-        wait_for((self.folder / "runs" / name / "report.json").exists, loop, HANGS_S)
+        Process(self.run(name, method="logistic", **keys)).leaves()
+        assert (self.folder / "runs" / name / "report.json").exists()
         commits = Commits(name, self.runtime.blobs)
         whole(commits)
         assert commits.final().status == "finished"
