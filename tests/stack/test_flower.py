@@ -10,11 +10,14 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import pytest
 import urllib3
+import yaml
 from playwright.sync_api import Browser, HttpCredentials, Page, ViewportSize, expect
 
+from quorate.data.shapes import generator
 from quorate.infra.local import local_servers
 from quorate.infra.runtime import connect_blobs
 from quorate.infra.settings import Settings
@@ -46,6 +49,15 @@ class Stack:
     password: str
     env: dict[str, str]
 
+    def api(self, path: str) -> dict[str, Any]:
+        """What Flower's API answers."""
+        login = urllib3.make_headers(basic_auth=f"ops:{self.password}")
+        return urllib3.request("GET", f"{self.url}/api/{path}", headers=login, timeout=HANGS_S).json()
+
+    def has_inspected_all(self) -> bool:
+        """Whether Flower has a page for each worker and the key holder. It gives them a second to answer."""
+        return sum("stats" in worker for worker in self.api("workers?refresh=1").values()) == WORKERS + 1
+
 
 @pytest.fixture(scope="module")
 def stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
@@ -57,7 +69,7 @@ def stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
         up = subprocess.Popen(
             [QUORATE, "up", "--workers", str(WORKERS)],
             cwd=folder,
-            env=os.environ | {"QUORATE_CACHE": str(folder / "cache"), "COLUMNS": "200"},
+            env=os.environ | {"QUORATE_CACHE": str(folder / "cache"), "COLUMNS": "200", "PYTHONPATH": str(ROOT)},
             stdout=out,
             stderr=subprocess.STDOUT,
         )
@@ -66,6 +78,8 @@ def stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
         exports = (folder / ".quorate/up/env").read_text().splitlines()
         env = dict(shlex.split(line)[1].split("=", 1) for line in exports)
         stack = Stack(url, password, env)
+        eventually(stack.has_inspected_all, "all listen to Flower")
+        eventually(lambda: bool(stack.api("workers?status=1")), "Flower listens to their events")
         asked_to_tell(env["QUORATE_BUS"])
         run_demo(folder, stack)
         yield stack
@@ -86,31 +100,34 @@ def welcomed(up: subprocess.Popen[bytes], said: Path) -> tuple[str, str]:
 
 def run_demo(folder: Path, stack: Stack) -> None:
     """A few versions on few images; the process that does the first task is killed at work."""
-    few = ["--set", f"rounds.versions={VERSIONS}", "--set", "data.params.per_class=10"]
+    images, env = folder / "images", os.environ | stack.env | {"PYTHONPATH": str(ROOT)}
+    generator.write(images, per_class=10, seed=0)
+    asked = yaml.safe_load((ROOT / "experiments/shapes.yaml").read_text())
+    asked["data"] |= {"name": "tests.stack.plugins:Blocking", "params": {"root": str(images)}}
+    (folder / "shapes.yaml").write_text(yaml.safe_dump(asked))
+    few = ["--set", f"rounds.versions={VERSIONS}"]
     few += ["--set", "simulate.dropout=0"]  # else rounds would wait a minute each for those who never answer
     with (folder / "run").open("wb") as out:
-        command: list[str | Path] = [QUORATE, "run", ROOT / "experiments" / "shapes.yaml", "--name", "demo", *few]
-        run = subprocess.Popen(command, cwd=folder, env=os.environ | stack.env, stdout=out, stderr=subprocess.STDOUT)
+        command: list[str | Path] = [QUORATE, "run", "shapes.yaml", "--name", "demo", *few]
+        run = subprocess.Popen(command, cwd=folder, env=env, stdout=out, stderr=subprocess.STDOUT)
     try:
-        kill_first(stack)
+        kill_first(stack, images)
         assert run.wait(HANGS_S) == 0, (folder / "run").read_text()
-        subprocess.run([QUORATE, "audit", "demo"], cwd=folder, env=os.environ | stack.env, check=True)
+        subprocess.run([QUORATE, "audit", "demo"], cwd=folder, env=env, check=True)
     finally:
         run.kill()
         run.wait()
 
 
-def kill_first(stack: Stack) -> None:
+def kill_first(stack: Stack, images: Path) -> None:
     """Wait until Flower shows a task at work, and kill its process (not the worker, which makes another)."""
-    login = urllib3.make_headers(basic_auth=f"ops:{stack.password}")
-    deadline = time.monotonic() + HANGS_S
-    while not (begun := urllib3.request("GET", f"{stack.url}/api/tasks?state=STARTED", headers=login).json()):
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-    (task,) = begun.values()
+    eventually(images.with_suffix(".pid").exists, "a task waits for the images")
+    eventually(lambda: bool(stack.api("tasks?state=STARTED")), "Flower shows it at work")
+    (task,) = stack.api("tasks?state=STARTED").values()
     worker = int(str(task["worker"]).rpartition("-")[2])  # its name is pool@HOST-PID
     (child,) = Path(f"/proc/{worker}/task/{worker}/children").read_text().split()
     os.kill(int(child), signal.SIGKILL)
+    images.with_suffix(".go").touch()
 
 
 @pytest.fixture
@@ -136,7 +153,7 @@ def test_every_worker_and_the_key_holder_are_seen_online(page: Page) -> None:
     page.goto("/workers")
     expect(page.locator("#workers-table tbody tr").filter(has_text="Online")).to_have_count(WORKERS + 1)
     expect(page.locator("#workers-online")).to_have_text(str(WORKERS + 1))
-    page.click("text=key-holder@")
+    page.goto(str(page.get_attribute("a:has-text('key-holder@')", "href")))  # a redraw of the table can swallow a click
     expect(page.locator("body")).to_contain_text("quorate.execute")
 
 

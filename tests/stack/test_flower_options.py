@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import redis
 import urllib3
 from playwright.sync_api import Browser, expect
 
@@ -17,7 +18,7 @@ from quorate.infra.local.local_flower import Flower
 from quorate.infra.local.local_servers import Redis, answers
 from quorate.infra.queues.celery_bus import CeleryBus
 from quorate.schemas.run_records import OpenTask
-from tests.stack.servers import HANGS_S
+from tests.stack.servers import HANGS_S, eventually
 from tests.stack.tls import certificate
 
 pytestmark = pytest.mark.stack
@@ -65,7 +66,11 @@ def test_pages_links_and_metrics_work_under_a_prefix(redis_server: Redis, tmp_pa
 
             name, cause = "v15-evaluate-cellavision", "a cause of many words " * 9
             task = OpenTask(task_id=name, kind="evaluate", base=15, clients=("cellavision",), asked_at=0, sent=True)
+            with redis.Redis.from_url(redis_server.url) as broker:
+                eventually(lambda: broker.pubsub_numpat() > 0, "Flower listens to events")
             CeleryBus(redis_server.url, WallClock()).report_lost("a-run-with-a-long-name", task, cause)
+            known = f"{url}/ops/flower/api/tasks"  # the page reads them only once
+            eventually(lambda: name in page.request.get(known, headers=LOGIN).text(), "Flower has the task")
             page.click("nav >> text=tasks")
             expect(page.locator("td", has_text=cause.strip())).to_be_in_viewport(ratio=0.99)
             page.click("#tasks-table a[href*='/task/']")

@@ -79,6 +79,16 @@ def checkout(commit: str, folder: Path) -> Path:
     return folder
 
 
+def barrier(site: Machine, version: int) -> Path:
+    """While this file exists, a site of 0.7 begins no task of that version. The whole run takes only seconds."""
+    (file := site.folder / f"barrier-{version}").touch()
+    module, line = site.source / "workers/celery_worker.py", "        worker.handle(text, sender)\n"
+    wait = f"        while '\"v{version}-north' in text and os.path.exists({str(file)!r}): time.sleep(0.05)\n"
+    before, after = module.read_text().split(line)
+    module.write_text(before + wait + line + after)
+    return file
+
+
 @pytest.fixture
 def machines(tmp_path: Path) -> Iterator[tuple[Machine, Machine]]:
     """The coordinator and the site north, both with release 0.7."""
@@ -98,6 +108,8 @@ def test_a_run_of_0_7_outlasts_the_upgrade_of_its_coordinator_and_of_its_site(
     machines: tuple[Machine, Machine],
 ) -> None:
     coordinator, north = machines
+    before_upgrade = barrier(north, 15)
+    barrier(north, 30)  # the rest is for the upgraded site
     public = ("--public", f"127.0.0.1:{free_port()}", "--listen", "127.0.0.1")
     up = until(coordinator.keep_running("up", *public, "--site", "north"), "Ctrl-C stops")
     shutil.copy(coordinator.folder / ".quorate/up/sites/north.invitation", north.folder)
@@ -107,6 +119,7 @@ def test_a_run_of_0_7_outlasts_the_upgrade_of_its_coordinator_and_of_its_site(
     coordinator.type("submit", "joint.yaml")
     with until(site, "[joint:v3-north").frozen():  # so that the run cannot end
         up.child.stop(WITHIN_S)
+    before_upgrade.unlink()
     reached = last_version(site)
 
     coordinator.source = ROOT

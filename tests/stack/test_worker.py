@@ -99,6 +99,10 @@ class Stack:
         held = make_app(self.redis.url).control.inspect(timeout=5.0).active()
         return bool(held) and not any(held.values())
 
+    def listens(self) -> bool:
+        """Whether the parent of the only worker has connected. Its child may say `ready` before that."""
+        return bool(make_app(self.redis.url).control.ping(limit=1))
+
     def log(self) -> str:
         return "".join(child.log.read_text() for child in self.children)
 
@@ -136,6 +140,7 @@ def signatures(*tasks: Task) -> list[str]:
 
 def test_a_worker_waits_for_a_broker_that_cannot_write(stack: Stack, images: Path) -> None:
     worker = stack.pool_worker()
+    eventually(stack.listens, "the worker has connected")
     with refusing_writes(stack.redis.url):
         eventually(lambda: '"cause": "it cannot write to its disk"' in stack.log() or bool(worker.ended()), "it waits")
     assert stack.answer(stack.send(stack.describe(experiment(images)))).author == "manifest"
@@ -210,6 +215,7 @@ def test_the_monitor_shows_labels_and_no_grant_and_a_lost_process_is_reported(st
         wait_for(lambda: answers(f"{url}/healthcheck"), flower, HANGS_S)
         assert urllib3.request("GET", f"{url}/api/tasks").status == 401
         eventually(lambda: "pool@" in api("workers?refresh=1"), "the monitor sees the worker")
+        eventually(lambda: '"stats"' in api("workers") or '"stats"' in api("workers?refresh=1"), "it has a page for it")
 
         def told() -> bool:
             stack.answer(stack.send(stack.describe(experiment(images))))
@@ -224,7 +230,8 @@ def test_the_monitor_shows_labels_and_no_grant_and_a_lost_process_is_reported(st
         assert (failure.code, failure.attempt) == ("infra", 1) and "WorkerLost" in failure.message
         done = stack.send(stack.describe(experiment(images)))
         assert stack.answer(done).author == "manifest"  # by a new process of the same worker
-        eventually(lambda: '"SUCCESS"' in api("tasks") and '"FAILURE"' in api("tasks"), "it sees how both ended")
+        eventually(lambda: dead.task_id in api("tasks?state=FAILURE"), "it sees that the first one has failed")
+        eventually(lambda: done.task_id in api("tasks?state=SUCCESS"), "it sees that the second one has succeeded")
         text = api("tasks")
         assert_failures_are_shown(stack, images, lambda: json.loads(api("tasks")))
     finally:
@@ -295,6 +302,7 @@ def test_a_worker_that_is_told_to_stop_gives_its_task_back(stack: Stack, images:
 def test_a_worker_that_spawns_names_a_fault_replaces_its_child_and_gives_its_task_back(stack, images, tmp_path):
     stack.stop()
     worker = stack.worker("--pool", **without_forks(tmp_path))
+    eventually(stack.listens, "the worker has connected")
     with redis.Redis.from_url(stack.redis.url).pubsub() as monitor:
         monitor.psubscribe("*celeryev*task*")
         asked_to_tell(stack.redis.url)
@@ -461,16 +469,25 @@ class TestBus:
     def test_a_worker_is_free_again_although_the_broker_did_not_hear_that_a_task_is_done(
         self, tmp_path: Path, stack: Stack
     ) -> None:
-        server = start_redis(tmp_path / "unheard")
+        server, receive = start_redis(tmp_path / "unheard"), socket.socket.recv
+
+        def impatient(connection: socket.socket, *arguments: int) -> bytes:
+            connection.settimeout(min(patience := connection.gettimeout(), 0.5))
+            try:
+                return receive(connection, *arguments)
+            finally:
+                connection.settimeout(patience)
+
         try:
             CeleryBus(server.url, WallClock()).send(stack.describe(experiment()), None)
-            with make_app(server.url, socket_timeout_s=0.5).connection_for_read() as connection:
+            with make_app(server.url).connection_for_read() as connection:
                 channel = connection.channel()
                 channel.basic_qos(0, 1, False)
                 message = channel.basic_get(POOL)
                 assert not channel.qos.can_consume()
                 server.child.process.send_signal(signal.SIGSTOP)
-                with pytest.raises(redis.TimeoutError):
+                with pytest.raises(redis.TimeoutError), pytest.MonkeyPatch.context() as patch:
+                    patch.setattr(socket.socket, "recv", impatient)  # only now: a busy broker may need longer too
                     message.ack()
                 server.child.process.send_signal(signal.SIGCONT)
                 assert channel.qos.can_consume()
