@@ -5,7 +5,7 @@ import shutil
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -46,7 +46,10 @@ def servers(*, public: bool) -> Iterator[tuple[S3, S3Blobs]]:
 
 
 def holding(*pieces: bytes) -> list[Path]:
-    return [f for f in Path().rglob("*") if f.is_file() and any(piece[:64] in f.read_bytes() for piece in pieces)]
+    while True:
+        with suppress(FileNotFoundError):  # a server has moved a file meanwhile, perhaps to where we have looked
+            files = filter(Path.is_file, Path().rglob("*"))
+            return [file for file in files if any(piece[:64] in file.read_bytes() for piece in pieces)]
 
 
 def train(blobs: S3Blobs) -> None:

@@ -11,6 +11,7 @@ import ssl
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -160,12 +161,25 @@ def flower(coordinator: Coordinator, browser: Browser) -> Iterator[Page]:
         yield context.new_page()
 
 
+def wait_for_successes(flower: Page, label: str, count: int) -> None:
+    """Events may reach Flower after their run has ended, and its table of tasks does not reload."""
+
+    def successes() -> int:
+        tasks = flower.request.get("/api/tasks").json().values()
+        return sum((task["args"], task["state"]) == (label, "SUCCESS") for task in tasks)
+
+    eventually(lambda: successes() >= count, f"Flower has heard the end of `{label}`")
+
+
 def test_a_site_makes_its_own_secrets_and_its_invitation_works_once(coordinator: Coordinator) -> None:
     invitation = read_invitation(coordinator.root / "north/north.invitation")
     own = read_invitation(coordinator.root / "north" / CREDENTIALS)
     assert own.password != invitation.password and own.worker_key.answer_key != invitation.worker_key.answer_key
     assert (coordinator.root / "north" / CREDENTIALS).stat().st_mode & 0o077 == 0
-    stored = b"".join(path.read_bytes() for path in coordinator.keys.rglob("*") if path.is_file())
+    stored = b""
+    for path in filter(Path.is_file, coordinator.keys.rglob("*")):
+        with suppress(FileNotFoundError):  # Flower saves its state through a temporary file
+            stored += path.read_bytes()
     assert own.password.encode() not in stored and own.worker_key.answer_key.encode() not in stored
     assert not (coordinator.keys / "sites/north.invitation").exists()
     second = coordinator.type("quorate join ../north/north.invitation ../north/images", "thief", status=2)
@@ -217,6 +231,7 @@ def test_a_site_of_release_0_3_trains_beside_a_new_one(after_a_run: Coordinator)
 
 
 def test_flower_shows_workers_tasks_and_queues_of_sites(after_a_run: Coordinator, flower: Page) -> None:
+    wait_for_successes(flower, "v1 north train", 1)
     flower.goto("/tasks")
     row = flower.locator("tr", has_text="v1 north train")
     expect(row).to_contain_text("SUCCESS")
@@ -227,13 +242,16 @@ def test_flower_shows_workers_tasks_and_queues_of_sites(after_a_run: Coordinator
     flower.goto("/workers")
     for site in ("north", "old", "keys"):
         expect(flower.locator("tr", has_text=f"{site}@")).to_contain_text("Online")
-    flower.click("text=north@")
+    link = flower.locator("a", has_text="north@").get_attribute("href")  # a click is lost if the table is redrawn in it
+    eventually(lambda: "quorate.site.north" in flower.request.get(link).text(), "an inspection is answered in time")
+    flower.goto(link)
     expect(flower.locator("body")).to_contain_text("quorate.site.north")
     everything = flower.request.get("/api/tasks").text() + flower.request.get("/api/workers").text()
     assert "north train" in everything and "X-Amz" not in everything and str(after_a_run.root) not in everything
 
 
 def test_flower_shows_the_work_of_the_key_holder(after_a_run: Coordinator, flower: Page) -> None:
+    wait_for_successes(flower, "sum 2 masks", 2)
     done = [t for t in flower.request.get("/api/tasks").json().values() if t["worker"].startswith("keys@")]
     assert {task["state"] for task in done} == {"SUCCESS"} and all(t["uuid"].startswith("keys:joint:") for t in done)
     assert {task["args"] for task in done} == {"check mask of north", "check mask of old", "sum 2 masks"}
@@ -295,6 +313,7 @@ def test_a_site_can_neither_read_nor_forge_the_events_of_another(after_a_run: Co
     def tasks() -> dict[str, dict]:
         return flower.request.get("/api/tasks").json()
 
+    wait_for_successes(flower, "v1 north train", 1)
     victim = next(uuid for uuid, task in tasks().items() if task["args"] == "v1 north train")
     forged = {"type": "task-failed", "worker": "x", "uuid": victim, "hostname": tasks()[victim]["worker"]}
     markup = {"type": "task-received", "worker": "x", "uuid": "<b>", "args": "<img src=x onerror=alert(1)>"}

@@ -149,6 +149,7 @@ def follow(line: str, machine: Machine, machines: dict[str, Machine]) -> None:
         case ["quorate", "site", "list"] | ["quorate", "weights"]:
             for each in machines.values():
                 each.wait()
+            eventually(lambda: has_heard_all(coordinator), "the first event of each site has arrived", WITHIN_S)
         case ["quorate", "submit", "joint.yaml"]:  # for comparison; the sites also load their libraries, which is slow
             coordinator.type("quorate submit joint.yaml --name calm" + ALL_VERSIONS)
             coordinator.type("quorate watch calm")
@@ -167,6 +168,12 @@ def follow(line: str, machine: Machine, machines: dict[str, Machine]) -> None:
     if line.startswith("quorate submit"):
         line += f" --set rounds.deadline_s={DEADLINE_S}" if "joint.yaml" in line else " --set rounds.versions=2"
     machine.type(line, status=1 if line == "quorate watch unmasked" else 0)
+
+
+def has_heard_all(coordinator: Machine) -> bool:
+    """A site sends its version in the background, and may say that it is ready before that."""
+    sites, _ = json.JSONDecoder().raw_decode(coordinator.type("quorate site list --json"))  # a warning may follow
+    return all(site["version"] for site in sites)
 
 
 def certify(coordinator: Machine, days: int) -> None:
