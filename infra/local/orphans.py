@@ -54,7 +54,7 @@ def stop_orphans(orphans: Collection[Process], within_s: float = STOPS_WITHIN_S)
     left = {*orphans, *members, *_members(leaders)}
     for process in left:
         process.send(signal.SIGKILL)
-    _wait_for(left, within_s)
+    _wait_for(left, max(within_s, STOPS_WITHIN_S))  # even a killed process needs time to release its locks
 
 
 def _members(leaders: Collection[Process]) -> list[Process]:

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from quorate.infra.disk.file_locks import locked
-from quorate.infra.local import orphans
 from quorate.infra.local.orphans import Process, orphans_of, stop_orphans
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows who shares a lock")
@@ -47,12 +46,8 @@ def test_the_children_of_a_living_owner_are_no_orphans(family, tmp_path: Path) -
     assert orphans_of(tmp_path / "lock") == []
 
 
-def test_orphans_are_stopped_with_their_children_and_a_reader_of_the_file_is_not(
-    family, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_orphans_are_stopped_with_their_children_and_a_reader_of_the_file_is_not(family, tmp_path: Path) -> None:
     parent, pids = family
-    wait_for, more_s = orphans._wait_for, iter([0, 120])  # even after SIGKILL, a process needs the processor to end
-    monkeypatch.setattr(orphans, "_wait_for", lambda processes, within_s: wait_for(processes, within_s + next(more_s)))
     with (tmp_path / "lock").open() as lock, subprocess.Popen(["sleep", "600"], stdin=lock) as bystander:
         parent.kill()
         parent.wait()
