@@ -52,6 +52,8 @@ from quorate.workers import celery_worker
 FOLDER = UP_FOLDER
 READY_S = 900.0
 """Seconds until a worker must be ready. It imports torch first, which takes minutes from a slow disk."""
+INSPECTIONS = 3
+"""How often Flower looks for the queue of a new site. It waits only a second for the answer of a busy relay."""
 _NO_FIXES = (
     "warning: the object store is MinIO, which gets no more security fixes. Install SeaweedFS (`make servers`, or "
     "`conda install -c conda-forge seaweedfs`), and start once with `quorate up --move-store`."
@@ -340,6 +342,7 @@ def _watch(stack: Stack, stopped: threading.Event, out: Console, flower: Flower,
     """Print which children end; False as soon as the others cannot work without them, True after a signal."""
     printed: set[str] = set()
     keyring, shown_ns, warned_on = stack.folder / KEYRING, 0, datetime.now(UTC).date()
+    inspections = 0
     while not stopped.wait(0.5):
         if disk.check():
             with suppress(OSError):  # the disk may be full again
@@ -348,7 +351,9 @@ def _watch(stack: Stack, stopped: threading.Event, out: Console, flower: Flower,
             warned_on = today
             print_warnings(stack.folder)
         if exists(keyring) and (changed_ns := keyring.stat().st_mtime_ns) != shown_ns:
-            shown_ns = changed_ns
+            shown_ns, inspections = changed_ns, INSPECTIONS
+        if inspections:
+            inspections -= 1
             flower.refresh()  # it lists only the queues of its last inspection
         ended = stack.ended()
         for name in sorted(set(ended) - printed):
