@@ -96,8 +96,11 @@ class Children(AsynPool):  # type: ignore[misc]
         - One to which a task is being written would take that request for the rest of the task. Celery shuts down
           inside the signal handler, so that rest would never come.
         - One that waits for a hung GPU never gets to handle the signal that has cancelled its task.
+        - One that has only just got a task would finish it. Celery cancels only tasks that it knows to have begun.
         """
-        listening = [child for fd, child in self._fileno_to_inq.items() if fd not in self._active_writes]
+        starting = [job._write_to for job in self._cache.values() if state.should_terminate and not job.accepted()]
+        readers = [child for fd, child in self._fileno_to_inq.items() if fd not in self._active_writes]
+        listening = [child for child in readers if child not in starting]
         cancelled = [child for child in listening if getattr(child, "_job_terminated", False)]
         until = time.monotonic() + EXIT_S
         for child in cancelled:

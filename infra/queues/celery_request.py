@@ -11,7 +11,7 @@ from quorate.infra.queues.bus import TaskFailed
 
 
 class Request(CeleryRequest):  # type: ignore[misc]
-    """Celery's record of a task in the parent. It does not change the acknowledgement."""
+    """Celery's record of a task in the parent."""
 
     _failed: TaskFailed | None = None
 
@@ -22,6 +22,12 @@ class Request(CeleryRequest):  # type: ignore[misc]
             if revoked_at < self.message.properties.get("timestamp", 0):
                 state.revoked.discard(self.id)
         return bool(super().revoked())
+
+    def on_accepted(self, pid: int, time_accepted: float) -> None:
+        """As Celery's. If a shutdown has begun, the pool kills the child, and the task must go back to the queue."""
+        super().on_accepted(pid, time_accepted)
+        if state.should_terminate:
+            self._announce_cancelled(emit_retry=False)
 
     def on_failure(self, exc_info: Any, *arguments: Any, **options: Any) -> Any:
         """As Celery's."""

@@ -60,6 +60,16 @@ class Process:
         self.signal(signal.SIGKILL)
 
 
+@contextlib.contextmanager
+def frozen(pid: int) -> Iterator[None]:
+    """Freeze one process. Its children go on."""
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
 def sessions() -> dict[int, list[int]]:
     """The living processes of each session."""
     found: dict[int, list[int]] = {}
@@ -95,14 +105,9 @@ class Memory:
         """All that a killed one had kept."""
         shutil.rmtree(self.folder / "valkey")
 
-    @contextlib.contextmanager
-    def frozen(self) -> Iterator[None]:
+    def frozen(self) -> contextlib.AbstractContextManager[None]:
         """Within the block it takes connections and answers nothing."""
-        self.server.child.process.send_signal(signal.SIGSTOP)
-        try:
-            yield
-        finally:
-            self.server.child.process.send_signal(signal.SIGCONT)
+        return frozen(self.server.child.process.pid)
 
     def connect(self) -> socket.socket:
         """A connection to it. Raises OSError."""

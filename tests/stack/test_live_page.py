@@ -5,7 +5,6 @@ import re
 import signal
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -16,6 +15,7 @@ from playwright.sync_api import Browser, Page, expect
 from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.site_access import read_environment
 from tests.stack.orders import Orders
+from tests.stack.processes import frozen
 from tests.stack.servers import HANGS_S, eventually
 from tests.support.fork_server import run, start
 from tests.support.hospitals import BACKBONE
@@ -74,16 +74,6 @@ class Federation:
     def pid(self, part: str) -> int:
         lines = (self.root / ".quorate/up/pids").read_text().splitlines()
         return next(int(line.split()[0]) for line in lines if line.endswith(f" {part}"))
-
-
-@contextmanager
-def frozen(pid: int) -> Iterator[None]:
-    """Freeze one process. Its children go on."""
-    os.kill(pid, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        os.kill(pid, signal.SIGCONT)
 
 
 @pytest.fixture(scope="module")

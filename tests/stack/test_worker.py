@@ -9,6 +9,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -30,6 +31,7 @@ from quorate.schemas.errors import BusError, ConfigError, StoreError
 from quorate.schemas.experiment import Data, Experiment, Setting
 from quorate.schemas.messages import ClientSlot, Description, Manifest, Task, TaskFailure
 from quorate.workers import celery_worker
+from tests.stack.processes import frozen, sessions
 from tests.stack.servers import (
     HANGS_S,
     asked_to_tell,
@@ -102,6 +104,11 @@ class Stack:
     def listens(self) -> bool:
         """Whether the parent of the only worker has connected. Its child may say `ready` before that."""
         return bool(make_app(self.redis.url).control.ping(limit=1))
+
+    def holds(self, task: Task, state: str) -> bool:
+        """Whether the parent of the only worker lists the task as `reserved`, or as `active`."""
+        inspect = make_app(self.redis.url).control.inspect(limit=1)
+        return task.task_id in str(getattr(inspect, state)(safe=True))
 
     def log(self) -> str:
         return "".join(child.log.read_text() for child in self.children)
@@ -288,6 +295,7 @@ def test_a_worker_that_is_told_to_stop_gives_its_task_back(stack: Stack, images:
     task = stack.send(stack.describe(asked_of("Blocking", root=str(images))))
     eventually(lambda: images.with_suffix(".pid").exists(), "the task is at work")
     eventually(lambda: stack.runtime.state.beating("toy", [task.attempt_id]) == {task.attempt_id}, "it has a heartbeat")
+    eventually(lambda: stack.holds(task, "active"), "the parent knows that it has begun")
     worker.process.send_signal(signal.SIGTERM)
     assert worker.process.wait(HANGS_S) == 0  # although the task would never end
     assert "terminating in 5.0 seconds" in worker.log.read_text()
@@ -297,6 +305,26 @@ def test_a_worker_that_is_told_to_stop_gives_its_task_back(stack: Stack, images:
     assert stack.answer(task).author == "manifest"
     for line in worker.log.read_text().splitlines():
         json.loads(line)  # Celery's words about its own shutdown too
+
+
+def test_a_worker_gives_back_a_task_that_begins_just_as_it_is_told_to_stop(stack: Stack, images: Path) -> None:
+    worker = stack.pool_worker()
+    parent = worker.process.pid
+    (child,) = set(sessions()[parent]) - {parent}
+    eventually(stack.idle, "the worker is free")
+    with ExitStack() as until_signalled:
+        with frozen(child):
+            task = stack.send(stack.describe(asked_of("Blocking", root=str(images))))
+            eventually(lambda: stack.holds(task, "reserved"), "the parent has taken the task")
+            eventually(stack.listens, "it has had a turn to pass the task on")
+            until_signalled.enter_context(frozen(parent))
+        eventually(images.with_suffix(".pid").exists, "the child has begun, and the parent does not know it")
+        worker.process.send_signal(signal.SIGTERM)
+    assert worker.process.wait(HANGS_S) == 0  # although the task would never end
+    assert stack.runtime.bus.backlog(None) == 1
+    images.with_suffix(".go").touch()
+    stack.pool_worker()
+    assert stack.answer(task).author == "manifest"
 
 
 def test_a_worker_that_spawns_names_a_fault_replaces_its_child_and_gives_its_task_back(stack, images, tmp_path):
