@@ -8,6 +8,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -23,6 +24,7 @@ from quorate.learning.setting import Setting
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.run_folder import Outcome
+from quorate.schemas.run_records import Event
 from tests.stack.proxy import CHUNK, Door
 from tests.stack.servers import environment, eventually, settings
 from tests.support.embedded import ignore
@@ -101,14 +103,15 @@ class Behind:
         wait_for(lambda: '"event": "ready"' in worker.log.read_text(), worker, 120)
         return worker
 
-    def ends(self, images: Path, deadline_s: float, clients: int = 1) -> Outcome:
-        """A run of one version that so many clients make."""
-        rounds = {"versions": 1, "in_flight": clients, "quorum": clients, "floor": clients, "deadline_s": deadline_s}
+    def ends(self, images: Path, deadline_s: float, clients: int = 1, versions: int = 1, watch=ignore) -> Outcome:
+        """A run in which so many clients make each version."""
+        rounds = {"in_flight": clients, "quorum": clients, "floor": clients}
+        rounds |= {"versions": versions, "deadline_s": deadline_s}
         method = {"name": f"{__name__}:Heavy"}
         evaluate = {"every": 0, "final": False}
         asked = experiment(paint(images, per_class=5), rounds=rounds, method=method, evaluate=evaluate)
         near = settings(self.redis, self.s3, self.folder / "cache")
-        return runs.execute(plan(asked), connect(near), f"slow-{time.time_ns()}", ignore)
+        return runs.execute(plan(asked), connect(near), f"slow-{time.time_ns()}", watch)
 
     def close(self) -> None:
         """Stop all that was started."""
@@ -146,9 +149,21 @@ def test_a_deadline_that_no_model_can_keep_ends_the_run_at_once_and_is_named(beh
 
 
 def test_beside_a_worker_with_a_better_line_it_costs_no_client(behind: Behind, tmp_path: Path) -> None:
-    behind.worker("fast")
-    behind.door.rate = RATE // 7
-    outcome = behind.ends(tmp_path / "images", 10.0, clients=2)
-    assert outcome.report.status == "finished", outcome.report.reason
-    assert [(s.accepted, s.lost) for s in outcome.report.ledger.values() if s.asked] == [(1, 0), (1, 0)]
-    assert "pausing, because this connection is too slow for the task" in behind.slow.log.read_text()
+    """The line slows down after the first version. The other worker comes late, or it could do all tasks."""
+
+    def slow_down(event: Event) -> None:
+        if event.event == "committed":
+            behind.door.rate = RATE // 40
+
+    def has_paused_in_training() -> bool:
+        pause = "pausing, because this connection is too slow for the task"
+        return any(pause in line and '"version": 1' in line for line in behind.slow.log.read_text().splitlines())
+
+    behind.door.rate = 100 * RATE
+    with ThreadPoolExecutor(1) as pool:
+        run = pool.submit(behind.ends, tmp_path / "images", 60.0, clients=2, versions=2, watch=slow_down)
+        eventually(has_paused_in_training, "the slow worker leaves a task to others")
+        behind.worker("fast")
+    report = run.result().report
+    assert report.status == "finished", report.reason
+    assert [(s.accepted, s.lost) for s in report.ledger.values() if s.asked] == [(2, 0), (2, 0)]
