@@ -113,7 +113,8 @@ class Field:
 
     def serves(self, worker: Process) -> None:
         """Wait until a worker takes tasks."""
-        wait_for(lambda: '"event": "ready"' in worker.text, worker.child, HANGS_S)
+        child, parent = '"event": "ready"', ' ready."'  # either may come first
+        wait_for(lambda: child in worker.text and parent in worker.text, worker.child, HANGS_S)
 
     def run(self, name: str, env: Mapping[str, str] | None = None, **changes: Any) -> Process:
         """An orchestrator with a new run."""
@@ -152,8 +153,13 @@ class Field:
         command = [sys.executable, "-m", "celery", "-A", "quorate.infra.celery_app", "flower", "--address=127.0.0.1"]
         flower = self.begin("flower", [*command, f"--port={port}"], self.env | {"FLOWER_BASIC_AUTH": "ops:pw"})
         wait_for(lambda: answers(f"{url}/healthcheck"), flower.child, HANGS_S)
+
+        def ask(path: str) -> bytes:
+            return urllib3.request("GET", f"{url}/api/{path}", headers=headers, timeout=HANGS_S).data
+
+        eventually(lambda: b"pool@" in ask("workers?status=1"), "Flower listens to events")
         asked_to_tell(self.env["QUORATE_BUS"])
-        yield lambda: str(urllib3.request("GET", f"{url}/api/tasks?limit=10000", headers=headers, timeout=HANGS_S).data)
+        yield lambda: str(ask("tasks?limit=10000"))
         flower.stop()
 
     # --- who is at what

@@ -35,8 +35,9 @@ class Hold:
         self.over.set()
 
     def drop(self) -> None:
-        """Let it fall: the connection ends, and what was held is never heard of."""
-        self.dropped = True
+        """Let it fall: the connection ends, and what was held is never heard of. A release stays valid."""
+        if not self.over.is_set():
+            self.dropped = True
         self.over.set()
 
     def wait(self, within_s: float = PATIENCE_S) -> None:
