@@ -80,7 +80,8 @@ def _compare_classes(experiment: Experiment, sites: SiteClasses, findings: Findi
     if sites and silent:
         findings.add_fact(f"classes unknown until the run begins: those of {listed(silent)}")
     if not silent:  # another site may have the class too
-        findings.warnings += lone_class_warnings(sites, named, are_labels=experiment.objective == "multi_label")
+        lone = lone_class_warnings(sites, named, are_labels=experiment.objective == "multi_label")
+        findings.warnings += (f"as of each worker's last start, {warning}" for warning in lone)
     findings.warnings += _vote_warnings(experiment, sites)
     for site, classes in sorted(sites.items()):
         if named is not None and (reason := unknown_class(classes, named)):

@@ -53,6 +53,7 @@ def test_check_warns_only_if_it_knows_all_sites_and_of_a_class_that_the_run_woul
         return findings
 
     assert LINE in found(SITES).warnings[0] and len(found(SITES).facts) == 3
+    assert found(SITES).warnings[0].startswith("as of each worker's last start, only south has")
     partly = found(["north", "south"])
     assert not partly.warnings and partly.facts[-1].endswith("those of east")
     (refusal,) = found(SITES, ("glass", "paper")).warnings
