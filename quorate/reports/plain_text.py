@@ -113,7 +113,7 @@ def print_summary(
     is_demo = started.experiment.get("name") == "demo" and next_steps.data_name(started.experiment) == "icons"
     facts = [_DEMO] if is_demo else []
     facts += short_report.protection(report, started.protection)
-    facts.append(short_report.ending(report, folder if is_dir(folder) else None))
+    facts.append(short_report.ending(report, folder if _is_on_host(folder) else None))
     method = next_steps.method_name(started.experiment)
     print_lines(console, "\n".join(short_report.lines(report, steps, console.width, facts, method)))
 
@@ -123,7 +123,7 @@ def print_everything(report: Report, folder: Path, console: Console, file: Path 
     experiment = _started(folder).experiment
     _print_sentences([*short_report.opening(report, next_steps.method_name(experiment)), ""], console)
     print_report(report, console)
-    if is_dir(folder):
+    if _is_on_host(folder):
         _print_sentences([f"{folder}/ holds {', '.join(sorted(p.name for p in folder.iterdir()))}", ""], console)
     _print_sentences(_findings(report), console)
     print_steps(list(next_steps.after_run(report, folder, experiment, file)), console)
@@ -132,6 +132,11 @@ def print_everything(report: Report, folder: Path, console: Console, file: Path 
 def print_steps(steps: Sequence[Step], console: Console) -> None:
     """Print an empty line and the steps."""
     print_lines(console, "\n".join(["", *step_lines(steps, console.width)]))
+
+
+def _is_on_host(folder: Path) -> bool:
+    """Whether the user finds the folder by this path. Where commands are rewritten, it is that of a container."""
+    return is_dir(folder) and not settings.host_commands()
 
 
 def _started(folder: Path) -> StartedEvent:

@@ -140,10 +140,10 @@ def protection(report: Report, promised: str) -> list[str]:
 
 
 def ending(report: Report, folder: Path | None) -> str:
-    """How long the run took, how it was tested, and where its result is if it is on this machine."""
+    """How long the run took with its pauses, how it was tested, and where its result is if it is on this machine."""
     tested = ", cross-validated" if report.cross_validated and report.version else ""
-    took = "Trained in" if report.status == "finished" else "It ran for"
-    return f"{took} {duration(report.seconds)}{tested}{f'; {folder}/ holds the result' if folder else ''}."
+    where = f"; {folder}/ holds the {'result' if report.status == 'finished' else 'report'}" if folder else ""
+    return f"Ended {duration(report.seconds)} after its start{tested}{where}."
 
 
 def _score(report: Report) -> str:

@@ -96,3 +96,19 @@ def test_a_finding_is_one_worry_and_contradictions_come_first() -> None:
     labels, leak = short_report.worries(report)
     assert labels.startswith("the labels of ann contradict") and leak.startswith("the accuracy is probably too high")
     assert len(list(verdicts(report))) == 6, "the full report has the details and the cures"
+
+
+@pytest.mark.parametrize(("status", "content"), [("finished", "result"), ("failed", "report"), ("cancelled", "report")])
+def test_the_ending_calls_no_pause_training_and_no_failure_a_result(status: str, content: str) -> None:
+    report = _report("r").model_copy(update={"status": status, "seconds": 22 * 60})
+    assert short_report.ending(report, Path("r")) == f"Ended 22 min after its start; r/ holds the {content}."
+
+
+@pytest.mark.parametrize("verbose", [False, True])
+@pytest.mark.parametrize("rules", ["", "*: docker compose exec service quorate {}"])
+def test_a_folder_in_a_container_is_not_named(
+    rules: str, verbose: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("QUORATE_COMMANDS", rules)
+    print_result(_report("r"), tmp_path, as_json=False, verbose=verbose)
+    assert ("holds" in capsys.readouterr().out) == (not rules)
