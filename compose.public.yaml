@@ -30,7 +30,7 @@ services:
       QUORATE_COMMANDS: &commands |
         up, service: docker compose up --detach
         run --resume: docker compose exec orchestrator quorate submit --resume
-        join, approve: quorate {}
+        join, approve, check FILE: quorate {}
         evaluate * --at: docker compose exec orchestrator quorate {}
         adapt, evaluate, export, predict, review, serve, report * --html: docker compose run --rm quorate {}
         *: docker compose exec orchestrator quorate {}

@@ -36,7 +36,7 @@ x-messages: &messages
     init YOUR_FOLDER: DATA=YOUR_FOLDER docker compose up
     up, service: docker compose up --detach service
     run --resume: docker compose exec service quorate submit --resume
-    join, approve: quorate {}
+    join, approve, check FILE: quorate {}
     evaluate * --at: docker compose exec service quorate {}
     adapt, evaluate, export, predict, review, serve, report * --html: docker compose run --rm quorate {}
     *: docker compose exec service quorate {}

@@ -29,7 +29,7 @@ x-commands: &commands
   QUORATE_COMMANDS: |
     up, service: docker compose -f compose.yaml -f compose.owners.yaml up --detach service
     run --resume: docker compose exec service quorate submit --resume
-    join, approve: quorate {}
+    join, approve, check FILE: quorate {}
     evaluate * --at: docker compose exec service quorate {}
     adapt, evaluate, export, predict, review, serve, report * --html: docker compose -f compose.yaml -f compose.owners.yaml run --rm quorate {}
     *: docker compose exec service quorate {}

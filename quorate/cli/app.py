@@ -141,7 +141,7 @@ def program(command: click.Command) -> None:
         sys.exit(2)
     except QuorateError as e:
         others = len(getattr(e, "others", ()))
-        print_error(f"{e}; and {others} more like it: `quorate check` lists them" if others else e, name)
+        print_error(f"{e}; and {others} more like it: `quorate check FILE` lists them" if others else e, name)
         sys.exit(e.exit_code)
     except OSError as e:
         print_error(f"{e.filename}: {e.strerror}" if e.filename else e, name)

@@ -37,7 +37,7 @@ def plot(experiment: Path, out: Path | None, overrides: tuple[str, ...]) -> None
     loader.plan(read)
     owners = preflight.read_owners(read, settings.read()).for_display(read.data)
     if not owners.classes:
-        raise ConfigError("images with captions have no classes to plot", hint="quorate check counts them by owner")
+        raise ConfigError("images with captions have no classes to plot", hint="quorate check FILE counts them")
     write_whole(out, label_skew.draw(owners, read.name, out.suffix.lower().removeprefix(".")))
     click.echo(f"wrote {out}: {len(owners.clients)} owners, {len(owners.classes)} classes", err=True)
     if missing := label_skew.missing_letters(owners, read.name):

@@ -20,11 +20,13 @@ from quorate.cli.compose.owner_folders import OwnerFolder
 from quorate.cli.compose.runs import service_of
 from quorate.infra.sites.gateway import _lookup
 from quorate.infra.terminal.host_commands import HostCommands
+from quorate.orchestrator.experiment.starting_model import split_warnings
 from quorate.orchestrator.service.follower import obstacle
 from quorate.orchestrator.service.spool import Spool, Submission
 from quorate.orchestrator.service.supervisor import Supervisor
 from quorate.schemas.errors import ConfigError, DataError, SettingsError
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.splits import SplitChanges
 from tests.support.site_images import write_site_images
 
 ROOT = Path(__file__).parents[2]
@@ -76,6 +78,11 @@ def test_data_and_the_folder_of_the_user_are_printed_as_they_are(words, folder, 
         _show_host_commands()
         sys.stdout.write("quorate data")
     assert capsys.readouterr().out == "quorate data"
+
+
+def test_a_check_of_images_has_its_argument_and_is_not_sent_to_the_service_which_lacks_them():
+    (warning,) = split_warnings(SplitChanges(new=0, not_tested=0, is_complete=True, copied=1))
+    assert "(`quorate check FILE` names one" in HostCommands.parse(RULES, COMMANDS).shown(warning)
 
 
 def test_a_command_stays_text_in_a_page_and_a_wrong_rule_is_refused():

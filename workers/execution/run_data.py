@@ -86,7 +86,7 @@ class RunData:
             log.warning("the data may be misread", reason=warning)
         if found and found != changes:  # these numbers stay at the site
             counts = found.model_dump(include={"copied", "grouped", "not_tested"})
-            log.warning("test images have copies or groups in training; `quorate check` says more", **counts)
+            log.warning("test images have copies or groups in training; `quorate check FILE` says more", **counts)
         return None, changes
 
     def owners(self) -> tuple[Owners, ImageTracker]:
