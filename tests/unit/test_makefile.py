@@ -42,3 +42,7 @@ def test_a_new_choice_of_torch_changes_a_finished_install(tmp_path: Path, words:
 def test_the_choice_of_torch_is_remembered(tmp_path: Path, file: str) -> None:
     (tmp_path / file).write_text("file:cpu\n")
     assert 'install_torch.py "file:cpu"' in commands(tmp_path, "demo")
+
+
+def test_make_servers_answers_even_if_nothing_is_missing(tmp_path: Path) -> None:
+    assert commands(tmp_path, "servers").splitlines()[-1] == 'echo "the servers for quorate up are installed"'
