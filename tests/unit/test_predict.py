@@ -286,6 +286,13 @@ def test_a_table_names_the_groups_by_path_name_or_id(predict):
     write("cases.csv", "\n".join(rows).encode())
     done = predict("scans", "--table", "cases.csv", "--per", "case", "--path-column", "file", "--json")
     assert sizes(done) == {"7": 2, "8": 1, "scans/bob/bob_1.png": 1}
+    assert predict("scans", "--table", "cases.csv", "--per", "case", "--json").stdout == done.stdout
+
+
+@pytest.mark.parametrize("head", ["file,image", "image_width,profile"])
+def test_an_unclear_column_of_file_names_is_not_guessed(predict, head):
+    write("cases.csv", f"{head},case\nann_1.png,bob_1.png,A\n".encode())
+    assert "for --path-column" in str(predict("scans", "--table", "cases.csv", "--per", "case").exception)
 
 
 def test_a_table_may_have_another_encoding(predict):

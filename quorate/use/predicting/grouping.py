@@ -18,7 +18,7 @@ def grouping(files: GivenImages, per: str, table: Path | None, path_column: str,
     """The group of each image. Warns if one may hold several patients. Raises ConfigError, and DataError."""
     if table:
         groups = TableGroups(table, per, path_column, files.walk(), encoding)
-        hint = f"no row of {table} names one of the images in its column {path_column!r}: see --path-column"
+        hint = f"no row of {table} names one of the images in its column {groups.path_column!r}: see --path-column"
         return _warned(_checked(groups.name, files, per, hint), _doubts_of_table(groups))
     if "{group}" in per or "{group:" in per:
         return _by_pattern(files, per)

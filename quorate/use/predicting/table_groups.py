@@ -1,6 +1,7 @@
 """Finds the group of an image to classify in a column of a table, with the join and the ids of training."""
 
 import os
+import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -8,10 +9,13 @@ from pathlib import Path
 from quorate.data.reading.cells import id_key, parse_cell
 from quorate.data.reading.partial_join import PartialJoin
 from quorate.data.reading.tables import Join, TableRow, open_by_columns, plain
-from quorate.discovery.propose.sheets import read_sheet
+from quorate.discovery.propose.sheets import PATH_NAMES, read_sheet
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
 from quorate.schemas.validation_errors import shorten, suggestion
+
+_PATH_TITLE = re.compile(rf"({PATH_NAMES[0].pattern})[ _-]?(path|file|name|id)?")
+"""Titles that stand in for `path`. The cells cannot decide as in `init`, because few rows may be of these images."""
 
 
 class TableGroups:
@@ -20,6 +24,8 @@ class TableGroups:
     def __init__(self, file: Path, column: str, path_column: str, images: Iterable[Path], encoding: str | None) -> None:
         self._images, self._column = list(map(_absolute, images)), plain(column)
         self._file = open_by_columns(file, {}, Join(key=(path_column,), encoding=encoding), [[path_column], [column]])
+        titles = [title for title in self._file.header if _PATH_TITLE.fullmatch(plain(title))]
+        self.path_column = path_column = titles[0] if path_column == "path" and len(titles) == 1 else path_column
         for option, title in (("--path-column", path_column), ("--per", column)):
             if plain(title) not in self._file.columns:
                 message = f"{file} has no column {shorten(title)!r} for {option}"
