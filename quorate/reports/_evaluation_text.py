@@ -49,7 +49,7 @@ def interval(estimate: Estimate | None, unit: str = "") -> str:
 def heading(evaluation: Evaluation) -> str:
     """Which model was scored on how many images."""
     scores = evaluation.scores
-    groups = f" of {counted(scores.groups, 'patient')} or other groups" if scores.groups < scores.images else ""
+    groups = f" ({scores.groups:,} if groups and copies count once)" if scores.groups < scores.images else ""
     return f"{evaluation.model} on {counted(scores.images, 'image')}{groups}"
 
 
@@ -118,7 +118,8 @@ def result(evaluation: Evaluation) -> str:
     if scores.mean_auc:
         auc, precision = (interval(score, " %") for score in (scores.mean_auc, scores.average_precision))
         said = f"Result: {model} has a mean AUC of {auc} and an mAP of {precision} on {images}"
-    said += ", but it has learned from these or their groups." if _is_all_seen(evaluation) else "."
+    learner = "its run" if _is_version_0(evaluation) else "it"
+    said += f", but {learner} has learned from these or their groups." if _is_all_seen(evaluation) else "."
     if not (_is_all_seen(evaluation) or (evaluation.seen and evaluation.seen.is_complete)):
         said += " It may have learned from some of these."
     said += _after_review(evaluation.review)
@@ -195,6 +196,11 @@ def _after_review(review: Review | None) -> str:
     return "".join(f" {text[0].upper()}{text[1:]}." for text in reviews.sentences(review, "score"))
 
 
+def _is_version_0(evaluation: Evaluation) -> bool:
+    """Whether the model is from before its run's training. With `start_from`, it has still learned from images."""
+    return "@0 " in f"{evaluation.model} " and not evaluation.model.endswith(" (adapted)")
+
+
 def _is_all_seen(evaluation: Evaluation) -> bool:
     seen = evaluation.seen
     return bool(seen and (seen.images or seen.same_group) and not evaluation.unseen)
@@ -239,6 +245,7 @@ def _caveats(evaluation: Evaluation, subject: str) -> Iterator[str]:
     if lacking := evaluation.lacking:
         names = f"the class {listed(lacking)}" if len(lacking) == 1 else f"the classes {listed(lacking)}"
         yield f"{subject} lacks {names}. Images with such a label count as wrong; --rename OLD=NEW joins two classes."
+    subject += " is the starting point of a model that" if _is_version_0(evaluation) else ""
     seen = evaluation.seen
     if seen is None:
         yield f"{subject} may have been trained on some of these images: the record of its run is not here."

@@ -14,7 +14,7 @@ from sklearn import metrics
 import quorate
 from quorate.api.functions import read
 from quorate.orchestrator.storage.run_folder import read_split
-from quorate.reports._evaluation_text import sentences
+from quorate.reports._evaluation_text import heading, sentences
 from quorate.reports.html import pictures
 from quorate.schemas.errors import ConfigError, DataError
 from tests.support.api_experiments import TOY
@@ -122,6 +122,7 @@ def test_a_folder_may_hold_a_single_class(model, places, source):
     blue = found.scores.classes[1]
     assert (blue.images, blue.sensitivity.value, blue.specificity, blue.auc) == (20 * len(places), expected, None, None)
     assert found.scores.groups == 20  # copies count once
+    assert heading(found).endswith("40 images (20 if groups and copies count once)" if places[1:] else "20 images")
 
 
 def test_images_of_a_class_that_the_model_lacks_count_as_wrong(model):
@@ -143,7 +144,9 @@ def test_trained_images_are_named_also_under_another_name_and_the_rest_is_scored
     found = quorate.evaluate(model, "later")
     assert set(found.seen.images) == set(map(str, copies)) and found.scores.images == 66
     assert found.unseen.accuracy.value == before.accuracy and found.unseen.images == 60
-    assert "trained or validated on 6 of these images" in said("first", "later").stdout
+    printed = " ".join(said("first", "later", "--against", "first@0").stdout.split())
+    for subject in ("The model", "It is the starting point of a model that"):
+        assert f"{subject} was trained or validated on 6 of these images" in printed
     assert quorate.evaluate(model, "first").unseen.accuracy.value == pytest.approx(model.accuracy)
 
 
