@@ -209,8 +209,8 @@ def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Ite
         )
     if changes.not_tested:
         yield (
-            f"the test{where} leaves out {changes.not_tested:,} of the images that the data set aside "
-            "for it, because the model learns or has learned from the same images or groups"
+            f"the test{where} leaves out {changes.not_tested:,} of the images, "
+            "because the model learns or has learned from the same images or groups"
         )
     for count, relation in ((changes.copied, "a copy"), (changes.grouped, "an image of the same group")):
         if count:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from pydantic import ValidationError
+from rich.console import Console
 
 import quorate
 from quorate.cli import _evaluate_at_sites
@@ -14,6 +15,7 @@ from quorate.infra.formats.safetensors_header import read_metadata
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.launching import launcher
+from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.service.spool import Service, Spool
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.model_lookup import Wanted
@@ -95,7 +97,8 @@ def test_a_site_leaves_out_the_images_that_the_model_has_learned_from(connect, t
     for _ in range(2):  # an evaluation does not change what the next one scores
         found = ask(folder, "--json")
         assert {owner: own["images"] for owner, own in found["owners"].items()} == {"north": 6 + 9, "south": 6}
-    assert any("at north leaves out 24 of the images" in warning for warning in found["warnings"])
+    assert any("at north leaves out 24 of the images, because the model" in warning for warning in found["warnings"])
+    assert f"{found['run']}: it descends from joint, in which north" in command("runs", "--owner", "north").stdout
     at_site = quorate.evaluate(quorate.load(folder, plugins=[TOY]), "north/site.yaml")
     assert len(at_site.seen.images) == 24 and at_site.unseen.images == 15
     for path in set(Path("north/images").absolute().rglob("*.png")) - set(map(Path, at_site.seen.images)):
@@ -125,6 +128,7 @@ def test_a_site_that_demands_masks_takes_part_if_the_run_has_them(trained, conne
     connect(policy={"masks": True})
     found = ask(trained, "--json", "--set", "secure_aggregation=true", "--set", "rounds.floor=2")
     assert found["total"]["images"] == 60
+    assert command("runs", "--owner", "north").stdout.startswith("no run here has learned from north")
 
 
 def test_scores_per_class_stay_at_a_site_that_withholds_them(trained, connect):
@@ -144,10 +148,14 @@ def test_an_evaluation_waits_for_approval(trained, connect, tmp_path):
     assert ask(trained, "--json")["owners"]["north"]["images"] == 30
 
 
-def test_a_site_with_a_class_that_the_model_lacks_is_named(trained, connect):
+def test_a_site_with_a_class_that_the_model_lacks_is_named_once_on_a_terminal(trained, connect, monkeypatch):
     connect()
+    kept = []
+    monkeypatch.setattr(launcher, "_console", lambda **_: Console(stderr=True, force_terminal=True, _environ={}))
+    monkeypatch.setattr(progress_display, "print_lines", lambda _, line, **__: kept.append(line))
     Path("north/images/flat/amber").rename("north/images/flat/pink")
     assert "no class 'pink'" in ask(trained, code=1)
+    assert "pink" not in "".join(kept)
     Path("south/images/noisy/amber").rename("south/images/noisy/pink")
     assert isinstance(command("evaluate", str(trained), "--at", "south", "--plugin", TOY).exception, RunFailed)
 
