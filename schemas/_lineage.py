@@ -7,8 +7,7 @@ class Ancestor(Frozen, extra="ignore"):
     """A run whose result a later run took over.
 
     version: the one that was taken over; null at a site, which is not told.
-    owners: the clients that trained in it, so none in an evaluation at sites. Null if that is not on record; its own
-    ancestors are then unknown too.
+    owners: the clients that trained in it. Null if that is not on record; its own ancestors are then unknown too.
     """
 
     run: str

@@ -26,8 +26,7 @@ from quorate.schemas.run_records import Event
 def lineage(run: str, version: int | None, events: Sequence[Event]) -> list[Ancestor]:
     """A run itself and then its ancestors. A site's own copy of a run does not name the other owners."""
     is_whole = events and not first(events, StartedEvent).site
-    known = Evaluations(events) if is_whole else None
-    owners = None if known is None else () if known.spec.get("all_images") else tuple(sorted(known.clients))
+    owners = tuple(sorted(Evaluations(events).clients)) if is_whole else None
     return [Ancestor(run=run, version=version, owners=owners), *ancestors(events)]
 
 

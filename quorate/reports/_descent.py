@@ -37,7 +37,7 @@ def holders(known: Lineages, owner: str) -> Iterator[tuple[str, str]]:
     """The runs whose models have or may have learned from an owner's images, each with the reason."""
     for name, (own, *earlier) in known.items():
         if _has(own, owner):
-            yield name, f"{owner} trained in it"
+            yield name, f"{owner} took part in it"
         elif source := next((a for a in earlier if _has(a, owner)), None):
             yield name, f"it descends from {source.run}, in which {owner} trained"
         elif earlier and earlier[-1].owners is None:

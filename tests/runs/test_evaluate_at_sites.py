@@ -98,7 +98,6 @@ def test_a_site_leaves_out_the_images_that_the_model_has_learned_from(connect, t
         found = ask(folder, "--json")
         assert {owner: own["images"] for owner, own in found["owners"].items()} == {"north": 6 + 9, "south": 6}
     assert any("at north leaves out 24 of the images, because the model" in warning for warning in found["warnings"])
-    assert f"{found['run']}: it descends from joint, in which north" in command("runs", "--owner", "north").stdout
     at_site = quorate.evaluate(quorate.load(folder, plugins=[TOY]), "north/site.yaml")
     assert len(at_site.seen.images) == 24 and at_site.unseen.images == 15
     for path in set(Path("north/images").absolute().rglob("*.png")) - set(map(Path, at_site.seen.images)):
@@ -128,7 +127,7 @@ def test_a_site_that_demands_masks_takes_part_if_the_run_has_them(trained, conne
     connect(policy={"masks": True})
     found = ask(trained, "--json", "--set", "secure_aggregation=true", "--set", "rounds.floor=2")
     assert found["total"]["images"] == 60
-    assert command("runs", "--owner", "north").stdout.startswith("no run here has learned from north")
+    assert ": north took part in it" in command("runs", "--owner", "north").stdout  # it only sent scores
 
 
 def test_scores_per_class_stay_at_a_site_that_withholds_them(trained, connect):

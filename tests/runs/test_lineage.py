@@ -69,7 +69,7 @@ def test_the_card_names_them_after_they_are_deleted_and_an_export_hands_them_on(
 
 def test_the_runs_that_hold_an_owner_s_contribution_are_listed(months):
     inherited = "it descends from jan, in which leaver trained"
-    assert holders() == {"jan": "leaver trained in it", "feb": inherited, "mar": inherited}
+    assert holders() == {"jan": "leaver took part in it", "feb": inherited, "mar": inherited}
     assert command("runs", "--owner", "leave").stdout.endswith("from leave (the owners are: flat, leaver, noisy)\n")
     shutil.rmtree("runs/feb")  # the store still has it
     command("delete", "jan", "--yes")

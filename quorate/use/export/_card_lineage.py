@@ -23,7 +23,6 @@ def section(events: Sequence[Event]) -> list[str]:
     rows = [
         (text(a.run), "–" if a.version is None else a.version, text(", ".join(a.owners or ["not on record"])))
         for a in earlier
-        if a.owners != ()  # an evaluation only hands its model on
     ]
     gap = AT_SITE if first(events, StartedEvent).site else UNKNOWN
     notes = [gap] if earlier[-1].owners is None else []
