@@ -216,7 +216,7 @@ def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Ite
         if count:
             yield (
                 f"{count:,} of the test images {'has' if count == 1 else 'have'} {relation} in training, so the "
-                "accuracy will look better than it is (`quorate check FILE` names one where the images are)"
+                "accuracy will look better than it is (to see one, run `quorate check FILE` where the images are)"
             )
 
 

@@ -143,7 +143,7 @@ def ending(report: Report, folder: Path | None) -> str:
     """How long the run took with its pauses, how it was tested, and where its result is if it is on this machine."""
     tested = ", cross-validated" if report.cross_validated and report.version else ""
     where = f"; {folder}/ holds the {'result' if report.status == 'finished' else 'report'}" if folder else ""
-    return f"Ended {duration(report.seconds)} after its start{tested}{where}."
+    return f"Ended after {duration(report.seconds)}{tested}{where}."
 
 
 def _score(report: Report) -> str:

@@ -101,7 +101,7 @@ def test_a_finding_is_one_worry_and_contradictions_come_first() -> None:
 @pytest.mark.parametrize(("status", "content"), [("finished", "result"), ("failed", "report"), ("cancelled", "report")])
 def test_the_ending_calls_no_pause_training_and_no_failure_a_result(status: str, content: str) -> None:
     report = _report("r").model_copy(update={"status": status, "seconds": 22 * 60})
-    assert short_report.ending(report, Path("r")) == f"Ended 22 min after its start; r/ holds the {content}."
+    assert short_report.ending(report, Path("r")) == f"Ended after 22 min; r/ holds the {content}."
 
 
 @pytest.mark.parametrize("verbose", [False, True])
