@@ -82,7 +82,7 @@ def test_data_and_the_folder_of_the_user_are_printed_as_they_are(words, folder, 
 
 def test_a_check_of_images_has_its_argument_and_is_not_sent_to_the_service_which_lacks_them():
     (warning,) = split_warnings(SplitChanges(new=0, not_tested=0, is_complete=True, copied=1))
-    assert "(`quorate check FILE` names one" in HostCommands.parse(RULES, COMMANDS).shown(warning)
+    assert "run `quorate check FILE` where" in HostCommands.parse(RULES, COMMANDS).shown(warning)
 
 
 def test_a_command_stays_text_in_a_page_and_a_wrong_rule_is_refused():
