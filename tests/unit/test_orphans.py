@@ -61,3 +61,11 @@ def test_a_process_with_the_id_of_an_ended_one_is_left_alone(family) -> None:
     pid = family[1][0]
     stop_orphans([Process(pid, session=pid, started=1)], within_s=0.0)
     assert runs(pid)
+
+
+def test_a_killed_orphan_is_waited_for_even_without_a_grace_period(monkeypatch: pytest.MonkeyPatch) -> None:
+    is_running = [False, True, True]  # the answers, from the last to the first
+    monkeypatch.setattr(Process, "send", lambda *_: None)
+    monkeypatch.setattr(Process, "is_running", lambda _: is_running.pop())
+    stop_orphans([Process(2, session=1, started=1)], within_s=0.0)
+    assert is_running == []
