@@ -14,7 +14,6 @@ from quorate.cli.watch import _follow
 from quorate.infra.terminal import formatting
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.launching import launcher
-from quorate.orchestrator.monitoring.progress_display import before_summary
 from quorate.orchestrator.service import submission
 from quorate.orchestrator.service.follower import Follower
 from quorate.orchestrator.service.spool import Spool
@@ -37,11 +36,8 @@ def ask_sites(
     experiment = experiment_for(wanted, sites, overrides)
     if wanted.group != VISITORS and starting_model.read(str(experiment.start_from)).facts.has_visitors:
         formatting.print_note("this model is for the owners that trained it; for a new owner, add --variant visitors")
-    with before_summary():
-        result = Result(_run(experiment, quiet=as_json))
+    result = Result(_run(experiment, quiet=as_json))
     if result.details.status != "finished":
-        for warning in result.details.warnings:
-            formatting.print_warning(warning)
         raise RunFailed(result.details.reason or f"run {result.name} was {result.details.status}")
     found = scores_of(result.details, read_journal(result.folder))
     if as_json:

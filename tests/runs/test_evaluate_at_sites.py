@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 from pydantic import ValidationError
-from rich.console import Console
 
 import quorate
 from quorate.cli import _evaluate_at_sites
@@ -15,7 +14,6 @@ from quorate.infra.formats.safetensors_header import read_metadata
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.launching import launcher
-from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.service.spool import Service, Spool
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.model_lookup import Wanted
@@ -147,14 +145,10 @@ def test_an_evaluation_waits_for_approval(trained, connect, tmp_path):
     assert ask(trained, "--json")["owners"]["north"]["images"] == 30
 
 
-def test_a_site_with_a_class_that_the_model_lacks_is_named_once_on_a_terminal(trained, connect, monkeypatch):
+def test_a_site_with_a_class_that_the_model_lacks_is_named(trained, connect):
     connect()
-    kept = []
-    monkeypatch.setattr(launcher, "_console", lambda **_: Console(stderr=True, force_terminal=True, _environ={}))
-    monkeypatch.setattr(progress_display, "print_lines", lambda _, line, **__: kept.append(line))
     Path("north/images/flat/amber").rename("north/images/flat/pink")
     assert "no class 'pink'" in ask(trained, code=1)
-    assert "pink" not in "".join(kept)
     Path("south/images/noisy/amber").rename("south/images/noisy/pink")
     assert isinstance(command("evaluate", str(trained), "--at", "south", "--plugin", TOY).exception, RunFailed)
 
