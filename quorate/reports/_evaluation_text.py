@@ -118,7 +118,7 @@ def result(evaluation: Evaluation) -> str:
     if scores.mean_auc:
         auc, precision = (interval(score, " %") for score in (scores.mean_auc, scores.average_precision))
         said = f"Result: {model} has a mean AUC of {auc} and an mAP of {precision} on {images}"
-    learner = "its run" if _is_version_0(evaluation) else "it"
+    learner = "it or a later version" if _is_version_0(evaluation) else "it"
     said += f", but {learner} has learned from these or their groups." if _is_all_seen(evaluation) else "."
     if not (_is_all_seen(evaluation) or (evaluation.seen and evaluation.seen.is_complete)):
         said += " It may have learned from some of these."
@@ -245,7 +245,7 @@ def _caveats(evaluation: Evaluation, subject: str) -> Iterator[str]:
     if lacking := evaluation.lacking:
         names = f"the class {listed(lacking)}" if len(lacking) == 1 else f"the classes {listed(lacking)}"
         yield f"{subject} lacks {names}. Images with such a label count as wrong; --rename OLD=NEW joins two classes."
-    subject += " is the starting point of a model that" if _is_version_0(evaluation) else ""
+    subject += " or a later version" if _is_version_0(evaluation) else ""
     seen = evaluation.seen
     if seen is None:
         yield f"{subject} may have been trained on some of these images: the record of its run is not here."

@@ -145,7 +145,7 @@ def test_trained_images_are_named_also_under_another_name_and_the_rest_is_scored
     assert set(found.seen.images) == set(map(str, copies)) and found.scores.images == 66
     assert found.unseen.accuracy.value == before.accuracy and found.unseen.images == 60
     printed = " ".join(said("first", "later", "--against", "first@0").stdout.split())
-    for subject in ("The model", "It is the starting point of a model that"):
+    for subject in ("The model", "It or a later version"):
         assert f"{subject} was trained or validated on 6 of these images" in printed
     assert quorate.evaluate(model, "first").unseen.accuracy.value == pytest.approx(model.accuracy)
 
