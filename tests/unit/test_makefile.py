@@ -45,4 +45,4 @@ def test_the_choice_of_torch_is_remembered(tmp_path: Path, file: str) -> None:
 
 
 def test_make_servers_answers_even_if_nothing_is_missing(tmp_path: Path) -> None:
-    assert commands(tmp_path, "servers").splitlines()[-1] == 'echo "the servers for quorate up are installed"'
+    assert commands(tmp_path, "servers").splitlines()[-1] == 'echo "a broker and an S3 server are installed"'
