@@ -161,7 +161,7 @@ def test_a_site_awaits_its_owner_is_slow_dies_and_returns(federation: Federation
     expect(page.locator("#sites tr", has_text="south")).to_contain_text("online")
     expect(page.locator("#run-jan .incidents")).to_contain_text("south lost a task in version 2 (worker gone)")
     eventually(lambda: not federation.tasks("STARTED"), "the sites' last events reach Flower")
-    assert "its run has ended" not in federation.tasks("REVOKED").values()
+    eventually(lambda: "its run has ended" not in federation.tasks("REVOKED").values(), "each task has its outcome")
     page.click("#run-jan >> text=report")
     expect(page.locator(".standing")).to_contain_text("finished, version 3")
 
