@@ -1,0 +1,34 @@
+"""A plugin of pytest that gives a test the same random inputs, whatever the commit and the tests before it.
+
+`--hypothesis-profile=random` gives the property tests new examples instead, as in `make test-exhaustive`.
+"""
+
+import sys
+import zlib
+from collections.abc import Iterator
+
+import pytest
+from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
+from hypothesis.internal.constants_ast import Constants
+
+# A busy machine is no fault of the code, so no example is timed.
+settings.register_profile("random", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=False)
+settings.register_profile("fixed", settings.get_profile("random"), derandomize=True, database=None)
+settings.load_profile("fixed")
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _no_examples_from_the_source() -> Iterator[None]:
+    """Even with a fixed seed, hypothesis tries the constants of all loaded modules. No setting turns that off."""
+    with pytest.MonkeyPatch.context() as patch:
+        if settings().derandomize:
+            patch.setattr(providers, "_get_local_constants", Constants)
+        yield
+
+
+@pytest.fixture(autouse=True)
+def _seed_torch(request: pytest.FixtureRequest) -> None:
+    """Fix what `nn.Linear(2, 2)` draws. Each test has its own seed, so runs in two tests do not agree by accident."""
+    if torch := sys.modules.get("torch"):
+        torch.default_generator.manual_seed(zlib.crc32(request.node.name.encode()))
