@@ -90,6 +90,15 @@ def page(path: str, password: str | None) -> tuple[int, str]:
         return e.code, e.read().decode()
 
 
+def flower_listens() -> bool:
+    """Whether it answers. A short run can end before a new container of Flower has started."""
+    try:
+        page("/healthcheck", None)
+    except OSError:
+        return False
+    return True
+
+
 def missing(what: str) -> None:
     if os.environ.get("CI"):
         pytest.fail(what)

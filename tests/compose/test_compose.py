@@ -28,6 +28,7 @@ from tests.compose.stack import (
     draw_icons,
     environment,
     eventually,
+    flower_listens,
     inspected,
     kept_secrets,
     left_over,
@@ -269,6 +270,7 @@ def test_an_env_file_counts_and_the_earlier_volumes_still_open(
     passwords: dict[str, str], own_folder: dict[str, str]
 ) -> None:
     assert kept_secrets() == passwords | own_folder
+    eventually(flower_listens, "Flower listens")
     assert page("/tasks", own_folder["FLOWER_PASSWORD"])[0] == 200
     assert page("/tasks", passwords["FLOWER_PASSWORD"])[0] == 401
     logs = compose("logs", "--no-color")
