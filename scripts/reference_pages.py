@@ -96,7 +96,8 @@ A site with a `min_count` never rounds a count from which a score is computed. I
 | the patients in an owner's test | withholds that owner's part of the verdict |
 | unreadable files; with `start_from`, new images or those left out of the test | sends 0, so the run does not warn |
 
-If patients have different numbers of images, the site uses the effective number of patients, which is smaller.
+Here *patients* means any kind of [group](../splits.md). If the groups differ in size, the site uses their effective
+number, which is smaller. Confidence intervals use the same number.
 
 With a `min_count` or `per_class: false`, the site also refuses runs with `evaluate.thresholds: true`, or with an
 `evaluate.score` other than accuracy. With `thresholds: auto` it takes part, and the other sites choose the thresholds.

@@ -1,6 +1,9 @@
 """What the first sum of `logistic` shows to somebody who has an image: whether it was trained on, and with which label.
 
 The labels are random, so no model could guess them. These are two simple tests, and better ones may find more.
+
+Sums with and without folds are compared at the same number of images. At a real site they differ: without folds, only
+the training images enter the sum, which by default are 3,000 of 5,000.
 """
 
 from dataclasses import replace

@@ -76,6 +76,12 @@ def delete(run: str, yes: bool, keep_result: bool, site: Path | None) -> None:
 
     Erasing takes longer in a larger store, and other runs go on meanwhile. Links are removed, but never followed.
     A finished run that started from RUN keeps its model, but cannot get more versions.
+
+    Deleting needs some free disk space. While another run is unfinished, the remains of an interrupted upload cannot
+    be erased for about six hours, unless you restart `quorate up`. If a run that you deleted earlier still has objects
+    in MinIO's folder from before --move-store, delete that run again.
+
+    At a site that has not seen the run end, wait until the site has sent nothing for it for ten minutes.
     """
     environment = settings.read()
     found = _find(keys.valid_run_name(run), environment, site, keep_result=keep_result)

@@ -42,6 +42,8 @@ def gateway(public: str | None, listen: str | None, certificate: Path | None, ke
     """Run HAProxy with TLS in front of your own Redis and S3. `quorate up --public` does so itself.
 
     Give the orchestrator QUORATE_S3_PUBLIC=https://HOST:PORT.
+
+    The path /quorate-health needs no credentials. It answers 200 while the gateway can reach the S3, and otherwise 503.
     """
     if public is None:
         raise ConfigError("the gateway needs --public HOST[:PORT]")

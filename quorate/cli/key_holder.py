@@ -29,7 +29,11 @@ FOLDER = click.option(
 
 @click.group("key-holder")
 def key_holder() -> None:
-    """Run the key holder, the second party of secure aggregation."""
+    """Run the key holder, the second party of secure aggregation.
+
+    An invited key holder runs `quorate join` instead of `serve`, and opens no port. In each round it uploads the sum of
+    the masks, which is as large as one update.
+    """
 
 
 @key_holder.command()

@@ -35,6 +35,8 @@ def init() -> None:
 def rotate(sites: tuple[str, ...]) -> None:
     """Make new keys and passwords for SITES, or for everyone. Runs go on, and the old keys stay valid.
 
+    Do this regularly, and whenever a key may have leaked.
+
     Pool workers reread QUORATE_WORKER_KEY_FILE by themselves. Sites restart with their new file or invitation.
     """
     folder, users = folder_and_users()

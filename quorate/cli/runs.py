@@ -38,10 +38,13 @@ def runs(as_json: bool, owner: str | None = None) -> None:
     """List the runs in runs/, in the store and at the service, with their state, and say who has to act.
 
     At a site, list the runs that it works for or that wait for its owner, and its results. An idle site is not told
-    when a run stops, so it shows `paused or stopped` after ten minutes without a task.
+    when a run stops, so it shows `paused or stopped` after ten minutes without a task. After a week without one,
+    an unfinished run is no longer listed. If a run is cancelled, fails or is deleted during a task, that task stops
+    within seconds, and the log and the ledger say why.
 
     --owner lists a run if the owner was registered to train, even if none of its updates was aggregated, but not if it
-    only tested. `perhaps` means that earlier owners are unknown, as after a start from a bare adapter file.
+    only tested. `perhaps` means that earlier owners are unknown, as after a start from a bare adapter file or
+    from an export of release 0.8 or older.
     """
     if owner is not None:
         _print_holders(RunCatalog(settings.read()), owner, as_json=as_json)

@@ -20,7 +20,7 @@ from quorate.use.serving.uploads import Limits
 @click.argument("model", type=MODEL_NAME)
 @click.option("--host", default="127.0.0.1", help="The address to listen on. Any but loopback needs a token.")
 @click.option("--port", default=8000, type=click.IntRange(0, 65_535), help="0 takes a free one.")
-@click.option("--max-mb", default=32, type=click.IntRange(1, 128), help="Megabytes of the largest upload.")
+@click.option("--max-mb", default=32, type=click.IntRange(1, 128), help="Largest upload in MB. Base64 adds a third.")
 @click.option("--max-requests", default=16, type=click.IntRange(1, 256), help="Uploads at once. More get 503.")
 @click.option("--upload-seconds", default=30, type=click.IntRange(1, 3600), help="The time that an upload may take.")
 @click.option("--text", "texts", multiple=True, help="A text to choose from, after training on captions. Repeat it.")
@@ -32,10 +32,16 @@ def serve(
     """Classify images over HTTP with a MODEL (a run, an export or an adapter).
 
     Post an image to /predict, or drop it on the page at /. The server also speaks the Open Inference Protocol at /v2,
-    and has /health and /metrics. It keeps no image and no feature.
+    and has /health and /metrics. No image or feature reaches a file, the cache or the log.
 
     If QUORATE_SERVE_TOKEN is set, HTTP clients must send it as a bearer token. QUORATE_SERVE_TOKEN_FILE can name a file
     that holds it. The server never redirects, so callers stay on the address of a proxy.
+
+    Idle connections are closed after 10 to 20 seconds. After Ctrl-C or SIGTERM, requests in progress get 20 seconds to
+    finish.
+
+    Besides the model, memory holds up to --max-requests uploads and one decoded image. An upload takes several times
+    its size while it is parsed.
     """
     token = settings.read().serve_token.get_secret_value()
     check_exposure(host, token)

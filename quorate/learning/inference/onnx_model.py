@@ -1,4 +1,7 @@
-"""Writes a classifier with its image tower as an ONNX model, and checks the file with onnxruntime."""
+"""Writes a classifier with its image tower as an ONNX model, and checks the file with onnxruntime.
+
+The model has the features of the class texts, but no text tower. LoRA is merged into the weights of the image tower.
+"""
 
 import logging
 import warnings

@@ -1,5 +1,7 @@
 """Masks and their seeds. A mask is the ChaCha20 key stream of a seed; the seed is sealed with HPKE (RFC 9180).
 
+The key holder removes masks without the owners' help, so an owner may go offline once it has sent its update.
+
 Needs no torch, because the key holder uses it.
 """
 
