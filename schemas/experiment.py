@@ -203,6 +203,7 @@ class Experiment(Frozen):
     device: where owners train: `cpu`; `cuda`, which needs workers with a GPU; or `auto`, each worker's GPU if it has
     one and training there is faster.
     defaults: the release whose defaults hold for unset keys and for the method. A run that goes on keeps its own.
+    With 0.3, the split ignores copies, so an image and its copy can be in both training and test.
     """
 
     name: TypedName

@@ -65,7 +65,11 @@ class Cache(Frozen):
 @click.option("--keep-gb", type=click.FloatRange(0), help="With --prune: the longest unused, down to this size.")
 @JSON
 def cache(prune: bool, unused_days: float | None, keep_gb: float | None, as_json: bool) -> None:
-    """Show what is kept under QUORATE_CACHE: features of images and texts, and drawn images."""
+    """Show what is kept under QUORATE_CACHE: features of images and texts, and drawn images.
+
+    Only you can read the features, because they reveal much of the images. To share the cache between users, make
+    its files group-writable.
+    """
     if prune != (unused_days is not None or keep_gb is not None):
         raise ConfigError("use --prune together with --unused-days, --keep-gb or both")
     folder = settings.read().cache
