@@ -2,6 +2,9 @@
 
 A worker sends the scores in an early manifest, and again in its answer. Only the answer goes into the journal, so
 nothing counts twice. Until the run ends, the store has the scores beside the journal, for `predict` and `export`.
+
+The delivered model has its final calibration and thresholds. Personal models, the search for near copies and the best
+version come later. If a worker is older than 0.23, or its task has several variants, the model waits for its answer.
 """
 
 import time

@@ -208,7 +208,10 @@ def best_in(folder: Path) -> Path:
 
 
 def checked_adapter(file: Path) -> "Adapter":
-    """The adapter in a file, checked against the report and the journal beside it. Raises ConfigError."""
+    """The adapter in a file, checked against the report and the journal beside it. Raises ConfigError.
+
+    Without them, nothing ties the file to its run: the classifier checks only the names and shapes of its tensors.
+    """
     from quorate.learning.inference.adapter_file import read_adapter  # noqa: PLC0415
 
     found = read_adapter(file)

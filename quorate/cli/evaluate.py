@@ -61,8 +61,14 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
     """Score a MODEL (a run, an export or an adapter) on all IMAGES, whatever their split.
 
     IMAGES is a folder or a table that `quorate init` reads, an experiment, or a site.yaml.
+    To score a single class, put its images in a folder with its name.
     The exit code is 1 if an image cannot be read, or if a site sends no scores.
-    --at takes no personal or adapted model, and none of zero_shot, local_only or centralised.
+
+    --by also takes domain, split and group. A column with more than 12 different numbers is cut into quartiles, unless
+    they are ids. If --against prints two tests, rely on the one with unseen images.
+
+    --at takes no personal or adapted model, and none of zero_shot, local_only or centralised. A site cannot take part
+    if it has a class that the model lacks. The table of classes omits sites that withhold their scores per class.
     """
     sites, overrides = options.pop("sites"), options.pop("overrides")
     page = None if html is None else Path(html or "evaluation.html")

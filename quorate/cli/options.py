@@ -59,7 +59,7 @@ VERBOSE = click.option("-v", "--verbose", is_flag=True, help="Print each version
 SEEDS = click.option(
     "--seeds", metavar="SEEDS", help="One run per seed, NAME-s0 ...: 0..4, or 0,3,7. The same command continues them."
 )
-BEST = click.option("--best", is_flag=True, help="Use the best version by validation accuracy, not the last one.")
+BEST = click.option("--best", is_flag=True, help="Use the best version by validation score, not the last one.")
 GROUP = click.option(
     "--variant",
     "--group",

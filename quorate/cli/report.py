@@ -49,7 +49,13 @@ def report(
     mlflow: str | None,
     verbose: bool = False,
 ) -> None:
-    """Report on the run NAME, whether it has finished, goes on or was interrupted."""
+    """Report on the run NAME, whether it has finished, goes on or was interrupted.
+
+    The HTML page is a single file that works offline. --pictures adds 16 thumbnails without file names or metadata.
+    Up to half of them are the most confident mistakes, so they are not a fair sample.
+
+    MLflow reads its credentials from its own variables, such as MLFLOW_TRACKING_TOKEN.
+    """
     if sum((html is not None, tensorboard is not None, mlflow is not None, as_json or version is not None)) > 1:
         raise ConfigError("--mlflow, --html and --tensorboard cannot be combined with other options")
     if pictures is not None and html is None:

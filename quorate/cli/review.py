@@ -49,7 +49,9 @@ def review(images: Path, to: Path | None, force: bool, pictures: int, backbone: 
 
     For a folder or a table, --apply first writes an experiment. Answers from the page replace your edits of the same
     rows in a spreadsheet, but only --saved can change a row that is checked already. The browser keeps unsaved answers,
-    without file names, unless its window is private.
+    without file names, unless its window is private. --force discards these too.
+
+    The first review may download the backbone.
     """
     if not options["apply"] and (options["saved"] or options["overrides"]):
         raise ConfigError("--saved and --set work only with --apply", hint="add it, or leave them out")

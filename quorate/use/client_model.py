@@ -87,7 +87,10 @@ def _exported_for(client: str | None, file: Path) -> Path | None:
 def _from_run(
     adapter: Adapter, folder: Path, client: str, plugins: Collection[str] | None, site: Path | None
 ) -> Adapter:
-    """The model of a client, by the journal in the folder of its run."""
+    """The model of a client, by the journal in the folder of its run.
+
+    `evaluate.personal` adapts only versions at which a run may end. For `--best --owner`, set `evaluate.patience`.
+    """
     events = read_journal(folder)
     client = _known_client(adapter, events, client)
     trained = _of_client(adapter, events, client, plugins, site=site, folder=folder)

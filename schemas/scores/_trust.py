@@ -68,5 +68,8 @@ class Trust(Frozen):
 
 
 def examples_file(folder: Path, run: str) -> Path:
-    """The table of a run's near copies. folder: a site's private folder, or else the cache."""
+    """The table of a run's near copies. folder: a site's private folder, or else the cache.
+
+    A later run with the same name overwrites it.
+    """
     return folder / ".near_copies" / f"{run}.csv"

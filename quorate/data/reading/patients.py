@@ -52,7 +52,8 @@ class PatientFinder:
     """Names the patient of each of some files, or else its study, where the owners of the files are not known.
 
     The files may show one patient. So an id is a placeholder only if it says so, as `ANON` does, and the only study
-    is the group of files without an id.
+    is the group of files without an id. If all files share one study but have different ids, the ids count, because
+    the study may be a placeholder.
 
     studies_of: the studies of each id that names a group. lone_studies: the studies that are groups themselves.
     """

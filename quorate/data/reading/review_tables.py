@@ -150,7 +150,10 @@ def with_listed_review(images: Images, data: Data) -> Images:
 
 
 def unlisted_images(data: Data, paths: Sequence[Path]) -> Iterator[Finding]:
-    """Warn of the images that such a table lacks. Its source is unknown, so look around the files that it lists."""
+    """Warn of the images that such a table lacks. Its source is unknown, so look around the files that it lists.
+
+    The count therefore includes images that the user had excluded.
+    """
     if (table := listing_of(data)) is None:
         return
     listed = set(file_keys(paths))

@@ -41,7 +41,7 @@ def stem_for(table: Path) -> str:
 def newest(table: Path) -> Path:
     """The file that was saved last, after the page was written. Browsers number a name that is taken.
 
-    Raises ConfigError.
+    Looks in the downloads, beside the table and in the current folder. Raises ConfigError.
     """
     page, stem, downloads = table.with_suffix(".html"), stem_for(table), _downloads()
     written = page.stat().st_mtime if exists(page) else 0
