@@ -121,7 +121,10 @@ class Rounds(Frozen):
 
     @property
     def task_ttl_s(self) -> float:
-        """How long the grants of a task are valid: as long as its result may be admitted."""
+        """How long a task may wait in its queue: as long as its result may be admitted.
+
+        With `min_updates`, that is at least twice the time that the task may take. Its grants outlast this wait.
+        """
         admissible_s = self.deadline_s * (1 + self.max_staleness) + self.grace_s
         return max(admissible_s, 2 * self.slow_task_s) if self.waits_for_slow_sites else admissible_s
 

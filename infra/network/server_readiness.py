@@ -1,4 +1,7 @@
-"""Waits for a server that answers that it is starting."""
+"""Waits for a server that answers that it is starting.
+
+One that does not answer at all is not waited for, because its address may be wrong.
+"""
 
 import time
 from collections.abc import Callable

@@ -71,7 +71,8 @@ class Scheduler:
     def evaluate(self) -> None:
         """Ask for an evaluation of the current version, if it is due and not asked yet. The run goes on meanwhile.
 
-        Sites get the last version even if they do not evaluate it. With `min_updates`, slow ones skip those between.
+        Sites get the last version even if they do not evaluate it. With `min_updates`, slow ones skip those between,
+        unless the run has `evaluate.patience` or privacy, with which any version may be the last.
         """
         spec, version, is_last = self.plan.experiment.evaluate, self.state.version, self.state.has_last_version()
         wanted = (version, len(self.state.commit.descriptions), is_last)  # a late site is evaluated too

@@ -2,6 +2,7 @@
 
 A sign of life is an answer, the heartbeat of a task, or the claim that a site's worker renews while it runs. So a site
 that is busy with another run is not offline. A loop that starts again counts the silence from its own start.
+The claim of a killed worker lasts up to 15 s, so noticing that can take this long even with a shorter deadline.
 """
 
 from collections.abc import Iterable

@@ -93,7 +93,8 @@ def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregato
 def with_protected_quorum(experiment: Experiment) -> Experiment:
     """With masks or privacy, undo the lower quorum that `init` writes for two or three simulated owners.
 
-    Privacy divides each sum by the quorum, so a lower one would enlarge the steps and the noise.
+    Privacy divides each sum by the quorum, so a lower one would enlarge the steps and the noise. A user who wants it
+    anyway must pass `--set rounds.quorum=N`, because the same number in the file looks like that of `init`.
     """
     rounds = experiment.rounds
     written = rounds.model_dump(include=set(COUNTS), exclude_unset=True)

@@ -34,7 +34,12 @@ def adapt(model: str, images: Path, to: Path, keep_shares: bool, shares: tuple[s
 
     IMAGES is a folder or a table that `quorate init` reads, an experiment, or a site.yaml. Five of each class are a
     good start. They may lack classes of the model, and may have new ones. All classes count as equally common, unless
-    you use --keep-shares or --share.
+    you use --keep-shares or --share. You can repeat --share; the other classes divide the rest by their numbers of
+    images.
+
+    The result is compared with the original by ten-fold cross-validation, which keeps patients together. It is called
+    better or worse only if the 95 % interval of the difference excludes zero. The saved model learns from all IMAGES,
+    and its config.json has the comparison under `adaptations`.
 
     Usually leave out --variant: adapt the main model, not the one for visitors.
     """

@@ -2,7 +2,7 @@
 
 A claim is a value in a store of its own, under the key of the image; the first one written stays. A process that holds
 claims sends a heartbeat every BEAT_S. After SILENT_S without one it counts as killed, frozen or cut off, and a waiting
-process takes its claims over. No clocks are compared, and no lock is held.
+process takes its claims over. No clocks are compared. No lock is held, because a frozen process would never release it.
 """
 
 import secrets
