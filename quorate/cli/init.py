@@ -28,6 +28,7 @@ EXAMPLES = """\b
 --role class=folder2           the second level of folders has the classes
 --role class=folder-1          or the folder that holds the file
 --role class=folder1+name:1    two fields together, or columns with marks
+--role class=edema+mass        multi-label: the main table's 0/1 columns
 --role class=A --role class=B  the first field that an image has
 --role class=test/name:1       a field only of the images in that folder
 --role 'class={class}.txt'     there is a list or table for each class
@@ -42,6 +43,8 @@ EXAMPLES = """\b
 --role owner=                  there are no owners; also for group and split
 --role test=fold=1,2           test on these values, and train on the rest
 --role val=folder1=check       the same for the validation images
+--role 'val=folder1=*_dev'     a value may have wildcards
+--role test=held.txt           test on the images in this list
 --role skip=label=N/A          leave out the images with these values
 --rename '*_bad=defect' --rename '*=good'      join the classes that fit"""
 
@@ -77,7 +80,11 @@ def init(  # noqa: PLR0917
     """Write an experiment for IMAGES: a folder in any layout, or a table of labels.
 
     It prints how it has read them, and writes a page with their pictures. --role corrects the reading. The roles
-    that you do not name stay as they are.
+    that you do not name stay as they are. DICOM files stay grouped by patient even with `--role group=`.
+
+    The search is limited, so name what it misses with --role. It recognises groups only if there are at least eight.
+    It tries 200 tables for the labels, and joins 30 further files of up to 500 kB plus 500 bytes per image. It reads
+    up to 500 MB to find identical files, whereas `quorate check` compares them all.
 
     In the folder of a coordinator, leave out IMAGES: joint.yaml is then written for the sites that have joined.
     """

@@ -1,4 +1,4 @@
-"""The rule that tells a renamed class from corrected labels."""
+"""The rule that tells a renamed class from corrected labels. Each site applies it to its own images."""
 
 from collections import Counter
 

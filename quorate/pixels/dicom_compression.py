@@ -1,7 +1,7 @@
 """Unpacks one frame of a DICOM file. A part of `dicom`.
 
-pydicom reads uncompressed pixels, and imagecodecs (BSD) all others. pydicom's own decoders for lossless JPEG are no
-choice: pylibjpeg-libjpeg is under the GPL, and GDCM ends the process when a file is damaged.
+pydicom (MIT) reads uncompressed pixels, and imagecodecs (BSD) all others. pydicom's own decoders for lossless JPEG are
+no choice: pylibjpeg-libjpeg is under the GPL, and GDCM ends the process when a file is damaged.
 """
 
 import struct

@@ -4,6 +4,8 @@
 
 Each team is an owner, and its pictures are split 60/20/20 with variants of one drawing together. bench_data.json has
 the hash of images.csv, which has those of the pictures, so that everybody measures on the same data.
+
+An experiment reads it with `data: {name: csv, params: {file: data/icons/images.csv}, hold_out: [emoji]}`.
 """
 
 import argparse

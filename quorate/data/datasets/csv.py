@@ -31,6 +31,9 @@ class Csv(Plugin):
 
     The table is a CSV file or a workbook. `client` names the owner of an image and replaces a partition; `split` says
     what it is for (train, val, test). In place of `label`, use `labels` for multi-label data, or `caption` for a text.
+    Give several captions of an image as a list, or in several rows. You can also name a column by its number, from 1.
+
+    A workbook's hidden sheets are ignored. If it needs more than 4 GiB of memory (2 GiB on a Mac), save it as CSV.
     """
 
     class Params(Frozen):
@@ -41,7 +44,8 @@ class Csv(Plugin):
         `{class}` if `key` is given, or if `columns` has `label: null`.
         exclude: patterns of files and folders under `root` to leave out. on_unreadable: as in `folder`.
         columns: the older form of `key` and `roles`, e.g. `{path: 1, label: class, group: patient_id}`; null: there
-        is no such column. header: whether a row names the columns; without one, spaces may separate them.
+        is no such column. Here group ids count as they are spelled, and `NA` is a patient too.
+        header: whether a row names the columns; without one, spaces may separate them.
         classes: names for labels, e.g. `{"0": cat, "1": dog}`. encoding: of a text without a byte-order mark, e.g.
         cp1252; null is UTF-8. separator: between the labels in a cell of `labels`; null is a vertical bar, a semicolon,
         a comma or a line break. label_columns: columns with 0 or 1 for one class each, in the place of `labels`.
@@ -49,13 +53,14 @@ class Csv(Plugin):
         lacks, as for folders. groups: as in `folder`; without `root`, the paths of its tables start at the
         folder of `file`. tables: as in `folder`.
         key: the column that names the image, after those that name its folders, if any. With it, only the columns
-        that you name are read. roles: as in `folder`, e.g. `{class: diagnosis, group: patient_id}`; other fields than
+        that you name are read. The order of the folders is ignored, so `1/2` and `2/1` cannot be told apart.
+        roles: as in `folder`, e.g. `{class: diagnosis, group: patient_id}`; other fields than
         this table's columns need `root`. any_extension: `7.dcm` also names `7.png`, unless another row does.
         skip_tables: tables that `file` matches but that are not read, such as a `test.csv` without labels.
         folder_columns: columns that name a folder above the image, if names repeat under `root`.
         unknown_labels: what the unknown labels in `label_columns` mean: `absent` or `present`, or one of these for each
         kind, e.g. `{empty: absent, uncertain: present, no_column: absent}`. The others count neither in training nor
-        in scores.
+        in scores. `no_column` also covers the labels that only other sites record.
         """
 
         file: Path

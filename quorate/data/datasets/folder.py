@@ -28,8 +28,10 @@ class Folder(Plugin):
 
         layout: patterns that say what the paths mean, e.g. `"{owner}/{class}/{group}/*.dcm"` or `"{class}_*.jpg"`.
         exclude: patterns of files and folders to leave out. split_lists: text files that list the images of each part,
-        e.g. `"{split}.txt"`. domains: without a layout, the folders of each domain: `{Real_World: [Real World]}`; the
-        first that exists counts. classes: names for the classes, by the names of their folders: `{"0": bird}`.
+        one at the start of each line, e.g. `"{split}.txt"`.
+        domains: without a layout, the folders of each domain: `{Real_World: [Real World]}`; the first that exists
+        counts. Folders that are not named here are ignored.
+        classes: names for the classes, by the names of their folders: `{"0": bird}`.
         expect: what must be there: `{classes: 7, images: {photo: 1670}}`.
         on_unreadable: `fail` stops at a file that is not an image; `skip` leaves it out and counts it. To skip, every
         file is decoded once more when a worker begins with a run.
@@ -39,7 +41,10 @@ class Folder(Plugin):
         roles: the fields that give the class, labels, caption, owner, domain, group or split, whatever the layout
         says, e.g. `{class: "patients.csv:grade", group: folder1}`.
         tables: how the tables of these fields are joined to the images, by their paths from `root`, e.g.
-        `{patients.csv: {key: id, matches: folder1}}`.
+        `{patients.csv: {key: id, matches: folder1}}`. An entry also takes `header`, `encoding`, `any_extension` and
+        `skip_tables`, as in `csv`. To look up class numbers in a list of names, join that list with
+        `{rows_from: 0, matches: "train.csv:label", header: false}`. If ids repeat across folders, a table describes
+        the folder that contains it, or the one that it is named after.
         unknown_labels: as in `csv`, if the role `labels` joins columns of 0 and 1: `"t.csv:mass+t.csv:cyst"`.
         """
 

@@ -31,7 +31,8 @@ class HuggingFace:
     class Params(Frozen):
         """Either `name` or `folder`.
 
-        name: on the hub, e.g. flwrlabs/pacs. folder: parquet files, or what `save_to_disk` wrote.
+        name: on the hub, e.g. flwrlabs/pacs. folder: parquet files, what `save_to_disk` wrote, or images in class
+        folders or with a `metadata.csv`.
         split: which of its splits is read, and then split again; null reads all, and keeps them as the split.
         image, label, domain, client, group: columns; null where there is none. on_unreadable: as in `folder`.
         labels: a multi-label column, to read in place of `label`.

@@ -12,6 +12,7 @@ from quorate.schemas.errors import DataError
 def partition_groups(partition: Any, images: Images, generator: np.random.Generator) -> dict[str, Indices]:
     """The images of each client. Raises DataError.
 
+    Shares count groups, so `iid` gives each client equally many groups, not equally many images.
     A partition with `keeps_domains` has clients that are bound to a domain. It gets a group once for each domain.
     """
     groups = _groups(images, by_domain=getattr(partition, "keeps_domains", False))

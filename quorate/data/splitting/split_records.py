@@ -2,6 +2,11 @@
 
 A first run splits by its seed and records the result. A run that starts from it follows the record, and deals out only
 new images. An image is known by its content and its group, or else by its name, because it may have been saved anew.
+
+A training image stays one even if it moves to a folder `test` or a held-out domain. A group or a set of copies is no
+longer tested on once the model has learned from any of it, even in a split that the data give. A resumed run no longer
+uses a file that was edited.
+
 All functions need images `with_contents`.
 """
 

@@ -218,7 +218,10 @@ def _is_slip(short: str, long: str) -> bool:
 
 
 def dropped(images: Images, root: Path, left: Sequence[str]) -> Iterator[Finding]:
-    """Warn of a reading that leaves many files out, other than twins of its own. left: their paths."""
+    """Warn if a reading leaves out over a fifth of the files, other than twins of its own. Over half is grave.
+
+    left: their paths.
+    """
     if 4 * len(left) <= len(images):
         return
     kept = set(map(signature, images.paths))

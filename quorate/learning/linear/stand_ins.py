@@ -2,6 +2,9 @@
 
 They are drawn around an estimate of each such class's mean, with the covariance of the run's own images. The server
 trains on them like one more client. They stay among its tensors, so no adapter and no task holds them.
+
+The means come from the sums of the earlier `logistic` run if the store has them. Otherwise they are guessed from its
+head. Only classes without any image then get stand-ins, and new classes are found less often, especially a single one.
 """
 
 from collections.abc import Sequence
