@@ -107,7 +107,8 @@ honest owners' accuracy, within 4 points. {stamp(held.where)}
 
 {table(["aggregator", *ATTACKS], rows)}
 *Same push* steers every version towards one class. *False weight* is a sign flip that claims a million times the
-images. With non-IID owners, `median` and `krum` mistake honest ones for hostile. A momentum of 0.9 lowers
+images. The honest owners are IID, and their updates have a norm near 0.4; `bound` is 1.0 and `tau` 0.5.
+With non-IID owners, `median` and `krum` mistake honest ones for hostile. A momentum of 0.9 lowers
 `centered_clipping` to {accuracy("none", "centered_clipping, momentum 0.9")} % without any attack.
 """
 

@@ -5,6 +5,9 @@
 Quorate keeps twice the backbone's size, because features then change about as much as when a file is saved again with
 quality 90. The lowest cosines were 0.9950 and 0.9946, and 0.9764 with a margin of 1. The files were from Debian's
 mate-backgrounds, ukui-wallpapers, lomiri-wallpapers-16.04 and lomiri-wallpapers-20.04.
+
+These files have 1 to 24 megapixels, and about two thirds are photographs. A progressive JPEG gains less: at 12
+megapixels, it was read 2.6 times as fast instead of 6 times.
 """
 
 import io

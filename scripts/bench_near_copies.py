@@ -1,4 +1,7 @@
-"""Measures the search for near copies on drawn features: `python -m scripts.bench_near_copies`."""
+"""Measures the search for near copies on drawn features: `python -m scripts.bench_near_copies`.
+
+The time excludes reading the features.
+"""
 
 import sys
 import time

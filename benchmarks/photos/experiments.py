@@ -2,6 +2,9 @@
 
 OpenVINO computed most cached features of the stored tables without inner blocks, in float32. They differed from torch's
 by 4e-6, which is far less than the cache's rounding to half precision.
+
+The seven published sets are random samples. Most defaults were chosen on the training and validation images of their
+fixed split, but the tolerance that ends a run was chosen on all images.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -153,7 +156,11 @@ def methods(sets: Sequence[Path]) -> Iterator[Cell]:
 
 
 def privacy(sets: Sequence[Path]) -> Iterator[Cell]:
-    """Only seed 0, because no setting was chosen on its test images."""
+    """Only seed 0, because no setting was chosen on its test images.
+
+    The stored cells have only one or two draws of the noise, whereas Opacus has ten. The draws' standard deviation was
+    4.7, 0.7 and 1.1 points at the three epsilons, so a difference of 2 points may be chance.
+    """
     for draw, folder, epsilon, (arm, changes) in product(range(DRAWS), sets, EPSILONS, PRIVATE_ARMS.items()):
         yield Cell(f"{epsilon}: {arm}", folder.name, _private(folder, epsilon, changes), draw)
 

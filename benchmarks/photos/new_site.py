@@ -1,7 +1,13 @@
 """What a few labels give a new owner: see docs/photos.md and docs/images/new-site.png.
 
 A hash divides each owner's images into two halves. The labels come from the first, on which the settings of
-`quorate adapt` were chosen. All figures are from the second.
+`quorate adapt` were chosen. All figures are from the second. pacs had no part in that choice.
+
+The two baselines need no model of the other owners. One adapts the zero-shot classifier, and the other fits the same
+ridge regression to the labels alone.
+
+With a rare class, the figures are means over all choices of that class. They hide what adapting loses if the original
+model already favours the common class.
 """
 
 import zlib

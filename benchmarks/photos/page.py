@@ -141,7 +141,8 @@ At epsilon 3 with four owners, secure aggregation gains {two - plain:.1f} points
 
 At epsilon 3, Opacus {private.OPACUS.version} on pooled features differs from Quorate without secure aggregation
 by {_mean(peer, "3: Opacus", "opacus") - plain:+.1f} points. These means of {len(found.columns)} sets
-rest on few draws of the noise, and Opacus wins on some sets. {_stamp(found)}
+rest on few draws of the noise, and Opacus wins on some sets. At epsilon 1, draws differ by several points.
+{_stamp(found)}
 
 Inner blocks would change the validation accuracy by {inner:+.1f} points, so private runs leave them out.
 That is at epsilon 3, with four owners, secure aggregation, a floor of 4 and one draw of the noise.

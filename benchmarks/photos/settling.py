@@ -3,6 +3,9 @@
 Two defaults of `logistic` rest on it (0.16.0). Without the longer steps, ending early cost 0.3 points instead of 0.04;
 their length was chosen on blood-cells, brain-mri, groceries, trashnet and the icons. A slow owner lost up to 1.6 points
 with two updates, and 1.0 with `min_updates: 3`.
+
+On the other five sets, ending early cost nothing on average. The worst single run on the nine sets lost 0.9 points. The
+published run with 140 images had every fifth image of trashnet.
 """
 
 import json
@@ -79,7 +82,10 @@ def against_all_rounds(run: Run) -> Figures:
 
 
 def with_error_rate(run: Run, rate: float) -> Figures:
-    """How many test images the settled model answers if it promises an error rate, and how many answers are wrong."""
+    """How many test images the settled model answers if it promises an error rate, and how many answers are wrong.
+
+    A run that cannot prove the rate answers nothing, and counts as 0 in both figures.
+    """
     doubt = run(evaluate={"error_rate": rate}).reliability
     owners = doubt.answers.values() if doubt else ()
     answered = sum(owner.answered for owner in owners)

@@ -3,6 +3,9 @@
 The allowance for rare classes was chosen on blood-cells, trashnet and eurosat (0.13.0). Over eight sets, it lowers the
 flagged share of a rare class from 12.9 to 7.0 %. In return, the review flags 88.7 instead of 93.4 % of the images that
 were wrongly given the rare label.
+
+On the five sets that had no part in that choice, it flags 6.4 % of a rare class and 8.1 % of the others. In a set with
+two classes, the figures for wrongly given rare labels rest on only 20 labels.
 """
 
 from collections.abc import Iterator

@@ -2,6 +2,8 @@
 
 Both get the same made-up images of a new owner, whose features are cached. It prints the figures of
 docs/measured-speed.md. FOLDER keeps the sets for the next time.
+
+The times include starting Python and writing an export. The tower is small, so exporting SigLIP takes longer.
 """
 
 import argparse

@@ -2,6 +2,9 @@
 
 `python -m benchmarks.tower.int8 IMAGES` needs a processor without bf16. Install `openvino` and `nncf` for their rows.
 One thread works, and its CPU time counts. The figures go to benchmarks/results/tower/int8.json.
+
+ONNX Runtime with one range per image was faster than Quorate, but we did not measure what its larger error costs in
+accuracy. OpenVINO's calibrated model does run in int8, but those kernels were slow on the AMD EPYC.
 """
 
 import os

@@ -6,6 +6,8 @@ interruption; delete its file to measure again. The figures go to benchmarks/res
 
 With one laboratory of blood-cells in each of int8, simulated bf16 and fp32, the accuracy was 0.1 points below fp32.
 The int8 scheme was chosen by the distances between the features of 20 of these images, without their labels.
+
+The runs use the 60/20/20 split. The gain of one point on blood-cells may be chance: its standard error is 0.6.
 """
 
 import json
