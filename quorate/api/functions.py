@@ -154,6 +154,8 @@ def load(
     error_rate: in place of the run's `evaluate.error_rate`. best: the best version by validation.
     group, client: other names for `variant` and `owner`.
 
+    With `variant="visitors"`, the result predicts with that model, but its scores are still those of the main model.
+
     Raises ConfigError if there is no such model, or if the name stands for two different ones.
     """
     logs.set_up_library()

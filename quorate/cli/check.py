@@ -50,8 +50,8 @@ def check(experiment: Path | None, overrides: tuple[str, ...], verbose: bool = F
     of the EXPERIMENT, or else SigLIP.
 
     The GPU's results must be within 2 % of the CPU's, or 10 % in half precision. The exit code is 1 if a trial fails,
-    and 2 without a usable GPU. The five minutes include the download, so on a slow connection run `quorate weights`
-    first.
+    crashes or runs out of time, and 2 without a usable GPU or backbone. The five minutes include the download, so on a
+    slow connection run `quorate weights` first.
     """
     if gpu:
         _check_gpu(experiment, overrides)

@@ -29,6 +29,9 @@ def weights(backbone: str | None, to: Path | None) -> None:
 
     Quorate looks for a copy first, then in Hugging Face's cache, and then on the hub. A folder holds one revision of
     each model, which also serves experiments that name no revision.
+
+    A backbone in a local folder, such as BiomedCLIP, does not need this command. Copy its whole folder to the path that
+    the experiment names in `weights`.
     """
     if backbone and not re.fullmatch(f"{HUB_NAME}|{_TAG}", backbone):
         hint = "write OWNER/NAME or MODEL:TAG; `small` and `tiny` come with Quorate, and need no copy"

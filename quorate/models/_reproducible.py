@@ -50,6 +50,7 @@ def one_by_one() -> Iterator[None]:
     """In this context a GPU computes each row by itself, without padding. A CPU computes as always.
 
     The bits of a row still do not depend on the others, but they may differ from those in a batch. Do not cache them.
+    The difference should be larger in bf16, but has not been measured on a real GPU.
     """
     token = _ONE_BY_ONE.set(True)
     try:

@@ -65,7 +65,8 @@ class OpenClip(Clip):
         `auto` encodes images in bf16 where the processor or card has fast instructions for it, and is fp32 otherwise.
         `int8` is like `auto`, but a processor without bf16 encodes images in int8, which is faster than fp32.
         repo: a CLIP or SigLIP of transformers on the Hugging Face hub, e.g. google/siglip-base-patch16-224, or
-        NAME@REVISION. A folder that transformers has saved goes into `weights`. fit: `model.fit` sets it.
+        NAME@REVISION. If you pin the revision that you already use, cached features and models stay valid.
+        A folder that transformers has saved goes into `weights`. fit: `model.fit` sets it.
         reduced_decoding: decode a large JPEG at a half, a quarter or an eighth of its size, which is several times as
         fast and changes its feature slightly. `quorate init` sets it.
         inspect_tower: try out whether an image tower of timm, such as BiomedCLIP's, allows inner blocks and int8. A new

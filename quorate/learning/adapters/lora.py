@@ -89,6 +89,7 @@ class Lora(Plugin):
 
     Images are decoded and passed through the tower in each step instead of being encoded once. That is hundreds of
     times the work of an adapter on cached features, but it can change the features themselves. Updates are small.
+    Keep the images on the worker's own disk. Decoding a large photograph can take longer than the tower itself.
     """
 
     paper = "Hu et al., LoRA: Low-Rank Adaptation of Large Language Models, arXiv 2106.09685"
@@ -104,6 +105,8 @@ class Lora(Plugin):
         targets: change only matrices whose names contain one of these. By default all matrices change; `[attn]` selects
         the attention of a ViT. precision: `bf16` is faster on GPUs that support it (Ampere and newer); other devices
         compute in fp32. blocks: change only the last so many blocks. A CPU then computes the others once per image.
+        It keeps their output in QUORATE_CACHE, which takes 0.6 MB per image with SigLIP, and at most 4 GiB per process.
+        Images that do not fit are computed again in each epoch.
         """
 
         rank: PositiveInt = 4
