@@ -19,7 +19,10 @@ Work = Literal[
 
 
 class Activity(Frozen):
-    """A kind of work, and how much of it is done, if that is known."""
+    """A kind of work, and how much of it is done, if that is known.
+
+    The percentage of `fitting its own model` starts again with each fit.
+    """
 
     work: Work
     percent: int | None = Field(default=None, ge=0, le=100)

@@ -64,7 +64,7 @@ services:
       start_period: 24h # the first start checks every image
     restart: unless-stopped
 
-  # As the worker of compose.gpu.yaml, but it does not build the image. All sites share the GPUs.
+  # As the worker of compose.gpu.yaml, but it does not build the image. Each site uses one GPU, in turn.
   gpu:
     image: ${GPU_IMAGE:-${QUORATE_IMAGE:-quorate:local}-cuda}
     deploy:

@@ -36,6 +36,7 @@ PAGE = 60_000
 
 Before 4.39, SeaweedFS reads only as many entries of a folder as the page has room left, counts the empty folders of
 deleted objects among them, and drops the rest without a sign. So pages must be large and never get full.
+We fill at most half of a page, so it would take 30,000 empty folders in one place to miss a key.
 """
 _PAGE_REFUSED = ("AccessDenied", "InvalidArgument", "InvalidMaxKeys", "InvalidRequest")
 _OWN_GRANT_S = 86_400.0

@@ -48,7 +48,7 @@ HOME = "federation"
 """The path of the page to which Flower's menu leads."""
 SWEEP_S = 5.0
 FAILED_KEPT_S = 86_400.0
-"""How long a dead worker stays listed after a failure."""
+"""How long a dead worker stays listed after a failure. `quorate up` and Compose drop others after ten minutes."""
 RUN_ENDED = "its run has ended"
 SENT_AGAIN = "a task with this id was sent again"
 

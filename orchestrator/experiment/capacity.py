@@ -83,6 +83,7 @@ def _cheaper(experiment: Experiment) -> str:
 
 
 def _check_memory(needs: Estimate, experiment: Experiment, fit: Fit) -> None:
+    """A refusal counts swap and leaves out the backbone, which a run on cached features does not need."""
     if needs.memory > CLOSE * (limit := memory.memory_limit()):
         message = f"the run needs about {rounded(needs.memory)} of memory, and this machine allows {rounded(limit)}"
         cure = f"{_cheaper(experiment) or 'use fewer images'}, or use a machine with more memory"

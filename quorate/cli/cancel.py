@@ -13,7 +13,10 @@ from quorate.schemas.errors import ConfigError
 @click.command()
 @click.argument("name")
 def cancel(name: str) -> None:
-    """Ask the run NAME to stop, with all its tasks. Its last version stays."""
+    """Ask the run NAME to stop, with all its tasks. Its last version stays.
+
+    Workers drop its tasks within seconds, and compute no further scores. To get those, use `quorate finish` instead.
+    """
     job = Spool().job(name)
     if job.is_open():
         job.cancel()

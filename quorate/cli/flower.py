@@ -22,6 +22,10 @@ def flower(options: tuple[str, ...]) -> None:
     say otherwise, it is read-only and listens on 127.0.0.1. With FLOWER_PROTECT_METRICS=true, /metrics asks for the
     password too; it names the sites. FLOWER_URL_PREFIX=ops serves all pages below /ops, for a reverse proxy.
     `quorate up` reads these two variables as well.
+
+    The live page updates every two seconds, or less often for large runs, and uses at most a fifth of a core. It shows
+    the last 30 versions of up to eight active runs; `quorate report --verbose` has all versions. /healthcheck and
+    /metrics also answer without the URL prefix.
     """
     environment = settings.read()
     if environment.bus.startswith("local:"):

@@ -60,9 +60,14 @@ _NO_FIXES = (
 )
 _EPILOG = """\
 It needs valkey-server or redis-server, and weed (SeaweedFS 4.17 or newer) or minio, on the PATH or beside Python.
+A new folder prefers SeaweedFS with --public, and otherwise MinIO. After each start of SeaweedFS, writes wait for up to
+15 seconds.
+
+While it runs with --public, other commands in this folder use its settings, unless you have set your own.
 
 Back up the whole folder. .quorate/up holds the secrets and the stored runs, .quorate/service the submitted runs, and
 .quorate/key-holder the key of a local key holder. .quorate/deleted keeps the names of deleted runs from being reused.
+If you lose the secrets, every site needs a new invitation. Without the key, masked runs cannot continue.
 """
 
 

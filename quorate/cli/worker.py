@@ -23,7 +23,11 @@ from quorate.schemas.errors import ConfigError
     help="With --site: describes the data.",
 )
 def worker(pool: bool, site: str | None, site_file: Path | None) -> None:
-    """Start a worker: for simulations, or for one site with its own data."""
+    """Start a worker: for simulations, or for one site with its own data.
+
+    It takes a task only when one of its processes is free. An idle worker frees the GPU memory of its batches after two
+    seconds, and that of its backbones after ten minutes. CUDA's own memory stays in use until the worker stops.
+    """
     refuse_windows("a worker")
     if pool == (site is not None) or (site is not None) != (site_file is not None):
         raise ConfigError("give --pool, or --site NAME --data SITE.YAML")

@@ -345,7 +345,7 @@ def averages_models(method: str) -> bool:
 
 
 def _evaluate_text(objective: str, images: int) -> str:
-    """images: 0 if their number is not known."""
+    """Return the `evaluate` section. It sets `tuning_images` above 2,048 images, and for sites (`images` is 0)."""
     return EVALUATE[objective] + ("" if 0 < images <= 4 * TUNING_IMAGES else TUNING)
 
 
