@@ -16,6 +16,7 @@ from quorate import __version__
 from quorate.compute.tensors import fingerprint
 from quorate.infra.object_store.presigned import WRITE_ONCE
 from quorate.infra.runtime import CheckedStore, Runtime
+from quorate.infra.terminal.formatting import listed
 from quorate.learning.inference.adapter_file import flatten_groups
 from quorate.orchestrator.engine import lost_tasks
 from quorate.orchestrator.engine.loop import Loop
@@ -148,7 +149,7 @@ def store_experiment(experiment: Experiment, runtime: Runtime, run: str) -> None
     if _is_same(known, experiment):
         return
     if not is_extension(known, experiment):
-        raise ConfigError(f"run {run} exists with another experiment", hint="choose another --name")
+        raise conflict_error(run, known, experiment)
     commits = Commits(run, runtime.blobs)
     last, final = commits.last(), commits.final()
     preflight.check_extension(known, loader.plan(experiment), run, last.version if last else 0)
@@ -166,6 +167,13 @@ def continues(known: Experiment, asked: Experiment) -> bool:
 def is_extension(known: Experiment, asked: Experiment) -> bool:
     """Whether the other experiment only has more versions, sites or time than the known one. Raises PluginError."""
     return more_versions.is_extension(normalised(known), normalised(asked.continuing(known)))
+
+
+def conflict_error(run: str, known: Experiment, asked: Experiment) -> ConfigError:
+    """The error for an experiment that the run cannot go on with. It names the keys that prevent this."""
+    conflicts = more_versions.conflicts(normalised(known), normalised(asked.continuing(known)))
+    cause = f", which differs in {listed(conflicts)}" if conflicts else ""
+    return ConfigError(f"run {run} exists with another experiment{cause}", hint="choose another --name")
 
 
 def _is_same(known: Experiment, asked: Experiment) -> bool:

@@ -12,7 +12,6 @@ from quorate.orchestrator.launching.run_names import numbered
 from quorate.orchestrator.service.spool import Job, Need, Service, Spool, Submission
 from quorate.orchestrator.storage import _used_names, more_versions
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
-from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 
 
@@ -74,7 +73,7 @@ def _choose(spool: Spool, experiment: Experiment, name: str | None, need: Need |
             if status in ("open", "stopped") or (is_named and status == "finished"):
                 return job
         elif is_named and known and status in ("open", "finished"):
-            raise ConfigError(f"run {name} exists with another experiment", hint="choose another --name")
+            raise runs.conflict_error(job.name, known, experiment)
         elif is_named and not known and status != "over":
             return job  # only the store knows its experiment, so its loop compares them
     raise AssertionError  # `numbered` has raised

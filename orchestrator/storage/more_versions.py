@@ -2,15 +2,13 @@
 
 A run with sites may also get more of them, and more time. It goes on from its last commit as if it had never ended.
 So its result is that of a run that had as many versions from the start.
-
-A run with sites may change `pause_s`, and raise `start_s`, `deadline_s` and `retries`. With new sites it may also raise
-`in_flight`, `quorum` and `floor`. An experiment without `min_updates` that lowers `floor` must also name the
-`in_flight` and `quorum` that the run has.
+`quorate run --help` lists the keys that may change.
 """
 
 import re
 
 from quorate.infra.object_store.blobs import BlobStore
+from quorate.infra.terminal.formatting import dotted
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import awaited
 from quorate.orchestrator.storage.commits import Commits
@@ -32,6 +30,12 @@ It is only for runs of releases up to 0.8, which stored no code.
 def is_extension(known: Experiment, asked: Experiment) -> bool:
     """Whether the experiments differ, and only in what may grow."""
     return canonical(known) != canonical(asked) == canonical(_grown(known, asked))
+
+
+def conflicts(known: Experiment, asked: Experiment) -> list[str]:
+    """The keys that differ in a way that a run cannot follow, such as `seed` or a lower `rounds.versions`."""
+    allowed, wanted = (dotted(experiment.model_dump(mode="json")) for experiment in (_grown(known, asked), asked))
+    return [key for key in allowed | wanted if allowed.get(key) != wanted.get(key)]
 
 
 def is_resumable(status: str, reason: str, code: str = "") -> bool:

@@ -45,7 +45,7 @@ def test_it_ends_like_a_longer_run(changes: dict[str, Any], images: Path, tmp_pa
 
 def test_the_same_call_with_more_versions_goes_on(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (folder / "runs" / "mine" / "notes.txt").write_text("of the user")
-    with pytest.raises(ConfigError, match="exists with another experiment"):
+    with pytest.raises(ConfigError, match=r"exists with another experiment, which differs in seed \("):
         quorate.run(asked(seed=1), name="mine", rounds={"versions": 4})
     result = quorate.run(asked(), name="mine", rounds={"versions": 4})
     assert "version 2: going on to version 4" in capsys.readouterr().err

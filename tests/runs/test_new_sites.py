@@ -60,7 +60,7 @@ def test_masks_say_what_they_do_not_allow(images, tmp_path):
 def test_a_site_cannot_be_replaced(images, tmp_path):
     sites = Federation(tmp_path, images)
     sites.stop_at(recommended(SITES), 1)
-    with pytest.raises(ConfigError, match="exists with another experiment"):
+    with pytest.raises(ConfigError, match=r"exists with another experiment, which differs in sites \("):
         sites.run(recommended(FOUR[1:]))
 
 
