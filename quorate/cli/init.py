@@ -48,8 +48,13 @@ EXAMPLES = """\b
 --role skip=label=N/A          leave out the images with these values
 --rename '*_bad=defect' --rename '*=good'      join the classes that fit"""
 
+_LIMITS = """\
+The search is limited, so name what it misses with --role. It recognises groups only if there are at least eight.
+It tries 200 tables for the labels, and joins 30 further files of up to 500 kB plus 500 bytes per image. It reads
+up to 500 MB to find identical files, whereas `quorate check` compares them all."""
 
-@click.command(epilog=EXAMPLES)
+
+@click.command(epilog=f"{EXAMPLES}\n\n{_LIMITS}")
 @click.argument("images", type=FILE, required=False)
 @click.option("--to", type=FILE, metavar="FILE.yaml", help="The new file, instead of one called like IMAGES.")
 @click.option("--force", is_flag=True, help="Replace the file if it exists.")
@@ -81,10 +86,6 @@ def init(  # noqa: PLR0917
 
     It prints how it has read them, and writes a page with their pictures. --role corrects the reading. The roles
     that you do not name stay as they are. DICOM files stay grouped by patient even with `--role group=`.
-
-    The search is limited, so name what it misses with --role. It recognises groups only if there are at least eight.
-    It tries 200 tables for the labels, and joins 30 further files of up to 500 kB plus 500 bytes per image. It reads
-    up to 500 MB to find identical files, whereas `quorate check` compares them all.
 
     In the folder of a coordinator, leave out IMAGES: joint.yaml is then written for the sites that have joined.
     """

@@ -57,7 +57,10 @@ RUN_NAME = click.option("--name", help="Start the run with this name, or continu
 REPORT_JSON = click.option("--json", "as_json", is_flag=True, help="Print report.json on stdout and nothing else.")
 VERBOSE = click.option("-v", "--verbose", is_flag=True, help="Print each version, each problem and all figures.")
 SEEDS = click.option(
-    "--seeds", metavar="SEEDS", help="One run per seed, NAME-s0 ...: 0..4, or 0,3,7. The same command continues them."
+    "--seeds",
+    metavar="SEEDS",
+    help="One run per seed, NAME-s0 ...: 0..4, or 0,3,7. The same command continues them. "
+    "The exit code is the highest of all runs.",
 )
 BEST = click.option("--best", is_flag=True, help="Use the best version by validation score, not the last one.")
 GROUP = click.option(

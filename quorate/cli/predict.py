@@ -17,8 +17,13 @@ from quorate.use.predicting.given_images import MAX_NAMED, WIDEST_PATH, GivenIma
 
 __all__ = ["MAX_NAMED", "WIDEST_PATH", "predict"]
 
+_EPILOG = """\
+With --per, thresholds apply to a group's mean probabilities. --per folder keeps cat/p7 and dog/p7 apart, while
+--per '{group}/*' treats them as one patient. --table can be the table that you trained with, even if you classify
+only some of its images."""
 
-@click.command()
+
+@click.command(epilog=_EPILOG)
 @click.argument("adapter", type=MODEL_NAME)
 @click.argument("images", type=FILE, nargs=-1, required=True)
 @click.option("--top", default=3, show_default=True, type=click.IntRange(1), help="Classes per image.")
@@ -46,10 +51,6 @@ def predict(
     With one class and evaluate.thresholds, each line also has the classes that are above theirs.
     A line ends with [unfamiliar] or [unsure] if the model flags the image.
     The exit code is 1 if an image cannot be read.
-
-    With --per, thresholds apply to a group's mean probabilities. --per folder keeps cat/p7 and dog/p7 apart, while
-    --per '{group}/*' treats them as one patient. --table can be the table that you trained with, even if you classify
-    only some of its images.
     """
     if as_json and as_csv:
         raise click.UsageError("choose either --json or --csv")

@@ -16,8 +16,16 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.report import Report
 
+_EPILOG = """\
+When you continue a run, you may raise rounds.versions and lower rounds.tolerance. With real sites, you may also add
+sites, change pause_s, lower rounds.floor, and raise start_s, rounds.deadline_s and rounds.retries. If you add
+sites, you may raise in_flight, quorum and floor too.
 
-@click.command()
+To lower the floor of a run without min_updates, also give its present in_flight and quorum. With secure aggregation
+the floor cannot change, and with differential privacy neither the floor nor the quorum can."""
+
+
+@click.command(epilog=_EPILOG)
 @click.argument("experiment", type=EXPERIMENT, required=False)
 @RUN_NAME
 @click.option("--resume", metavar="RUN", help="Continue a run. An EXPERIMENT may give it more sites or versions.")
@@ -36,15 +44,7 @@ def run(  # noqa: PLR0917 (click names each)
     overrides: tuple[str, ...],
     verbose: bool = False,
 ) -> None:
-    """Run an EXPERIMENT, a YAML file or a name from `quorate list examples`, and write the result to runs/NAME.
-
-    When you continue a run, you may raise rounds.versions and lower rounds.tolerance. With real sites, you may also add
-    sites, change pause_s, lower rounds.floor, and raise start_s, rounds.deadline_s and rounds.retries. If you add
-    sites, you may raise in_flight, quorum and floor too.
-
-    To lower the floor of a run without min_updates, also give its present in_flight and quorum. With secure aggregation
-    the floor cannot change, and with differential privacy neither the floor nor the quorum can.
-    """
+    """Run an EXPERIMENT, a YAML file or a name from `quorate list examples`, and write the result to runs/NAME."""
     _check_options(experiment, name, resume, seeds, overrides, standby=standby)
     with starting(None if seeds is not None else experiment, overrides, quiet=as_json), loading_torch():
         from quorate.cli.multi_seed import run_seeds  # noqa: PLC0415
