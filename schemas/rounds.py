@@ -17,7 +17,10 @@ FLOOR = 4
 SLOW_DEADLINES, LONGEST_TASK_S = 10, 21_000.0
 """With `min_updates`, a slow owner has so many deadlines for a task, but not longer than a broker waits."""
 IMAGES_PER_DEADLINE = 500
-"""A large site has a deadline for each so many of its images."""
+"""A large site has a deadline for each so many of its images.
+
+Without `min_updates`, training gets no extra time, because that would change which updates count.
+"""
 
 
 def stretched(deadline_s: float, deadlines: float = SLOW_DEADLINES) -> float:
