@@ -136,9 +136,9 @@ class Evaluate(Frozen):
     folds, and balances sensitivity and specificity unless `score` names another goal.
     alone: at the end, each owner compares the result with its local-only baseline, a model of its own images.
     personal: at the end, each owner adapts the joint model to its own images, and compares it as for `alone`.
-    tuning_images: an owner with more than twice so many training images tries all settings of its own model on only so
-    many, and then the best four (two without inner blocks) on all. That is several times as fast. Null tries all
-    settings on all images.
+    tuning_images: the sample size for tuning an owner's own model. An owner with over twice as many training images
+    tries all settings on the sample, and then the best four (two without inner blocks) on all images. That is several
+    times as fast. Null tries all settings on all images.
     all_images: train nothing, and let each site score the model of `start_from` on all images that it has not learned
     from. `quorate evaluate --at SITE` sets it.
     error_rate: the share of wrong answers to keep, such as 0.05. The model says *unsure* where it cannot. Half of the

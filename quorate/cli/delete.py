@@ -81,7 +81,7 @@ def delete(run: str, yes: bool, keep_result: bool, site: Path | None) -> None:
     be erased for about six hours, unless you restart `quorate up`. If a run that you deleted earlier still has objects
     in MinIO's folder from before --move-store, delete that run again.
 
-    At a site that has not seen the run end, wait until the site has sent nothing for it for ten minutes.
+    If a site has not seen the run end, it can delete the run ten minutes after it last sent anything for it.
     """
     environment = settings.read()
     found = _find(keys.valid_run_name(run), environment, site, keep_result=keep_result)

@@ -61,7 +61,7 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
     """Score a MODEL (a run, an export or an adapter) on all IMAGES, whatever their split.
 
     IMAGES is a folder or a table that `quorate init` reads, an experiment, or a site.yaml.
-    To score a single class, put its images in a folder with its name.
+    To score a single class, put its images in a folder named after it.
     The exit code is 1 if an image cannot be read, or if a site sends no scores.
 
     --by also takes domain, split and group. A column with more than 12 different numbers is cut into quartiles, unless

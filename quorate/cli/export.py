@@ -27,7 +27,8 @@ def export(run: str, to: Path, *, onnx: bool, single_output: bool = False, **cho
     RUN can also be an export, to add an ONNX model; files that you have added to it are not copied. For a personal
     model in ONNX, add --owner.
 
-    The export fails if load.py or the ONNX model is checked and one of its probabilities is off by more than 0.005.
+    The export fails if a probability of the ONNX model differs from torch's by more than 0.005. The same limit applies
+    to load.py, but only if the backbone's precision is fp32.
     """
     print_starting(None)
     with loading_torch():

@@ -49,9 +49,9 @@ EXAMPLES = """\b
 --rename '*_bad=defect' --rename '*=good'      join the classes that fit"""
 
 _LIMITS = """\
-The search is limited, so name what it misses with --role. It recognises groups only if there are at least eight.
-It tries 200 tables for the labels, and joins 30 further files of up to 500 kB plus 500 bytes per image. It reads
-up to 500 MB to find identical files, whereas `quorate check` compares them all."""
+If init misses a role, name it with --role. It detects groups only if there are at least eight. It searches up to 200
+tables for the labels, and tries to join up to 30 more. Each of those may have 500 kB, plus 500 bytes per image. It
+reads up to 500 MB to find identical files, whereas `quorate check` compares all files."""
 
 
 @click.command(epilog=f"{EXAMPLES}\n\n{_LIMITS}")

@@ -49,7 +49,7 @@ def review(images: Path, to: Path | None, force: bool, pictures: int, backbone: 
 
     For a folder or a table, --apply first writes an experiment. Answers from the page replace your edits of the same
     rows in a spreadsheet, but only --saved can change a row that is checked already. The browser keeps unsaved answers,
-    without file names, unless its window is private. --force discards these too.
+    without file names, unless its window is private. --force discards the unsaved answers.
 
     The first review may download the backbone.
     """

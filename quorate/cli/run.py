@@ -21,8 +21,9 @@ When you continue a run, you may raise rounds.versions and lower rounds.toleranc
 sites, change pause_s, lower rounds.floor, and raise start_s, rounds.deadline_s and rounds.retries. If you add
 sites, you may raise in_flight, quorum and floor too.
 
-To lower the floor of a run without min_updates, also give its present in_flight and quorum. With secure aggregation
-the floor cannot change, and with differential privacy neither the floor nor the quorum can."""
+Without min_updates, setting the floor can change the defaults of in_flight and quorum; if so, set them to their
+current values. With secure aggregation the floor cannot change, and with differential privacy neither the floor nor
+the quorum can."""
 
 
 @click.command(epilog=_EPILOG)

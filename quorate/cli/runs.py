@@ -42,7 +42,7 @@ def runs(as_json: bool, owner: str | None = None) -> None:
     an unfinished run is no longer listed. If a run is cancelled, fails or is deleted during a task, that task stops
     within seconds, and the log and the ledger say why.
 
-    With --json, `scores` has a run's newest scores, and the lines on who has to act go to stderr.
+    With --json, `scores` has a run's newest scores, and notices of who has to act go to stderr.
 
     --owner lists a run if the owner was registered to train, even if none of its updates was aggregated, but not if it
     only tested. `perhaps` means that earlier owners are unknown, as after a start from a bare adapter file or

@@ -37,8 +37,8 @@ def serve(
     If QUORATE_SERVE_TOKEN is set, HTTP clients must send it as a bearer token. QUORATE_SERVE_TOKEN_FILE can name a file
     that holds it. The server never redirects, so callers stay on the address of a proxy.
 
-    Idle connections are closed after 10 to 20 seconds. After Ctrl-C or SIGTERM, requests in progress get 20 seconds to
-    finish.
+    The keep-alive timeout is 5 seconds, and a connection that stalls in its headers is closed within 20 seconds.
+    After Ctrl-C or SIGTERM, requests in progress get 20 seconds to finish.
 
     Besides the model, memory holds up to --max-requests uploads and one decoded image. An upload takes several times
     its size while it is parsed.

@@ -67,7 +67,8 @@ While it runs with --public, other commands in this folder use its settings, unl
 
 Back up the whole folder. .quorate/up holds the secrets and the stored runs, .quorate/service the submitted runs, and
 .quorate/key-holder the key of a local key holder. .quorate/deleted keeps the names of deleted runs from being reused.
-If you lose the secrets, every site needs a new invitation. Without the key, masked runs cannot continue.
+If you lose the secrets, every site needs a new invitation. If you lose the key holder's key, runs with secure
+aggregation cannot continue.
 """
 
 

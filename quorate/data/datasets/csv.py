@@ -31,7 +31,7 @@ class Csv(Plugin):
 
     The table is a CSV file or a workbook. `client` names the owner of an image and replaces a partition; `split` says
     what it is for (train, val, test). In place of `label`, use `labels` for multi-label data, or `caption` for a text.
-    Give several captions of an image as a list, or in several rows. You can also name a column by its number, from 1.
+    Give several captions of an image as a list, or in several rows. Parameters also take column numbers, from 1.
 
     A workbook's hidden sheets are ignored. If it needs more than 4 GiB of memory (2 GiB on a Mac), save it as CSV.
     """
@@ -44,7 +44,7 @@ class Csv(Plugin):
         `{class}` if `key` is given, or if `columns` has `label: null`.
         exclude: patterns of files and folders under `root` to leave out. on_unreadable: as in `folder`.
         columns: the older form of `key` and `roles`, e.g. `{path: 1, label: class, group: patient_id}`; null: there
-        is no such column. Here group ids count as they are spelled, and `NA` is a patient too.
+        is no such column. This form takes group ids literally, so even `NA` names a patient.
         header: whether a row names the columns; without one, spaces may separate them.
         classes: names for labels, e.g. `{"0": cat, "1": dog}`. encoding: of a text without a byte-order mark, e.g.
         cp1252; null is UTF-8. separator: between the labels in a cell of `labels`; null is a vertical bar, a semicolon,

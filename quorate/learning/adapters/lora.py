@@ -105,7 +105,7 @@ class Lora(Plugin):
         targets: change only matrices whose names contain one of these. By default all matrices change; `[attn]` selects
         the attention of a ViT. precision: `bf16` is faster on GPUs that support it (Ampere and newer); other devices
         compute in fp32. blocks: change only the last so many blocks. A CPU then computes the others once per image.
-        It keeps their output in QUORATE_CACHE, which takes 0.6 MB per image with SigLIP, and at most 4 GiB per process.
+        Their output goes into QUORATE_CACHE: 0.6 MB per image with SigLIP, and at most 4 GiB per process.
         Images that do not fit are computed again in each epoch.
         """
 
