@@ -24,6 +24,7 @@ jobs:
     env: {CI: "true", TORCH_BUILD: cuda}  # the build whose hashes are pinned
     steps:
       - uses: actions/checkout@v7
+        with: {fetch-depth: 0}  # the tests of upgrades run earlier commits
       - uses: actions/setup-python@v7
         with: {python-version: "${{ matrix.python }}"}
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends prometheus faketime haproxy
