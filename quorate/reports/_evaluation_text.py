@@ -124,9 +124,11 @@ def result(evaluation: Evaluation) -> str:
         said += " It may have learned from some of these."
     said += _after_review(evaluation.review)
     said += _weakest_label(scores.classes) if scores.mean_auc else _weakest_class(scores.classes)
+    said += " The table of classes includes the seen images, so it may differ." if evaluation.unseen else ""
     for name, parts in evaluation.by.items():
         found = {value: part.mean_auc if scores.mean_auc else part.accuracy for value, part in parts.items()}
-        said += _weakest_part(name, {value: score for value, score in found.items() if score})
+        column = f"{name}, including the seen images" if evaluation.unseen else name
+        said += _weakest_part(column, {value: score for value, score in found.items() if score})
     return said
 
 

@@ -155,6 +155,17 @@ def test_a_label_without_a_column_is_left_out_and_named(models, images, columns)
     assert found.notes[-1].endswith("no column for them: " + ", ".join(c for c in COLOURS if c not in columns))
 
 
+def test_the_result_says_which_figures_include_seen_images(models, images):
+    old = sorted((models[0].folder.parents[1] / "old").rglob("*.png"))
+    rows = [(path, path.parent.name, "old") for path in old]
+    rows += [(path.absolute(), OTHER[name], "new") for path, name in images.items()]
+    table = write("mixed.csv", "path,label,ward", rows)
+    printed = command("evaluate", str(models[0].folder), table, "--plugin", TOY, "--by", "ward").stdout
+    ending = " ".join(printed[printed.index("Result:") :].split())
+    assert "unseen images." in ending and "The table of classes includes the seen images" in ending
+    assert "By ward, including the seen images, the weakest row is 'new'" in ending
+
+
 def test_owners_ids_and_months_are_never_pooled_and_the_output_ends_with_the_result(models, images):
     answers = enumerate(zip(images, models[0].predict(list(images)), strict=True))
     rows = [
@@ -170,6 +181,7 @@ def test_owners_ids_and_months_are_never_pooled_and_the_output_ends_with_the_res
     printed = command("evaluate", *words, "--by", "owner").stdout
     ending = " ".join(printed[printed.index("Result:") :].split())
     assert "is right on 93.3 %" in ending and "weakest row is '6', with 0.0 %" in ending
+    assert "seen images" not in ending
     assert printed.splitlines()[-2] == "  quorate review new.csv --column client=ward"
     assert sorted(shlex.split(printed.splitlines()[-1])) == sorted(["quorate", "adapt", *words, "--to", "adapted"])
 
