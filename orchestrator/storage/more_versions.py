@@ -35,7 +35,8 @@ def is_extension(known: Experiment, asked: Experiment) -> bool:
 def conflicts(known: Experiment, asked: Experiment) -> list[str]:
     """The keys that differ in a way that a run cannot follow, such as `seed` or a lower `rounds.versions`."""
     allowed, wanted = (dotted(experiment.model_dump(mode="json")) for experiment in (_grown(known, asked), asked))
-    return [key for key in allowed | wanted if allowed.get(key) != wanted.get(key)]
+    differing = [key for key in allowed | wanted if allowed.get(key) != wanted.get(key)]
+    return [key for key in differing if not any(other.startswith(f"{key}.") for other in differing)]
 
 
 def is_resumable(status: str, reason: str, code: str = "") -> bool:

@@ -10,12 +10,13 @@ from quorate.infra.object_store.blobs import FileBlobs
 from quorate.orchestrator.audit.auditor import audit_folder
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
+from quorate.orchestrator.storage.more_versions import conflicts
 from quorate.schemas.errors import ConfigError
 from tests.support.api_experiments import asked
 from tests.support.crashes import facts
 from tests.support.embedded import run
 from tests.support.small_runs import FEDBUFF, MODES, SLOW, small
-from tests.support.toys import paint
+from tests.support.toys import experiment, paint
 
 REMEMBERS = {"aggregator": {"name": "ca2fl"}, "rounds": {**FEDBUFF, "staleness": "constant"}, "simulate": SLOW}
 
@@ -41,6 +42,11 @@ def test_it_ends_like_a_longer_run(changes: dict[str, Any], images: Path, tmp_pa
     fewer = small(images, **{**changes, "rounds": {**changes["rounds"], "versions": 3}})
     assert run(fewer, tmp_path / "r").report.version == 3
     assert facts(run(whole, tmp_path / "r")) == facts(run(whole, tmp_path / "whole"))
+
+
+def test_a_refusal_names_a_new_parameter_without_its_section() -> None:
+    known, changed = (experiment(method={"name": "fedavg", "params": params}) for params in ({}, {"lr": 0.5}))
+    assert conflicts(known, changed) == ["method.params.lr"]
 
 
 def test_the_same_call_with_more_versions_goes_on(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
