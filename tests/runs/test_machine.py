@@ -51,7 +51,7 @@ def test_what_luck_brings_to_few_examples_is_played_by_hand() -> None:
 
 @pytest.mark.timeout(300 + 10 * EXAMPLES)  # hypothesis must not be cut off in an example
 def test_whatever_happens_the_rules_hold_and_each_situation_occurs() -> None:
-    """What a seed gives depends on the modules that are loaded, so a rare situation may need several."""
+    """A rare situation may need several seeds."""
     missing = list(SITUATIONS)
     for number in range(5):
         if missing:

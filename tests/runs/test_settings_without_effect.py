@@ -116,6 +116,11 @@ def test_a_selector_without_a_choice_is_warned_of():
     assert any("oort has no effect" in text for text in quorate.run(document, verbose=False).details.warnings)
 
 
+def test_a_single_owner_is_not_told_to_ask_fewer():
+    planned = plan(experiment(rounds={"in_flight": 8}, selector={"name": "oort"}))
+    assert not list(owner_count_warnings(planned, 1))
+
+
 def test_zero_shot_names_the_plugins_that_it_does_not_use():
     planned = plan(experiment(method={"name": "zero_shot"}, selector={"name": "adafl"}))
     assert planned.warnings == ["selector adafl has no effect, because method zero_shot sends no updates"]
