@@ -2,6 +2,7 @@
 
 import warnings
 from pathlib import Path
+from random import Random
 
 import pytest
 from PIL import Image
@@ -37,7 +38,7 @@ LAYOUT = "{owner}/{class}/*"
 def root(tmp_path: Path) -> Path:
     for path in PATHS:
         (file := tmp_path / "images" / path).parent.mkdir(parents=True, exist_ok=True)
-        Image.effect_noise((8, 8), 60).save(file)
+        Image.frombytes("L", (8, 8), Random(path).randbytes(64)).save(file)
     return tmp_path / "images"
 
 

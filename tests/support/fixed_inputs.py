@@ -1,5 +1,6 @@
-"""A plugin of pytest that gives a test the same random inputs, whatever the commit and the tests before it.
+"""A plugin of pytest that fixes what hypothesis and torch draw in a test, whatever the commit and the tests before it.
 
+Fixtures that several tests share need their own generator. Keys, ids and the noise of privacy stay random.
 `--hypothesis-profile=random` gives the property tests new examples instead, as in `make test-exhaustive`.
 """
 

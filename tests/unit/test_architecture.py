@@ -14,6 +14,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from random import Random
 
 import pytest
 from PIL import Image
@@ -409,7 +410,7 @@ def test_contracts_and_looking_commands_are_light_and_the_orchestrator_never_loa
     report.write_text(json.dumps(REPORT))
     for i in range(12):
         (folder := tmp_path / "photos" / ("cat", "dog")[i % 2]).mkdir(parents=True, exist_ok=True)
-        Image.effect_noise((300, 300), 60).save(folder / f"{i}.jpg")
+        Image.frombytes("L", (300, 300), Random(i).randbytes(300 * 300)).save(folder / f"{i}.jpg")
     program = FRESH.replace("DEMO", repr(str(ROOT / "experiments" / "demo.yaml")))
     ran = subprocess.run(
         [sys.executable, "-c", program],

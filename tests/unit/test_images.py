@@ -7,6 +7,7 @@ import warnings
 import zlib
 from collections.abc import Callable
 from pathlib import Path
+from random import Random
 
 import numpy as np
 import pytest
@@ -131,7 +132,8 @@ def test_a_folder_whose_name_cannot_be_shown_is_refused(tmp_path: Path, name: by
 
 def _bytes(mode: str = "RGB", size: tuple[int, int] = (8, 6), kind: str = "PNG", **how: object) -> bytes:
     out = io.BytesIO()
-    Image.effect_noise(size, 60).convert(mode).save(out, kind, **how)  # type: ignore[arg-type]
+    noise = Image.frombytes("L", size, Random(0).randbytes(size[0] * size[1]))
+    noise.convert(mode).save(out, kind, **how)  # type: ignore[arg-type]
     return out.getvalue()
 
 
