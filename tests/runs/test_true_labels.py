@@ -156,9 +156,9 @@ def test_a_label_without_a_column_is_left_out_and_named(models, images, columns)
 
 
 def test_the_result_says_which_figures_include_seen_images(models, images):
-    old = sorted((models[0].folder.parents[1] / "old").rglob("*.png"))
+    old = sorted(paint(Path("old"), domains=("flat",)).rglob("*.png"))  # the same pixels as in training
     rows = [(path, path.parent.name, "old") for path in old]
-    rows += [(path.absolute(), OTHER[name], "new") for path, name in images.items()]
+    rows += [(path, OTHER[name], "new") for path, name in images.items()]
     table = write("mixed.csv", "path,label,ward", rows)
     printed = command("evaluate", str(models[0].folder), table, "--plugin", TOY, "--by", "ward").stdout
     ending = " ".join(printed[printed.index("Result:") :].split())
