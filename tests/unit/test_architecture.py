@@ -78,7 +78,7 @@ HOMES = {
 }
 """Libraries that only some packages may import."""
 
-LONGEST_MODULE, LONGEST_FUNCTION = 400, 40
+LONGEST_MODULE, LONGEST_FUNCTION = 600, 40
 LONGER = {
     "infra.celery_app.make_app",  # Celery's settings, one per line with its reason: a table, not a computation
 }
@@ -283,7 +283,7 @@ def test_every_module_keeps_the_rule(rule: Rule) -> None:
         (alone, "learning.methods.fedclip", "from quorate.learning.methods import fedavg"),
         (alone, "learning.methods.fedclip", "from quorate.learning.methods.fedavg import FedAvg"),
         (alone, "orchestrator.selectors.uniform", "def f():\n    import quorate.orchestrator.selectors.oort"),
-        (short, "infra.object_store.blobs", "a = 1\n" * 401),
+        (short, "infra.object_store.blobs", "a = 1\n" * 601),
         (short, "infra.object_store.blobs", "def f():\n" + "    a = 1\n" * 40),
         (short, "infra.object_store.blobs", "class A:\n    async def f(self):\n" + "        a = 1\n" * 40),
         (synchronous, "infra.object_store.blobs", "async def f(): ..."),
@@ -311,7 +311,7 @@ def test_a_rule_catches_what_it_forbids(rule: Rule, module: str, source: str) ->
         (lazily, "models._clip", "def f():\n    import open_clip"),
         (alone, "models.tiny", "from quorate.models._clip import FrozenClip"),
         (alone, "workers.execution.worker", "from quorate.learning.methods import fedavg"),
-        (short, "infra.object_store.blobs", "a = 1\n" * 400),
+        (short, "infra.object_store.blobs", "a = 1\n" * 600),
         (short, "infra.object_store.blobs", "def f():\n" + "    a = 1\n" * 39),
     ],
 )

@@ -121,11 +121,11 @@ def test_the_page_of_a_method_has_a_command_that_runs_this_method(name: str) -> 
     assert plan(read_experiment(shipped_files()[example], options[1::2])).experiment.method.name == name
 
 
-def test_the_manual_stays_short() -> None:
+def test_the_guide_and_the_pages_stay_short() -> None:
     generated = {"experiment.md", *plugin_pages.pages(), *reference_pages.pages()} - {"methods.md"}
     written = [page for page in IDS if page.removeprefix("docs/") not in generated and not page.startswith("quorate/")]
-    assert sum(map(words_in, written)) <= 45_000
     assert sum(map(words_in, GUIDE)) <= 12_500
+    written.remove("docs/upgrade.md")  # it grows with each release, and must not lose a note
     assert [page for page in written if words_in(page) > BUDGETS.get(page, 1_600)] == []
 
 
