@@ -115,6 +115,7 @@ RENAMED = {
         "fastest_decoder": "compat.decoders.fastest_decoder",
         "read_fastest": "workers.pixels.decoding_processes.read_resized",
     },
+    "quorate.workers.execution.client_tasks": {"MOST_COMPARED": "workers.scoring.evaluator.MOST_COMPARED"},
     "quorate.workers.privacy.protected_update": {"check_enrolment": "compat.functions.check_enrolment"},
     "schemas.comparison": {"Compared": "ComparedRun", "Alike": "SeedGroup"},
     "schemas.complaints": {

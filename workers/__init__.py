@@ -1,7 +1,7 @@
 """What a worker runs. `celery_worker` is its program. The commands of a site also read its files through this package.
 
 execution   a task from its arrival to its answer; `worker` is the place to start reading
-scoring     answers an evaluation task
+scoring     answers an evaluation task, beginning in `evaluator`
 governance  a site's policy, approvals and ledger
 privacy     protects an update before it leaves
 

@@ -19,7 +19,8 @@ from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.use.client_model import chosen
-from quorate.workers.execution import client_tasks, private_state
+from quorate.workers.execution import private_state
+from quorate.workers.scoring import evaluator
 from tests.support.embedded import ignore
 from tests.support.objectives import RecordedSite, command
 from tests.support.scenes import draw_scenes, scenes_experiment
@@ -144,7 +145,7 @@ def test_several_labels_have_personal_models_and_thresholds(rows, tmp_path):
 
 
 def test_only_a_sample_of_many_clients_is_compared_and_none_if_it_is_switched_off(rows, monkeypatch):
-    monkeypatch.setattr(client_tasks, "MOST_COMPARED", 1)
+    monkeypatch.setattr(evaluator, "MOST_COMPARED", 1)
     assert any("1 of 2 owners" in line for line in quorate.run(experiment()).verdicts)
     assert quorate.run(experiment(alone=False)).alone is None
 

@@ -35,7 +35,7 @@ def new_metrics(monkeypatch):
         return result.model_copy(update={"metrics": result.metrics | {"added_late": 1.0}})
 
     monkeypatch.setattr(FedAvg, "train_many", with_steps)
-    monkeypatch.setattr(ClientTask, "_read_private", lambda *_: ({}, {"smallest_class": 1.0, "private_lost": 1.0}))
+    monkeypatch.setattr(ClientTask, "read_private", lambda *_: ({}, {"smallest_class": 1.0, "private_lost": 1.0}))
     monkeypatch.setattr(client_tasks, "result_of", with_late)
 
 

@@ -11,9 +11,10 @@ from quorate.schemas.policy import Policy
 from quorate.schemas.scores._doubt import Margins
 from quorate.schemas.scores._paired import Paired
 from quorate.schemas.scores.class_scores import Predictions
-from quorate.workers.execution import client_tasks, worker
+from quorate.workers.execution import worker
 from quorate.workers.governance import withheld_scores
 from quorate.workers.governance.withheld_scores import allowed_part
+from quorate.workers.scoring import evaluator
 from tests.support.site_federation import site_in
 from tests.support.worker_bench import Bench
 
@@ -125,7 +126,7 @@ def test_a_worker_sends_no_new_field_or_metric(tmp_path, monkeypatch):
 
     monkeypatch.setattr("quorate.workers.execution.description.Description", with_secret(Description))
     monkeypatch.setattr(worker, "Manifest", with_secret(Manifest))
-    monkeypatch.setattr(client_tasks, "finite", lambda metrics: {"accuracy": 0.5, "secret": 1.0})
+    monkeypatch.setattr(evaluator, "finite", lambda metrics: {"accuracy": 0.5, "secret": 1.0})
     bench = Bench(tmp_path, site=site_in(tmp_path, policy={"per_class": False}))
     _, answer = bench.say(bench.office.task("describe", "d"))
     assert "secret" not in answer

@@ -32,6 +32,7 @@ from quorate.workers.execution import worker as execute
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.failures import failure_code, public_message, task_failure
 from quorate.workers.execution.site import Site
+from quorate.workers.scoring.evaluator import Evaluator
 from tests.support.toys import Office, experiment, paint
 from tests.support.worker_bench import Bench
 
@@ -303,7 +304,7 @@ def test_an_image_that_a_failed_disk_holds_is_no_unreadable_one(bench: Bench, mo
         raise DataError("cannot use 000.png") from OSError(errno.EIO, "Input/output error")
 
     model = bench.model()
-    monkeypatch.setattr(ClientTask, "_evaluate", fails)
+    monkeypatch.setattr(Evaluator, "_evaluate", fails)
     failed = bench.fail(bench.office.task("evaluate", "t", ["flat-0"], model=model))
     assert failed.code == "infra" and "its disk cannot be read" in failed.message
 
@@ -349,7 +350,7 @@ class TestVersions:
         described = says("describe", (), "")["outputs"]["description"]
         held = json.loads(bench.office.blobs.get(BlobRef.model_validate(described)))
         assert set(held) <= {"site", "clients", "held_out", "classes", "skipped", "domains", "fingerprint"}
-        monkeypatch.setattr(ClientTask, "_evaluate", fails)
+        monkeypatch.setattr(Evaluator, "_evaluate", fails)
         monkeypatch.setattr(ClientTask, "_prepare", fails)
         for kind, where in ("evaluate", "results"), ("train", ""):
             new, old = says(kind, ["flat-0"], None), says(kind, ["flat-0"], "")

@@ -1,1 +1,4 @@
-"""Answers an evaluation task: counts and sums about an owner's test images."""
+"""Answers an evaluation task: counts and sums about an owner's test images.
+
+`evaluator` is the place to start reading.
+"""

@@ -1,0 +1,74 @@
+"""Reads what training and evaluation both need: a client's owner, examples and private state."""
+
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+import structlog
+import torch
+
+from quorate.compute.tensors import Tensors
+from quorate.data.splitting.owners import Owner, Owners
+from quorate.learning.method import Examples, Method
+from quorate.learning.setting import Setting
+from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError
+from quorate.schemas.messages import ClientSlot, Task
+from quorate.workers.execution.blob_client import BlobClient
+from quorate.workers.execution.failures import redact_urls
+from quorate.workers.execution.private_state import PrivateStore
+from quorate.workers.execution.resources import Resources
+
+log = structlog.get_logger()
+
+
+@dataclass(frozen=True)
+class TaskInputs:
+    """One `train` or `evaluate` task, with all that its clients share.
+
+    setting, incoming: on the device of the task. The clients' examples go there too, and updates come back to the CPU.
+    """
+
+    task: Task
+    setting: Setting
+    method: Method
+    incoming: Tensors
+    resources: Resources
+    private: PrivateStore
+    blobs: BlobClient
+
+    @property
+    def device(self) -> torch.device:
+        """Where the clients train or are evaluated."""
+        return self.setting.texts.device
+
+    @cached_property
+    def owners(self) -> Owners:
+        """All owners, looked up once for all clients of the task."""
+        return self.resources.owners_in(self.task)
+
+    def owner(self, slot: ClientSlot) -> Owner:
+        """A client's owner, with the images that are still there. Raises DataError."""
+        return self.resources.available(self.owners.find(slot.client), self._modified)
+
+    def all_training_owners(self) -> list[Owner]:
+        """The same for all owners that are not held out, also those of other tasks."""
+        return [self.resources.available(owner, self._modified) for owner in self.owners.clients.values()]
+
+    def examples(self, owner: Owner) -> tuple[Examples, int]:
+        """The owner's examples in the form that the method needs, and how many images had to be encoded for them."""
+        if self.method.traits.cached:
+            return self.resources.examples_in_chunks(self.setting, owner)
+        return self.resources.image_examples(self.setting, owner), 0
+
+    def read_private(self, slot: ClientSlot) -> tuple[Tensors, dict[str, float]]:
+        """A client's private state, and a metric if it is lost: the client then starts again without it."""
+        try:
+            return self.private.read(self.task.run, slot), {}
+        except (BlobMissing, BlobCorrupt, CodecError) as e:
+            log.warning("private state is lost, starting without it", who=slot.client, error=redact_urls(str(e)))
+            return {}, {"private_lost": 1.0}
+
+    @cached_property
+    def _modified(self) -> dict[Path, int]:
+        """When folders of images were last modified, looked up once for all clients of the task."""
+        return {}

@@ -1,0 +1,191 @@
+"""Evaluates the clients of one task.
+
+Each client's model is scored on its own images. Then come the scores that need several clients, such as the comparison
+with models trained alone.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+import structlog
+import torch
+
+from quorate.compute.tensors import on_device
+from quorate.data.encoding.lazy_images import images_used
+from quorate.data.splitting.owners import Owner
+from quorate.infra import activity
+from quorate.learning.linear.visitors import OnEmbedding, is_scored_as_visitor
+from quorate.learning.pipeline import (
+    of_method,
+)
+from quorate.learning.readout import Cosine
+from quorate.learning.training import one_thread
+from quorate.schemas.disclosure import DOUBT
+from quorate.schemas.errors import DataError
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.messages import ClientResult, ClientSlot
+from quorate.workers.execution._ready import finite
+from quorate.workers.execution.failures import failure_code, public_message, redact_urls
+from quorate.workers.execution.task_inputs import TaskInputs
+from quorate.workers.scoring import threshold_tests
+from quorate.workers.scoring._certifying import choosing_places
+from quorate.workers.scoring._copy_search import CopySearch
+from quorate.workers.scoring._doubt_sums import with_doubt
+from quorate.workers.scoring._questions import Questions
+from quorate.workers.scoring.earlier_model import earlier_scorer
+from quorate.workers.scoring.owner_scores import Evaluation, Scored, joined, pooled
+from quorate.workers.scoring.scorer import Scorer
+
+MOST_COMPARED = 100
+"""Of a task with more clients, only a sample answers the three questions. All get their personal models."""
+
+log = structlog.get_logger()
+
+
+@dataclass(frozen=True)
+class Evaluator:
+    """Answers one `evaluate` task.
+
+    on_scores: gets the results before the owners fit their own models, which can take long.
+    """
+
+    inputs: TaskInputs
+    on_scores: Callable[[Sequence[ClientResult]], None]
+
+    def evaluate(self) -> list[ClientResult]:
+        """The results of all clients, in order, with all scores. Raises store errors and faults of this machine."""
+        results, evaluated = dict[str, ClientResult](), dict[str, Evaluation]()
+        for slot in self.inputs.task.clients:
+            try:
+                results[slot.client], evaluated[slot.client] = self._evaluate(slot)
+            except DataError as e:  # one owner's unreadable image must not hide the results of the others
+                if failure_code(e) != "client":  # caused by this machine, not by the image
+                    raise
+                results[slot.client] = self._unreadable(slot, e)
+        self._add_joint_scores(evaluated, results)
+        return list(results.values())
+
+    @property
+    def measures_zero_shot(self) -> bool:
+        """At the start, and again at the end for sites that have joined in between."""
+        return self.inputs.task.base == 0 or self._may_be_last
+
+    def _evaluate(self, slot: ClientSlot) -> tuple[ClientResult, Evaluation]:
+        """Score one client. Returns its result, and the scores of its single images, which stay here."""
+        inputs, scorer = self.inputs, self._scorer
+        owner = inputs.owner(slot)
+        examples, encodes = inputs.examples(owner)
+        private, metrics = inputs.read_private(slot)
+        activity.report("scoring")
+        model = scorer.model(on_device(of_method(private), inputs.device))
+        if is_scored_as_visitor(inputs.setting, is_held_out=slot.client in inputs.owners.held_out):
+            model, metrics = scorer.for_visitor(owner, examples, metrics)
+        start = self._earlier if slot.client in inputs.owners.clients else None
+        with _counting_queries([model, start and start.model({})], metrics):
+            test, val = (scorer.scored(model, owner, examples, part) for part in (owner.parts.test, owner.parts.val))
+            turns = tuple(scorer.turns(owner, examples, test))
+            test = joined([turn.test for turn in turns[1:]]) or test
+            earlier = start.tested(owner, examples) if start else None
+        if not inputs.resources.site and (sharing := inputs.owners._owners_per_group.get(slot.client)):
+            metrics["owners_per_group"] = float(sharing)
+        encodes += images_used(examples.x)
+        zero_shot, more_encodes = self._zero_shot(owner) if self.measures_zero_shot else (None, 0)
+        train = examples.y[torch.from_numpy(owner.parts.train)]
+        choosing = choosing_places(owner, inputs.owners, self._experiment)
+        found = Evaluation(owner, train, val, test, zero_shot, earlier, choosing, turns)
+        return self._result(slot, found, metrics, encodes + more_encodes), found
+
+    def _zero_shot(self, owner: Owner) -> tuple[Scored, int]:
+        """Zero-shot's scores on the owner's tested images, and how many images had to be encoded for them."""
+        setting = self.inputs.setting
+        features, encodes = self.inputs.resources.examples_in_chunks(setting, owner)
+        model = OnEmbedding(Cosine(setting.texts, setting.scale), setting.dim)
+        return self._scorer.logits(model, features, owner.parts.tested), encodes
+
+    def _result(self, slot: ClientSlot, found: Evaluation, metrics: dict[str, float], encodes: int) -> ClientResult:
+        per_class = self._experiment.evaluate.per_class
+        return ClientResult(
+            client=slot.client, metrics=finite(found.metrics()) | metrics, encodes=encodes, comparisons=found.change(),
+            predictions=found.test.predictions if per_class else None,
+            zero_shot_predictions=found.zero_shot.predictions if per_class and found.zero_shot else None,
+        )  # fmt: skip
+
+    def _unreadable(self, slot: ClientSlot, error: DataError) -> ClientResult:
+        log.warning("evaluation failed", who=slot.client, error=redact_urls(str(error)))
+        failed = public_message(error, self.inputs.resources.site)
+        return ClientResult(client=slot.client, failed=failed, unreadable=True)
+
+    @one_thread()
+    def _add_joint_scores(self, evaluated: dict[str, Evaluation], results: dict[str, ClientResult]) -> None:
+        """Add to the results what needs several clients. The first client's result carries the sums over all."""
+        inputs, experiment = self.inputs, self._experiment
+        has_classes = experiment.objective != "captions"
+        clients = {name: found for name, found in evaluated.items() if has_classes and name in inputs.owners.clients}
+        if first := next(iter(clients), None):
+            results[first] = pooled(results[first], list(clients.values()), experiment.evaluate)
+            results[first] = self._with_thresholds(results[first], clients)
+        if self._measures_doubt:
+            results.update(with_doubt(results, clients, inputs.owners, experiment))
+        self._compare(clients, results)
+        if self._may_be_last:
+            CopySearch.of(inputs.task, inputs.setting, inputs.resources).add_to(results, evaluated)
+
+    def _compare(self, clients: dict[str, Evaluation], results: dict[str, ClientResult]) -> None:
+        """Add to the results what the verdict needs, and the personal models."""
+        inputs, spec = self.inputs, self._experiment.evaluate
+        questions = Questions(
+            inputs.task, inputs.setting, inputs.method, inputs.resources, inputs.private, inputs.blobs, clients, results
+        )
+        if self._may_be_last and (spec.alone or spec.personal):
+            if any(len(found.train) for found in clients.values()):
+                self.on_scores(list(results.values()))
+            questions.ask(MOST_COMPARED)
+        questions.lend()
+
+    def _with_thresholds(self, result: ClientResult, clients: dict[str, Evaluation]) -> ClientResult:
+        if self._experiment.evaluate.thresholds != "auto":
+            return result
+        tests = [threshold_tests.of_owner(self._scorer, self.inputs.examples(c.owner)[0], c) for c in clients.values()]
+        return result.model_copy(update={"thresholds": threshold_tests.summed(tests)})
+
+    @property
+    def _may_be_last(self) -> bool:
+        """Whether the run may end with this version. One that can stop early decides that after the evaluation."""
+        experiment, version = self._experiment, self.inputs.task.base
+        may_stop = version > 0 and experiment.may_end_anywhere
+        return may_stop or version >= experiment.rounds.versions or not self.inputs.method.traits.trains
+
+    @property
+    def _measures_doubt(self) -> bool:
+        """A site calibrates its own copy of the model in any run. The pool measures only what a site would send."""
+        experiment = self._experiment
+        is_used = self.inputs.resources.site or DOUBT.is_sent(experiment.model_dump(mode="json"))
+        return bool(is_used) and self.inputs.method._is_calibrated(experiment.objective)
+
+    @cached_property
+    def _scorer(self) -> Scorer:
+        return Scorer(self.inputs.method, self.inputs.setting, self.inputs.task.group, self.inputs.incoming)
+
+    @cached_property
+    def _earlier(self) -> Scorer | None:
+        """The model that the run has started from, if the run may end here."""
+        if not self._may_be_last:
+            return None
+        return earlier_scorer(self.inputs.task, self.inputs.setting, self.inputs.method, self.inputs.resources)
+
+    @property
+    def _experiment(self) -> Experiment:
+        return self.inputs.setting.experiment
+
+
+@contextmanager
+def _counting_queries(models: Sequence[Any], metrics: dict[str, float]) -> Iterator[None]:
+    """Add to the metrics how many queries the black boxes among these models answer, if there are any."""
+    boxes = [model for model in models if hasattr(model, "queries")]
+    before = sum(box.queries for box in boxes)
+    yield
+    if boxes:
+        metrics["queries"] = float(sum(box.queries for box in boxes) - before)
