@@ -1,7 +1,8 @@
 """FedCLIP: clients train and send only an attention gate on the image feature."""
 
 from collections.abc import Iterator, Sequence
-from typing import Literal, Self
+from dataclasses import dataclass
+from typing import Literal, Self, cast
 
 import torch
 from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt, model_validator
@@ -115,59 +116,119 @@ class FedClip(LocalMethod):
         self.params: FedClip.Params = params
         changes = params.model_dump(exclude={"preset", "hidden"}, exclude_none=True)
         self.recipe = PRESETS[params.preset].model_copy(update=changes)
-        if self._is_narrow:
-            self.traits = Traits(inner_blocks=True, cross_validates=True)
+        if traits := self._gate_kind.traits:
+            self.traits = traits
 
     def model_warnings(self, setting: Setting) -> Iterator[str]:
-        """Of the recipe."""
-        is_automatic = self.params.is_automatic(setting.experiment) and not self._is_narrow
-        yield from recipe_warnings(self.params, for_gate(self.recipe, setting) if is_automatic else self.recipe)
-        if self._is_narrow and self.params.auto_steps is False:
-            yield from unused_auto_steps(self.params, "preset narrow always standardises its inputs (set lr)")
+        """Name the parameters that have no effect."""
+        return self._gate_kind.warnings(setting)
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The gate. Unless it is narrow, it has 2 (D^2 + D) parameters."""
-        if self._is_narrow:
-            return self._gates(setting).gate("", generator)
-        return AttentionGate(setting.texts, setting.scale, generator)
+        return self._gate_kind.build(setting, generator)
 
     def init(self, setting: Setting) -> State:
         """Version 0. With preset `narrow` it has several gates."""
-        if not self._is_narrow:
-            return super().init(setting)
-        return State(tensors={ALL: self._gates(setting).first_tensors(generator(setting.experiment.seed, "init"))})
+        return self._gate_kind.init(setting)
 
     def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
         """The gate with these tensors."""
-        return self._gates(setting).restore(tensors) if self._is_narrow else super().restore(setting, group, tensors)
+        return self._gate_kind.restore(setting, group, tensors)
 
     def without(self, model: Tensors, folds: Sequence[int], *, tuned: bool = True) -> Tensors:
         """The narrow gate that has not learned from these folds. It has no settings that they could have chosen."""
-        return _narrow_gate.without(model, folds) if self._is_narrow else super().without(model, folds)
+        return self._gate_kind.without(model, folds)
 
     def local(self, setting: Setting, group: str, incoming: Tensors) -> Fit:
         """Train the incoming gate by the recipe."""
-        recipe = for_gate(self.recipe, setting) if self.params.is_automatic(setting.experiment) else self.recipe
+        recipe = _local_recipe(self, setting)
         return Fit(self.restore(setting, group, incoming), recipe)
 
     def train(self, client: Client) -> Update:
         """Train one owner's gate, or all its narrow ones."""
-        if not self._is_narrow:
-            return super().train(client)
-        trained, loss = self._gates(client.setting).train(client, self.recipe)
-        changed = {name: tensor - client.incoming[name] for name, tensor in trained.items()}
-        validation = accuracy(self.restore(client.setting, client.group, client.incoming), client.val)
-        return make_update(client, self.recipe, changed, loss=loss, validation=validation)
+        return self._gate_kind.train(client)
 
     @property
     def trains_together(self) -> bool:
         """As for any `LocalMethod`, but narrow gates train one owner at a time."""
         is_plain = type(self).train is FedClip.train and self.traits.cached and not self.learns_words
-        return is_plain and not self._is_narrow
+        return is_plain and self._gate_kind.trains_together
 
     @property
-    def _is_narrow(self) -> bool:
-        return self.params.preset == "narrow"
+    def _gate_kind(self) -> "_Wide | _Narrow":
+        """Not stored, because a copy of the method would then still train the original."""
+        return _Narrow(self) if self.params.preset == "narrow" else _Wide(self, cast("LocalMethod", super()))
+
+
+@dataclass(frozen=True)
+class _Wide:
+    """The paper's gate of two D x D layers. It trains like the model of any `LocalMethod`.
+
+    inherited: the method's `super()`, which calls a subclass's own `build` and `local`.
+    """
+
+    method: FedClip
+    inherited: LocalMethod
+
+    traits = None  # those of the method's class
+    trains_together = True
+
+    def warnings(self, setting: Setting) -> Iterator[str]:
+        yield from recipe_warnings(self.method.params, _local_recipe(self.method, setting))
+
+    def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
+        return AttentionGate(setting.texts, setting.scale, generator)
+
+    def init(self, setting: Setting) -> State:
+        return self.inherited.init(setting)
+
+    def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
+        return self.inherited.restore(setting, group, tensors)
+
+    def without(self, model: Tensors, folds: Sequence[int]) -> Tensors:
+        return self.inherited.without(model, folds)
+
+    def train(self, client: Client) -> Update:
+        return self.inherited.train(client)
+
+
+@dataclass(frozen=True)
+class _Narrow:
+    """The gates of preset `narrow`: for the owners, for visitors and for the folds."""
+
+    method: FedClip
+
+    traits = Traits(inner_blocks=True, cross_validates=True)
+    trains_together = False
+
+    def warnings(self, setting: Setting) -> Iterator[str]:
+        params = self.method.params
+        yield from recipe_warnings(params, self.method.recipe)
+        if params.auto_steps is False:
+            yield from unused_auto_steps(params, "preset narrow always standardises its inputs (set lr)")
+
+    def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
+        return self._gates(setting).gate("", generator)
+
+    def init(self, setting: Setting) -> State:
+        return State(tensors={ALL: self._gates(setting).first_tensors(generator(setting.experiment.seed, "init"))})
+
+    def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
+        return self._gates(setting).restore(tensors)
+
+    def without(self, model: Tensors, folds: Sequence[int]) -> Tensors:
+        return _narrow_gate.without(model, folds)
+
+    def train(self, client: Client) -> Update:
+        trained, loss = self._gates(client.setting).train(client, self.method.recipe)
+        changed = {name: tensor - client.incoming[name] for name, tensor in trained.items()}
+        validation = accuracy(self.method.restore(client.setting, client.group, client.incoming), client.val)
+        return make_update(client, self.method.recipe, changed, loss=loss, validation=validation)
 
     def _gates(self, setting: Setting) -> _narrow_gate.NarrowGates:
-        return _narrow_gate.NarrowGates(setting, self.params.hidden or HIDDEN)
+        return _narrow_gate.NarrowGates(setting, self.method.params.hidden or HIDDEN)
+
+
+def _local_recipe(method: FedClip, setting: Setting) -> Recipe:
+    """The method's recipe, adjusted to the features if its steps are automatic."""
+    return for_gate(method.recipe, setting) if method.params.is_automatic(setting.experiment) else method.recipe
