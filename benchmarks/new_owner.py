@@ -25,9 +25,9 @@ from quorate.data.images import Images
 from quorate.infra import settings
 from quorate.learning.inference.adapter_file import Adapter, of_group, read_adapter
 from quorate.learning.inference.classifier import classifier
-from quorate.orchestrator.experiment.following import COUNTS
 from quorate.schemas.messages import VISITORS
 from quorate.schemas.report import Accuracies
+from quorate.schemas.rounds import COUNTS
 
 METHODS = ("fedclip", "logistic")
 

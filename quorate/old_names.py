@@ -1,5 +1,10 @@
 """What functions, classes and constants of earlier releases are called now. `old_paths` looks them up here."""
 
+
+def _now_in(module: str, names: str) -> dict[str, str]:
+    return {name: f"{module}.{name}" for name in names.split()}
+
+
 RENAMED = {
     "infra.blobs": {"outlet": "upload_target"},
     "infra.celery_app": {"celery_id": "infra.bus.celery_id"},
@@ -89,7 +94,25 @@ RENAMED = {
     "quorate.discovery.show.new_experiment": {
         "MOST_CLASSES_IN_FOLDS": "orchestrator.experiment.fold_rules.MOST_CLASSES_IN_FOLDS",
         "MOST_CROSS_VALIDATED": "orchestrator.experiment.fold_rules.MOST_CROSS_VALIDATED",
+        "MIXED": "orchestrator.experiment.best_settings.ZERO_SHOT_SHARES",
+        **_now_in("orchestrator.experiment.best_settings", "TOLERANCE MIN_UPDATES ONE_SHOT TUNING_IMAGES"),
+        **_now_in("compat.init_texts", "OTHER_PARAMS AUTO_PRECISION UNTIL_SETTLED KEEPING_LATEST NARROW_GATE ENDINGS"),
+        **_now_in("compat.init_texts", "PERSONAL THRESHOLDS TUNING EVALUATE labels_text training_texts"),
     },
+    "quorate.discovery.show.joint_experiment": {
+        **_now_in("orchestrator.experiment.best_settings", "MASKS_FROM"),
+        **_now_in("discovery.show.new_experiment", "PER_IMAGE PRIVACY"),
+        **_now_in("compat.init_texts", "VERSIONS VERSIONS_WITH_FOLDS OTHER_PARAMS EACH_COUNTS SHORT_GRACE"),
+    },
+    "quorate.orchestrator.experiment.following": {
+        **_now_in("orchestrator.experiment.older_files", "with_protected_quorum"),
+        **_now_in("compat.loading", "can_use_all_labels fitting_rounds"),
+    },
+    "quorate.orchestrator.experiment.loader": {
+        **_now_in("orchestrator.experiment.following", "GPU_TASKS"),
+        **_now_in("orchestrator.experiment.older_files", "WRITTEN_BY_INIT"),
+    },
+    "quorate.orchestrator.experiment.presets": _now_in("compat.loading", "for_its_method for_its_settings"),
     "quorate.orchestrator.engine.registration": {
         "against_all_labels": "compat.functions.against_all_labels",
         "MASKS_NEED_FOLDS": "orchestrator.experiment.fold_rules.MASKS_NEED_FOLDS",

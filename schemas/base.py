@@ -34,6 +34,9 @@ TypedName = Annotated[Name, BeforeValidator(_normalised)]
 
 Sha256 = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{64}$")]
 
+UNRESOLVED = "unresolved"
+"""The context in which the loader validates an experiment. It reports the `conflicts` later, with all others."""
+
 
 class Frozen(BaseModel):
     """An immutable model that accepts neither unknown fields nor nan and infinity.

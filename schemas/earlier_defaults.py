@@ -8,8 +8,11 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator
 
-Release = Annotated[Literal["0.3", "0.4"], BeforeValidator(str)]
+Release = Annotated[Literal["0.3", "0.4", "0.29"], BeforeValidator(str)]
 """A release that has its own defaults. To YAML, 0.3 without quotes is a number."""
+
+METHOD_DEFAULTS: Release = "0.29"
+"""With these defaults, each method brings its best settings, and a written value is used or refused."""
 
 
 def as_stored(experiment: Any) -> Any:

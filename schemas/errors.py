@@ -3,6 +3,9 @@
 A worker's invalid input is not an error: it is recorded as `quorate.schemas.messages.Rejected`.
 """
 
+from collections.abc import Iterable
+from typing import Self
+
 
 class QuorateError(Exception):
     """The base class of all errors that Quorate raises on purpose."""
@@ -22,6 +25,19 @@ class ConfigError(QuorateError):
     """The experiment or the command line is invalid."""
 
     exit_code = 2
+
+
+class Conflicts(ConfigError):
+    """Settings of an experiment do not go together. The message has a line for each conflict."""
+
+    @classmethod
+    def of(cls, conflicts: Iterable[str]) -> Self:
+        """Return the error for these sentences. It drops each that ends an earlier one, which may also name a place."""
+        lines: list[str] = []
+        for conflict in conflicts:
+            if not any(line.endswith(conflict) for line in lines):
+                lines.append(conflict)
+        return cls("\n".join(line.replace("\n", " ") for line in lines))
 
 
 class PluginError(ConfigError):

@@ -6,6 +6,7 @@
 import operator
 import os
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Literal, Self, TypeVar
 
@@ -14,21 +15,23 @@ from pydantic import (
     Field,
     NonNegativeInt,
     PositiveInt,
+    SerializationInfo,
     SerializerFunctionWrapHandler,
     ValidationInfo,
     field_serializer,
     field_validator,
+    model_serializer,
     model_validator,
 )
 
-from quorate.schemas.base import Choice, Frozen, Label, TypedName, resumed_choice
+from quorate.schemas.base import UNRESOLVED, Choice, Frozen, Label, TypedName, resumed_choice
 from quorate.schemas.bool_or_auto import BoolOrAuto
-from quorate.schemas.earlier_defaults import Release, as_stored
+from quorate.schemas.earlier_defaults import METHOD_DEFAULTS, Release, as_stored
 from quorate.schemas.names import alike, difference
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import Enrolment, Privacy, SecureAggregation
-from quorate.schemas.rounds import FLOOR, Seconds
+from quorate.schemas.rounds import COUNTS, FLOOR, Seconds
 from quorate.schemas.rounds import MAX_CLIENTS_PER_TASK as MAX_CLIENTS_PER_TASK  # noqa: PLC0414  also offered here
 from quorate.schemas.rounds import Rounds as Rounds  # noqa: PLC0414
 from quorate.schemas.simulation import Probability as Probability  # noqa: PLC0414
@@ -39,6 +42,12 @@ START_S, WEEK_S = 600.0, 604_800.0
 HUB_NAME = r"\w[\w.-]*/[a-zA-Z][\w.-]*(@\S+)?"
 """OWNER/MODEL or OWNER/MODEL@REVISION, but not OpenAI's spelling `ViT-B/32`."""
 Section = TypeVar("Section", bound=Frozen)
+_TURNED_ON_BY_METHODS = {
+    "": ("use_all_labels",),
+    "model": ("inner_blocks", "zero_shot_for_visitors"),
+    "rounds": ("tolerance", "min_updates", "keep_latest", "grace_factor"),
+    "evaluate": ("personal", "tuning_images"),
+}
 
 
 class Data(Frozen):
@@ -85,9 +94,9 @@ class Model(Frozen):
     With null the backbone decides: SigLIP squashes, and most others crop.
     backbone: the frozen CLIP: a plugin, or the name of a model on the Hugging Face hub.
     inner_blocks: also encode statistics of three intermediate layers of the image tower, which keep the texture that
-    the embedding has lost. `logistic` and FedCLIP's preset `narrow` use them; others take only the embedding.
+    the embedding has lost. `logistic` and FedCLIP's preset `narrow` use them, and no other method can.
     zero_shot_for_visitors: the share of zero-shot's logits in the model for visitors, which serves new and held-out
-    owners. It is 0 if zero-shot only guesses, and for methods that train the tower, variants or personal models.
+    owners. It is 0 if zero-shot only guesses. Methods that train the tower, variants or personal models cannot use it.
     prompts: texts with `{}` for the class name; their features are averaged.
     classes: the names of the classes, in their order; null takes the classes of all owners, sorted.
     """
@@ -190,7 +199,7 @@ class Experiment(Frozen):
     model: the frozen CLIP and its texts. method: what the owners train, and how the orchestrator aggregates it.
     use_all_labels: `logistic` or FedCLIP's preset `narrow` learns from all images, and cross-validation tests it
     (docs/how-logistic-works.md). With privacy per image or patient, `logistic` also trains on the validation images.
-    Other methods ignore the key, and so do runs with `evaluate.patience` or `evaluate.thresholds: true`, which need
+    Other methods cannot use the key, nor can runs with `evaluate.patience` or `evaluate.thresholds: true`, which need
     validation images. `auto` is `true`, unless the run finds at its start that there are too many images, classes or
     owners for folds.
     rounds: when a round closes. selector: whom to ask. aggregator: how many updates become one step.
@@ -204,6 +213,7 @@ class Experiment(Frozen):
     device: where owners train: `cpu`; `cuda`, which needs workers with a GPU; or `auto`, each worker's GPU if it has
     one and training there is faster.
     defaults: the release whose defaults hold for unset keys and for the method. A run that goes on keeps its own.
+    With 0.29, unset keys get the best values for the method, and each written value is used or refused.
     With 0.3, the split ignores copies, so an image and its copy can be in both training and test.
     """
 
@@ -249,9 +259,27 @@ class Experiment(Frozen):
             model = model.model_copy(update={"backbone": Choice(name=model.backbone.name, params=params)})
         if self.privacy:
             evaluate = with_default(evaluate, "per_class", stored.evaluate.per_class)
-        rounds = with_default(self.rounds, "floor", FLOOR) if stored.rounds.floor == FLOOR else self.rounds
+        keeps_floor = stored.rounds.floor == FLOOR and not self.has_method_defaults
+        rounds = with_default(self.rounds, "floor", FLOOR) if keeps_floor else self.rounds
         changes = {"model": model, "evaluate": evaluate, "rounds": rounds, "method": method}
-        return with_default(self, "defaults", stored.defaults).model_copy(update=changes)
+        continued = with_default(self, "defaults", stored.defaults).model_copy(update=changes)
+        return continued._with_sizes_of(stored) if self.has_method_defaults else continued
+
+    def _with_sizes_of(self, stored: "Experiment") -> Self:
+        """With the stored defaults that follow from the data, which may have grown; unchanged if other keys differ."""
+        kept = self.model_copy(update={"defaults": "0.4"}) if stored.defaults == "0.4" else self
+        rounds, evaluate = self.rounds, with_default(self.evaluate, "tuning_images", stored.evaluate.tuning_images)
+        for key in COUNTS if self.data else ():
+            rounds = with_default(rounds, key, getattr(stored.rounds, key))
+        kept = with_default(kept, "use_all_labels", stored.use_all_labels)
+        kept = kept.model_copy(update={"rounds": rounds, "evaluate": evaluate})
+        ours, theirs = (e.model_dump(mode="json", exclude={"rounds", "sites"}) for e in (kept, stored))
+        return kept if ours == theirs and not any(rounds.conflicts()) else self
+
+    @property
+    def has_method_defaults(self) -> bool:
+        """Whether unset keys get the best values for the method, and each written value is used or refused."""
+        return self.defaults == METHOD_DEFAULTS
 
     @property
     def is_protected(self) -> bool:
@@ -287,36 +315,49 @@ class Experiment(Frozen):
         values = serialise(evaluate)
         return {"thresholds": False} | values if self.is_logistic_on_labels else values
 
+    @model_serializer(mode="wrap")
+    def _keep_what_is_off(self, serialise: SerializerFunctionWrapHandler, info: SerializationInfo) -> object:
+        """A dump leaves out newer keys while they are off. If it is read again, a method must not turn them on."""
+        values = serialise(self)
+        if not self.has_method_defaults or info.include or info.exclude:
+            return values
+        for name, keys in _TURNED_ON_BY_METHODS.items():
+            section, dumped = (getattr(self, name), values.get(name, {})) if name else (self, values)
+            kept = (key for key in keys if key in section.model_fields_set or not info.exclude_unset)
+            dumped.update({key: getattr(section, key) for key in kept})
+        return values
+
     @field_validator("secure_aggregation", mode="before")
     @classmethod
     def _accept_switch(cls, value: object) -> object:
         return {} if value is True else None if value is False else value
 
     @model_validator(mode="after")
-    def _check_combination(self) -> Self:
+    def _check_combination(self, info: ValidationInfo) -> Self:
         if len(self.model.classes or ()) == 1 and self.objective != "multi_label":
             raise ValueError("model: name at least two classes, each once")
         if (self.data is None) == (self.sites is None):
             raise ValueError("give either `data` (for simulated owners) or `sites` (each has its own data)")
         if self.sites is not None and len(set(self.sites)) < max(1, len(self.sites)):
             raise ValueError("name at least one site, each once")
-        if self.objective == "captions" and (self.evaluate.counts_validation or self.evaluate.personal):
-            raise ValueError("captions have no classes: leave out evaluate.score, thresholds and personal")
-        if self.evaluate.thresholds == "auto" and self.objective != "multi_label":
-            raise ValueError("evaluate.thresholds: auto is for several labels per image; write true, or leave it out")
-        is_refused_later = self.objective == "multi_label" and self.method.name == "logistic"  # with the real cause
-        if self.privacy and self.evaluate.thresholds and not (is_refused_later and self.privacy.unit != "client"):
-            raise ValueError("the privacy budget does not cover evaluate.thresholds: leave it out")
+        if info.context != UNRESOLVED and (conflict := next(self.conflicts(), "")):
+            raise ValueError(conflict)
         return self
 
-    @model_validator(mode="after")
-    def _check_all_images(self) -> Self:
+    def conflicts(self) -> Iterator[str]:
+        """Yield a sentence for each key of `evaluate` that the other sections rule out."""
+        if self.objective == "captions" and (self.evaluate.counts_validation or self.evaluate.personal):
+            yield "captions have no classes: leave out evaluate.score, thresholds and personal"
+        if self.evaluate.thresholds == "auto" and self.objective != "multi_label":
+            yield "evaluate.thresholds: auto is for several labels per image; write true, or leave it out"
+        is_refused_later = self.objective == "multi_label" and self.method.name == "logistic"  # with the real cause
+        if self.privacy and self.evaluate.thresholds and not (is_refused_later and self.privacy.unit != "client"):
+            yield "the privacy budget does not cover evaluate.thresholds: leave it out"
         spec = self.evaluate
         if spec.all_images and (self.rounds.versions or not (self.start_from and self.sites)):
-            raise ValueError("evaluate.all_images needs `sites`, `start_from` and rounds.versions: 0")
+            yield "evaluate.all_images needs `sites`, `start_from` and rounds.versions: 0"
         if spec.all_images and (spec.alone or spec.personal or spec.counts_validation or spec.thresholds):
-            raise ValueError("evaluate.all_images needs `alone: false`, and takes no personal, score or thresholds")
-        return self
+            yield "evaluate.all_images needs `alone: false`, and takes no personal, score or thresholds"
 
 
 def with_default(section: Section, key: str, value: object) -> Section:
@@ -358,6 +399,8 @@ class Setting(Frozen):
         `use_all_labels: auto` is `true` for them, until the run decides otherwise.
         """
         experiment = experiment.with_all_labels(bool(experiment.use_all_labels))
+        if experiment.has_method_defaults:  # they are spelled out by now, so older workers can take part
+            experiment = experiment.model_copy(update={"defaults": "0.4"})
         rounds = experiment.rounds.for_workers()
         if experiment.method.name == "logistic":  # releases before 0.16 refuse any other value with it
             rounds = rounds.model_copy(update={"server_lr": 1.0})

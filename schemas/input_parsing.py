@@ -26,19 +26,19 @@ THOUSANDS = re.compile(r"[-+]?[1-9][0-9]{0,2}(\.[0-9]{3})+")
 """Numbers such as 1.000, which is one in English and a thousand in German."""
 
 
-def parse_input(model: type[M], values: Mapping[str, Any], spelling: Spelling) -> M:
+def parse_input(model: type[M], values: Mapping[str, Any], spelling: Spelling, context: object = None) -> M:
     """Validate the values that a user typed, after correcting them. Raises ValidationError."""
     corrected = deepcopy(dict(values))
     for _ in range(MOST_PASSES):
         try:
-            parsed = model.model_validate(corrected)
+            parsed = model.model_validate(corrected, context=context)
         except ValidationError as e:
             if not any([_correct(corrected, error, spelling) for error in e.errors()]):  # a list: corrects all
                 raise
         else:
             _refuse_ambiguous(model, corrected, parsed, spelling)
             return parsed
-    return model.model_validate(corrected)
+    return model.model_validate(corrected, context=context)
 
 
 def _correct(values: Any, error: ErrorDetails, spelling: Spelling) -> bool:

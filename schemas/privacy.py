@@ -97,7 +97,7 @@ def keeps_scores(experiment: Mapping[str, Any]) -> bool:
 class SecureAggregation(Frozen):
     """The orchestrator sees only sums of at least `rounds.floor` updates.
 
-    max_value: the largest absolute value in an update; numbers are rounded to a millionth of it. It has no effect with
+    max_value: the largest absolute value in an update; numbers are rounded to a millionth of it. Leave it out with
     `privacy`, which bounds the updates itself. The sums of `logistic` take 96 bits per number, and may be a million
     times as large.
     """

@@ -1,17 +1,20 @@
 """The section `rounds` of an experiment."""
 
 import operator
+from collections.abc import Iterator
 from math import ceil
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import Field, PositiveFloat, PositiveInt, model_validator
+from pydantic import Field, PositiveFloat, PositiveInt, ValidationInfo, model_validator
 
-from quorate.schemas.base import Frozen
+from quorate.schemas.base import UNRESOLVED, Frozen
 from quorate.schemas.staleness import Sqrt, Staleness
 
 Seconds = Annotated[float, Field(ge=0, le=31_536_000)]
 """At most a year, so that sums and products stay finite."""
 MAX_CLIENTS_PER_TASK = 1000
+COUNTS = ("floor", "quorum", "in_flight")
+"""Keys of `rounds`, of which none may be above the next."""
 FLOOR = 4
 """The default of `floor`, unless there are too few sites for it."""
 SLOW_DEADLINES, LONGEST_TASK_S = 10, 21_000.0
@@ -42,10 +45,12 @@ def counts_for(clients: int, least: int = 1, *, spares_one: bool = True) -> dict
 class Rounds(Frozen):
     """When a round closes and which updates are aggregated (docs/rounds.md). Times are in seconds of the run's clock.
 
-    If none of `in_flight`, `quorum` and `floor` is set, a run with `logistic` or `min_updates` asks all sites. Its
-    quorum is three quarters of them, and its floor is half, both rounded up. With `min_updates`, the quorum spares at
-    least one site if the floor allows it. Under `privacy`, `min_updates` does not affect these numbers. They count
-    sites, so several owners at one site take turns unless you set higher numbers.
+    With `defaults: "0.29"`, the method replaces some of the defaults below; `quorate check FILE --verbose` shows yours.
+    Unset `in_flight`, `quorum` and `floor` then follow the number of owners. A round asks all of
+    them. Its quorum is three quarters of them, and its floor is half, both rounded up. With `min_updates` and no
+    `privacy`, the quorum spares at least one owner if the floor allows it. A site counts as one owner, so several
+    owners at one site take turns unless you set `in_flight`. With older defaults, the counts follow the sites only if
+    none is set, and the run has `logistic` or `min_updates`.
 
     versions: the number of versions to commit. in_flight: the most owners that are asked at the same time.
     quorum: the number of updates that closes a round. floor: the fewest updates with which it may close at its
@@ -71,8 +76,8 @@ class Rounds(Frozen):
     min_updates: how often each live owner must contribute to the run. If set, a slow owner has ten deadlines for a
     task, and unset `in_flight`, `quorum` and `floor` follow the number of sites, so that the others go on without it.
     keep_latest: while a slow owner works, its latest model stays in the mean of every version. Late updates then get no
-    discount. Runs with secure aggregation, privacy, `at_arrival` or `mix` ignore the key,
-    and so do methods that do not simply average models.
+    discount by default. It needs a method that simply averages models (docs/combinations.md). It does not work with
+    secure aggregation, privacy, `at_arrival` or `mix`.
     grace_factor: extends the grace period by so many times the time that the quorum took, so that it suits short and
     long tasks. The deadline does not cut it short. An owner that has already missed a round gets only `grace_s`.
     """
@@ -98,20 +103,27 @@ class Rounds(Frozen):
 
     @model_validator(mode="before")
     @classmethod
-    def _raise_quorum_to_floor(cls, values: Any) -> Any:
-        """What `init` writes for three owners has the quorum 2, and `rounds.floor=3` must still work with it."""
+    def _raise_quorum_to_floor(cls, values: Any, info: ValidationInfo) -> Any:
+        """For programs that validate what `quorate.init` returns. The loader has a step for this, and reports it."""
         match values:
             case {"min_updates": int(least), "floor": int(floor), "quorum": int(quorum)} if least and floor > quorum:
-                return {**values, "quorum": floor}
+                return values if info.context == UNRESOLVED else {**values, "quorum": floor}
         return values
 
     @model_validator(mode="after")
-    def _check_order(self) -> Self:
-        if self.quorum > self.in_flight:
-            raise ValueError(f"quorum {self.quorum} can never be reached with in_flight {self.in_flight}")
-        if self.floor > self.quorum:
-            raise ValueError(f"floor {self.floor} must not be above quorum {self.quorum}")
+    def _check_order(self, info: ValidationInfo) -> Self:
+        if info.context != UNRESOLVED and (conflict := next(self.conflicts(), "")):
+            raise ValueError(conflict)
         return self
+
+    def conflicts(self) -> Iterator[str]:
+        """Yield a sentence for each count that is above the next one."""
+        if self.quorum == self.floor > self.in_flight and "quorum" not in self.model_fields_set:
+            yield f"floor {self.floor} can never be reached with in_flight {self.in_flight}"
+        elif self.quorum > self.in_flight:
+            yield f"quorum {self.quorum} can never be reached with in_flight {self.in_flight}"
+        if self.floor > self.quorum:
+            yield f"floor {self.floor} must not be above quorum {self.quorum}"
 
     @property
     def waits_for_slow_sites(self) -> bool:

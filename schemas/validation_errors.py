@@ -45,13 +45,15 @@ def parse(
     document: Mapping[str, Any],
     where: str | Callable[[Location], str],
     spelling: Spelling = lambda _: None,
+    context: object = None,
 ) -> M:
     """Validate a document that a user wrote. Raises ConfigError.
 
     where: the name of the document, or a function that returns where a value is in it. spelling: see Spelling.
+    context: for the model's validators.
     """
     try:
-        return parse_input(model, document, spelling)
+        return parse_input(model, document, spelling, context)
     except ValidationError as e:
         first, *others = _relevant_errors(e)
         at = where if isinstance(where, str) else where(first["loc"])

@@ -77,13 +77,15 @@ A method decides what the owners train, and how the orchestrator aggregates thei
 - **Start with `logistic`,** which `quorate init` writes. This linear probe
   [reaches the accuracy of pooled data](photos.md) without tuning. It also handles [multi-label data](labels.md) and
   [rare classes](accuracy.md#rare-classes).
-- **Choose `fedclip`** to train the adapter of the FedCLIP paper. With few classes it is about as accurate. Use
-  `quorate init images --method fedclip --to fedclip.yaml`. If you change only the key `method`, you get a preset
-  that is weaker on photographs.
+- **Choose `fedclip`** to train the adapter of the FedCLIP paper. With few classes it is about as accurate. Write
+  `method: fedclip` in the file from `init`. Each method brings its [best settings](experiment.md#defaults).
 - **For [differential privacy](privacy.md),** add `privacy: {{epsilon: 3, unit: image}}`. That turns `logistic` into
   `clipped_logistic`.
 - **To fine-tune the image tower,** use `fedavg` with [LoRA](plugins/adapter.md#lora). It cannot use cached features, so
   it is much slower.
+
+[One table](combinations.md) shows which methods work with slow sites, secure aggregation, privacy, multi-label data and
+cross-validation.
 
 To try another method, compare it with your [first run](first-steps.md):
 
@@ -92,8 +94,8 @@ quorate run images.yaml --name with-gda --set method=gda
 quorate compare first with-gda
 ```
 
-`quorate check` and the run warn if a parameter that you have changed has no effect. They cannot notice cases that
-depend on your data, such as a `batch` above every owner's number of images.
+`quorate check` and the run [refuse or warn](experiment.md#defaults) if a parameter that you have changed has no effect.
+They cannot notice cases that depend on your data, such as a `batch` above every owner's number of images.
 
 ## Methods
 

@@ -53,8 +53,8 @@ the site itself adds under `plugins`. It may report further training metrics, un
 
 - The conditions are keys of the coordinator's experiment or of the site's policy. The policy wins: `per_class: false`
   withholds the rows that need `evaluate.per_class`, and the row on rare classes.
-- `evaluate.per_class` is on by default, unless the run has `privacy`. `quorate init` turns `use_all_labels` on for
-  small data sets.
+- `evaluate.per_class` is on by default, unless the run has `privacy`. With `defaults: "0.29"`, so is
+  `use_all_labels` for small data sets, if the [method allows it](../combinations.md).
 - The updates of `logistic` hold the number of images per class, the second moments of the features, weighted sums of
   the features per class, and validation scores. Each [method's page](../methods.md) says what it sends.
 - The secret key of the digests never leaves the site, so nobody else can test a file against them.

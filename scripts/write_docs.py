@@ -4,14 +4,13 @@ from pathlib import Path
 
 from benchmarks import page
 from benchmarks.photos import page as photos
-from quorate.orchestrator.experiment import key_list
-from scripts import plugin_pages, reference_pages
+from scripts import experiment_page, feature_table, plugin_pages, reference_pages
 
 DOCS = Path(__file__).parent.parent / "docs"
 
 
 def main() -> None:
-    pages = plugin_pages.pages() | reference_pages.pages() | {"experiment.md": key_list.as_markdown() + "\n"}
+    pages = plugin_pages.pages() | reference_pages.pages() | experiment_page.pages() | feature_table.pages()
     for stale in [*DOCS.glob("methods/*.md"), *DOCS.glob("plugins/*.md")]:
         stale.unlink()
     for path, text in pages.items():

@@ -23,8 +23,6 @@ from tests.stack.network import HUB_NAME, Host, network
 QUORATE = (sys.executable, "-m", "quorate")
 LINE = ("root", "tbf", "rate", "10mbit", "burst", "32kb", "latency", "200ms")
 KEY_HOLDER, STARTS_WITHIN_S = "keys", 600
-MANY_CLASSES = 100
-"""For so many, `quorate init` writes the experiment without folds."""
 
 
 @click.command()
@@ -47,7 +45,8 @@ def main(images: Path, all_labels: bool) -> None:
             invitation = shutil.copy(root / ".quorate/up/sites" / f"{name}.invitation", root / name)
             data, ready = ([str(images / name)], '"event": "ready"') if name in sites else ([], "is connected")
             _keep_running(stack, host, root / name, ["join", str(invitation), *data], ready)
-        text, _ = joint_experiment("joint", sites, None, masks=True, classes=0 if all_labels else MANY_CLASSES)
+        text, _ = joint_experiment("joint", sites, None, masks=True)
+        text += "" if all_labels else "use_all_labels: false\n"
         (root / "joint.yaml").write_text(text, encoding="utf-8")
         rounds = (f"--set=rounds.versions={12 if all_labels else 20}", "--set=rounds.tolerance=0")
         for words in (("submit", "joint.yaml", *rounds), ("watch", "joint")):

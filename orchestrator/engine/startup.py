@@ -27,7 +27,7 @@ from quorate.orchestrator.engine.site_monitor import gives_up_offline_sites
 from quorate.orchestrator.engine.startup_tasks import StartupTasks
 from quorate.orchestrator.experiment import fold_rules, label_rules, starting_model
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.experiment.preflight import needs_all_sites
+from quorate.orchestrator.experiment.preflight import needs_all_sites, too_few_owners
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.renamed_classes import Renames
 from quorate.orchestrator.simulation.simulator import Simulator
@@ -143,6 +143,9 @@ class Startup:
             raise RunFailed(f"run {self.run}: no owner has images that the model has not learned from", hint=hint)
         if not clients:
             raise RunFailed(f"run {self.run}: no owner has images to train on")
+        if clients < self.plan.least and self.plan.versions:
+            with self._failing_the_run():
+                raise too_few_owners(self.plan, clients)
         return tuple(found.fitting)
 
     def _no_answer(self) -> RunFailed:

@@ -1,25 +1,31 @@
-"""The rules about plugins and settings that do not go together, each with the sentence that refuses them.
-
-The rules look at what plugins say of themselves, never at their names.
-"""
+"""The rules about plugins and settings that do not go together, each with the sentence that refuses them."""
 
 from collections.abc import Iterator
-from itertools import chain
 
 from quorate.learning.setting import ImageTower, TextTower
-from quorate.orchestrator.experiment.following import can_use_all_labels
+from quorate.orchestrator.experiment.following import against_all_labels
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.privacy_rules import privacy_conflicts
 from quorate.orchestrator.experiment.slow_site_rules import against_latest_models
 from quorate.schemas.experiment import Experiment, Simulate
 from quorate.schemas.objective import IN_WORDS
 
 
+def conflicts(plan: Plan) -> Iterator[str]:
+    """Yield a sentence for each reason why these plugins and settings would give a wrong result together."""
+    yield from (f"rounds: {text}" for text in plan.experiment.rounds.conflicts())
+    yield from privacy_conflicts(plan)
+    yield from _between_plugins(plan)
+
+
 def incompatibility(plan: Plan) -> str | None:
-    """Why these plugins and settings would give a wrong result together, in one sentence; None if they would not."""
-    return next(
-        chain(_objective(plan), _updates(plan), _aggregation(plan), _selection(plan), _images(plan), _simulation(plan)),
-        None,
-    )
+    """Return the first conflict between plugins; None if there is none."""
+    return next(_between_plugins(plan), None)
+
+
+def _between_plugins(plan: Plan) -> Iterator[str]:
+    for rules in (_objective, _updates, _aggregation, _selection, _images, _simulation):
+        yield from rules(plan)
 
 
 def _objective(plan: Plan) -> Iterator[str]:
@@ -36,7 +42,7 @@ def _objective(plan: Plan) -> Iterator[str]:
         yield "a run on captions has no classes; leave out model.classes"
     if (e.objective, e.method.params.get("loss")) in (("multi_label", "contrastive"), ("captions", "cross_entropy")):
         yield f"objective {e.objective} has a loss of its own; leave out method.params.loss"
-    if e.use_all_labels and not can_use_all_labels(e, plan.method.traits):
+    if e.use_all_labels and against_all_labels(e, plan.method.traits):
         yield f"method {name} cannot use all labels in this experiment; leave out use_all_labels"
     if e.evaluate.error_rate and not plan.method._is_calibrated(e.objective):
         cure = "use method logistic" if e.objective == "single_label" else "leave it out"

@@ -7,9 +7,9 @@ from pydantic_core import to_jsonable_python
 
 from quorate.infra import plugins
 from quorate.learning.training import AutoSteps
-from quorate.orchestrator.experiment.loader import with_params
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from quorate.orchestrator.experiment.spelling import with_params
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.input_parsing import parse_input
@@ -25,6 +25,8 @@ def with_defaults(plan: Plan) -> dict[str, Any]:
     params, recipe = document["method"]["params"], getattr(plan.method, "recipe", None)
     # from a preset
     params |= {name: _plain(getattr(recipe, name, None), experiment) for name in params if params[name] is None}
+    if "weight" in params and not plan.uses_weights:  # a value from a preset would be refused
+        params["weight"] = getattr(plan.method.params, "weight", None)
     if plan.penalty_unit:
         params["penalty_unit"] = plan.penalty_unit
     return document

@@ -1,27 +1,40 @@
-"""Lets the keys that an experiment leaves unset follow its method and its aggregator.
+"""The steps by which keys follow the earlier model, the method, the aggregator and the protection.
 
-A key changes where `compatibility` would refuse its value. Besides, an `incremental` method asks all clients, and
-counts their updates however slow they are. Privacy per image or group may replace the method itself.
+`resolution` has their order.
 """
 
-from collections.abc import Callable
-from math import ceil
-from typing import Any
+from collections.abc import Iterator
 
 from quorate.infra import plugins
+from quorate.learning.linear.visitors import can_mix
 from quorate.learning.method import Traits
 from quorate.learning.orchestrator_plugins import Aggregator
+from quorate.learning.pipeline import Transform
+from quorate.old_paths import keep_released_names
+from quorate.orchestrator.experiment import presets, starting_model
+from quorate.orchestrator.experiment.draft import (
+    LEAVE_OUT,
+    Change,
+    Conflict,
+    Draft,
+    Note,
+    Respelling,
+    with_rounds,
+    with_unset,
+)
+from quorate.orchestrator.experiment.inherited_params import inheriting
+from quorate.orchestrator.experiment.older_files import IsChosen
+from quorate.orchestrator.experiment.plan import load_plugin
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
+from quorate.orchestrator.experiment.slow_site_rules import against_latest_models
+from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment, Rounds, with_default
+from quorate.schemas.experiment import Experiment, Model, with_default, with_fit
 from quorate.schemas.privacy import MAX_PARTICIPATIONS
-from quorate.schemas.rounds import FLOOR, counts_for
+from quorate.schemas.rounds import COUNTS, MAX_CLIENTS_PER_TASK
 from quorate.schemas.staleness import Constant
-
-COUNTS = ("floor", "quorum", "in_flight")
-"""Keys of `rounds`, of which none may be above the next."""
+from quorate.schemas.zero_shot_share import unmixed
 
 INCREMENTAL_STALENESS = 20
 """The default of `max_staleness` for a method to which a late update does no harm."""
@@ -29,8 +42,59 @@ INCREMENTAL_STALENESS = 20
 LATEST_STALENESS = 3
 """Its default with `keep_latest`: a slow owner then answers once in four versions."""
 
-IsChosen = Callable[[str], bool]
-"""Whether the user has chosen the value at a dotted path for these plugins."""
+GPU_TASKS = 4
+"""How many tasks the clients of a round are divided into if they train on GPUs: several GPUs can then share them."""
+
+
+def inherit_from_earlier_model(draft: Draft) -> Iterator[Change]:
+    """Take its prompts, its fit, its inner blocks and the parameters of its model. Raises ConfigError."""
+    e = draft.experiment
+    if e.start_from is None or e.defaults == "0.3":
+        return
+    facts = starting_model.read(e.start_from).facts
+    e = with_unset(e, {"model.prompts": facts.prompts, "model.inner_blocks": facts.inner_blocks})
+    changes = {"model": _with_fit_of(facts, e.model), "method": inheriting(e.method, facts.method)}
+    yield Change(e.model_copy(update=changes), f"the run starts from the model of {facts.run}")
+
+
+def _with_fit_of(earlier: AdapterFacts, model: Model) -> Model:
+    """The model with the fit of an earlier run, unless it has its own or another kind of backbone."""
+    if not earlier.fit or model.backbone.params.get("fit") or model.backbone.name != earlier.backbone.name:
+        return model
+    return model.model_copy(update={"fit": earlier.fit, "backbone": with_fit(model.backbone, earlier.fit)})
+
+
+def withhold_class_counts(draft: Draft) -> Iterator[Change]:
+    """A private run has no counts by class, unless it asks for them or needs them."""
+    e = draft.experiment
+    if e.privacy and e.defaults != "0.3" and not e.evaluate.counts_validation:
+        yield Change(with_unset(e, {"evaluate.per_class": False}), "the privacy budget does not cover counts by class")
+
+
+def choose_thresholds(draft: Draft) -> Iterator[Change]:
+    """See `with_thresholds`."""
+    yield Change(with_thresholds(draft.experiment), "with a threshold of one half, a model finds almost no rare label")
+
+
+def with_thresholds(experiment: Experiment) -> Experiment:
+    """With `evaluate.thresholds: auto` where that is the default."""
+    spec = experiment.evaluate
+    if not experiment.is_logistic_on_labels or experiment.privacy or spec.all_images or not spec.per_class:
+        return experiment
+    return experiment.model_copy(update={"evaluate": with_default(spec, "thresholds", "auto")})
+
+
+def clip_each_unit(draft: Draft) -> Iterator[Respelling | Note | Conflict]:
+    """With privacy per image or group, the name of a method stands for its private form."""
+    e, name = draft.experiment, draft.experiment.method.name
+    try:
+        private = following_unit(e)
+    except ConfigError as error:
+        yield Conflict(str(error))
+        private = following_unit(e.model_copy(update={"method": Choice(name=name)}))
+    yield Respelling(private)
+    if e.privacy and private.method.name != name:
+        yield Note(f"with privacy per {e.privacy.unit}, method {name} runs in its private form, {private.method.name}")
 
 
 def following_unit(experiment: Experiment) -> Experiment:
@@ -47,62 +111,51 @@ def following_unit(experiment: Experiment) -> Experiment:
     return experiment.model_copy(update={"method": method, "privacy": privacy})
 
 
-def can_use_all_labels(experiment: Experiment, traits: Traits) -> bool:
-    """Whether the method can, and nothing else in the experiment needs the validation images."""
+def drop_latest_models(draft: Draft) -> Iterator[Change]:
+    """Turn `keep_latest` off if an owner's latest model cannot stand in for it."""
+    e = draft.experiment
+    transforms = [load_plugin("transform", choice, Transform) for choice in e.transforms]
+    if e.rounds.keep_latest and (reason := against_latest_models(e, draft.method, draft.aggregator, transforms)):
+        yield Change(with_rounds(e, keep_latest=False), reason)
+
+
+def drop_folds(draft: Draft) -> Iterator[Change]:
+    """Turn `use_all_labels` off if the run cannot do that."""
+    e = draft.experiment
+    if e.use_all_labels and (obstacle := against_all_labels(e, draft.method.traits)):
+        yield Change(e.with_all_labels(False), *obstacle)
+
+
+def against_all_labels(experiment: Experiment, traits: Traits) -> tuple[str, str] | None:
+    """Return why the run cannot learn from the validation images, and the cure; None if it can."""
     spec, privacy = experiment.evaluate, experiment.privacy
-    if spec.patience or spec.thresholds is True or spec.all_images or experiment.defaults == "0.3":
-        return False
-    return privacy.is_per_unit and traits.clips and not spec.error_rate if privacy else traits.cross_validates
+    reasons = {
+        "evaluate.patience needs validation images": spec.patience,
+        "evaluate.thresholds: true needs validation images": spec.thresholds is True,
+        "evaluate.all_images trains nothing": spec.all_images,
+        'defaults: "0.3" keeps the split of that release': experiment.defaults == "0.3",
+        "privacy allows it only per image or group, with logistic": privacy
+        and not (privacy.is_per_unit and traits.clips),
+        "with privacy, evaluate.error_rate needs validation images": privacy and spec.error_rate,
+    }
+    if reason := next((reason for reason, holds in reasons.items() if holds), ""):
+        return reason, LEAVE_OUT
+    return None if privacy or traits.cross_validates else presets.lacking(experiment, "cannot cross-validate")
 
 
-def with_thresholds(experiment: Experiment) -> Experiment:
-    """With `evaluate.thresholds: auto` where that is the default. At one half, a model finds almost no rare label."""
-    spec = experiment.evaluate
-    if not experiment.is_logistic_on_labels or experiment.privacy or spec.all_images or not spec.per_class:
-        return experiment
-    return experiment.model_copy(update={"evaluate": with_default(spec, "thresholds", "auto")})
+def drop_zero_shot(draft: Draft) -> Iterator[Change]:
+    """Leave zero-shot out of the model for visitors if the method has no such model."""
+    e = draft.experiment
+    if e.model.zero_shot_for_visitors and not can_mix(draft.method):
+        yield Change(unmixed(e), f"method {e.method.name} has no single model on frozen features to mix it into")
 
 
-def fitting_rounds(experiment: Experiment, traits: Traits, aggregator: Aggregator, is_chosen: IsChosen) -> Rounds:
-    """The rounds, with the staleness and the numbers of clients that method and aggregator need."""
-    rounds, changes = experiment.rounds, dict[str, Any]()
-    if rounds.model_fields_set.isdisjoint(COUNTS):
-        rounds = _with_fitting_counts(experiment, traits)
-    elif rounds.waits_for_slow_sites and rounds.model_fields_set.intersection(COUNTS) == {"floor"}:
-        fitted = _with_fitting_counts(experiment, traits)
-        changes = {key: max(getattr(fitted, key), rounds.floor) for key in ("quorum", "in_flight")}
-    if traits.fast_server_lr and rounds.tolerance is not None and experiment.model.inner_blocks:
-        rounds = with_default(rounds, "server_lr", traits.fast_server_lr)
-    if traits.incremental and "max_staleness" not in rounds.model_fields_set:
-        changes["max_staleness"] = INCREMENTAL_STALENESS
-    elif rounds.keep_latest and "max_staleness" not in rounds.model_fields_set:
-        changes["max_staleness"] = LATEST_STALENESS
-    elif rounds.waits_for_slow_sites and rounds.refill == "at_close" and "max_staleness" not in rounds.model_fields_set:
-        changes["max_staleness"] = 0  # an average forgets an owner that it lacks, so each round waits for live ones
-    discounts = traits.discounted and aggregator.discounts and not rounds.keep_latest
-    if rounds.max_staleness and not discounts and not is_chosen("rounds.staleness"):
-        changes["staleness"] = Constant(name="constant")
-    too_low = [key for key in COUNTS if getattr(rounds, key) < aggregator.least]
-    if not any(is_chosen(f"rounds.{key}") for key in too_low):
-        changes |= dict.fromkeys(too_low, aggregator.least)
-    if traits.pools:  # one client trains for all, however many owners the file counts
-        changes |= dict.fromkeys(COUNTS, 1)
-    return rounds.model_copy(update=changes)
-
-
-def with_protected_quorum(experiment: Experiment) -> Experiment:
-    """With masks or privacy, undo the lower quorum that `init` writes for two or three simulated owners.
-
-    Privacy divides each sum by the quorum, so a lower one would enlarge the steps and the noise. A user who wants it
-    anyway must pass `--set rounds.quorum=N`, because the same number in the file looks like that of `init`.
-    """
-    rounds = experiment.rounds
-    written = rounds.model_dump(include=set(COUNTS), exclude_unset=True)
-    is_from_init = rounds.waits_for_slow_sites and written == counts_for(rounds.in_flight)
-    if not (is_from_init and experiment.data and experiment.is_protected):
-        return experiment
-    rounds = rounds.model_copy(update=counts_for(rounds.in_flight, spares_one=False))
-    return experiment.model_copy(update={"rounds": rounds})
+def keep_exact_numbers(draft: Draft) -> Iterator[Change]:
+    """See `fitting_codec`."""
+    e = draft.experiment
+    lossless = plugins.load(FAMILIES["codec"], e.codec).lossless
+    codec = fitting_codec(e, draft.method.traits, draft.is_chosen, lossless=lossless)
+    yield Change(e.model_copy(update={"codec": codec}), f"method {e.method.name} sends exact numbers")
 
 
 def fitting_codec(experiment: Experiment, traits: Traits, is_chosen: IsChosen, *, lossless: bool) -> Choice:
@@ -110,38 +163,73 @@ def fitting_codec(experiment: Experiment, traits: Traits, is_chosen: IsChosen, *
     return experiment.codec if traits.lossy or lossless or is_chosen("codec") else Choice(name="raw")
 
 
-def _with_fitting_counts(experiment: Experiment, traits: Traits) -> Rounds:
-    """The rounds of an experiment that sets no counts.
+def inspect_tower(draft: Draft) -> Iterator[Change]:
+    """Set the backbone's `inspect_tower` if its inner blocks or int8 need that.
 
-    With secure aggregation and `min_updates`, the floor is at least 3 for `logistic`, and exactly 4 for methods that
-    average, or all sites if there are fewer. With privacy, `min_updates` changes no count. A run that does not ask all
-    sites keeps the defaults, but without protection its floor is half of the sites if there are fewer than 4.
+    Sites before release 0.17 refuse the key, so a run with sites only inherits it from the model that it starts from.
     """
-    rounds, sites = experiment.rounds, len(experiment.sites or ())
-    spares_one = rounds.waits_for_slow_sites and not experiment.privacy
-    if traits.incremental or traits.clips or (sites and spares_one):
-        return rounds.model_copy(update=_asking_all(experiment, traits, spares_one=spares_one))
-    if 0 < sites < rounds.floor and not experiment.is_protected:  # the round rule limits the quorum by itself
-        return with_default(rounds, "floor", ceil(sites / 2))
-    return rounds
+    e, backbone = draft.experiment, draft.experiment.model.backbone
+    is_wanted = e.model.inner_blocks or backbone.params.get("precision") == "int8"
+    if backbone.name != "open_clip" or "inspect_tower" in backbone.params or not is_wanted:
+        return
+    earlier = starting_model.read(e.start_from).facts.backbone.params if e.start_from else {}
+    is_needed = e.data and plugins.load(FAMILIES["backbone"], backbone).needs_inspection()
+    if is_needed or earlier.get("inspect_tower"):
+        yield Change(with_unset(e, {"model.backbone.params.inspect_tower": True}), "the image tower comes from timm")
 
 
-def _asking_all(experiment: Experiment, traits: Traits, *, spares_one: bool) -> dict[str, int]:
-    """The counts that ask all clients. If only the data tell their number, a round waits for all until its deadline."""
-    least, clients = 3 if experiment.secure_aggregation else 1, _number_of_clients(experiment)
-    if not clients:
-        return {"in_flight": MAX_IN_FLIGHT, "quorum": MAX_IN_FLIGHT, "floor": least}
-    counts = counts_for(clients, least, spares_one=spares_one)
-    if experiment.secure_aggregation and not (traits.incremental or traits.clips):  # such a run may get more sites
-        floor = min(clients, FLOOR)
-        counts |= {"floor": floor, "quorum": max(floor, counts["quorum"])}
-    return counts
+def pool_owners(draft: Draft) -> Iterator[Change]:
+    """Ask a single owner if the method pools the images of all."""
+    e = draft.experiment
+    if draft.method.traits.pools:
+        yield Change(with_rounds(e, **dict.fromkeys(COUNTS, 1)), f"method {e.method.name} lets one owner train for all")
 
 
-def _number_of_clients(experiment: Experiment) -> int | None:
-    """How many sites or simulated clients the experiment names; None if only the data can tell."""
-    if experiment.data is None:
-        return len(experiment.sites or ())
-    partition = experiment.data.partition
-    clients = partition.params.get("clients") if partition else None
-    return clients if isinstance(clients, int) else None
+def fit_server_lr(draft: Draft) -> Iterator[Change]:
+    """See `Traits.fast_server_lr`."""
+    yield Change(with_server_lr(draft.experiment, draft.method.traits), "the solver converges sooner with longer steps")
+
+
+def with_server_lr(experiment: Experiment, traits: Traits) -> Experiment:
+    """Return the experiment with the method's default for `server_lr`."""
+    if traits.fast_server_lr and experiment.rounds.tolerance is not None and experiment.model.inner_blocks:
+        return with_unset(experiment, {"rounds.server_lr": traits.fast_server_lr})
+    return experiment
+
+
+def fit_staleness(draft: Draft) -> Iterator[Change]:
+    """See `with_staleness`."""
+    fitted = with_staleness(draft.experiment, draft.method.traits, draft.aggregator, draft.is_chosen)
+    yield Change(fitted, "late updates count in full with this method, aggregator and round rule")
+
+
+def with_staleness(experiment: Experiment, traits: Traits, aggregator: Aggregator, is_chosen: IsChosen) -> Experiment:
+    """Return the experiment with the defaults for how late an update may be, and for its discount."""
+    rounds = experiment.rounds
+    discounts = traits.discounted and aggregator.discounts and not rounds.keep_latest
+    if rounds.max_staleness and not discounts and not is_chosen("rounds.staleness"):
+        experiment = with_rounds(experiment, staleness=Constant(name="constant"))
+    if "max_staleness" in rounds.model_fields_set:
+        return experiment
+    if traits.incremental:
+        return with_rounds(experiment, max_staleness=INCREMENTAL_STALENESS)
+    if rounds.keep_latest:
+        return with_rounds(experiment, max_staleness=LATEST_STALENESS)
+    if rounds.waits_for_slow_sites and rounds.refill == "at_close":
+        return with_rounds(experiment, max_staleness=0)  # an average forgets an owner that it lacks
+    return experiment
+
+
+def share_tasks(draft: Draft) -> Iterator[Change]:
+    """Put several owners into a task if they train on GPUs and the file does not say how many.
+
+    Only `device: cuda` changes the number, because owners that train together give other bytes, by rounding.
+    """
+    e = draft.experiment
+    is_open = e.device == "cuda" and not e.simulate and not draft.is_written("rounds.clients_per_task")
+    if is_open and draft.method.trains_together:
+        count = min(max(1, e.rounds.in_flight // GPU_TASKS), MAX_CLIENTS_PER_TASK)
+        yield Change(with_rounds(e, clients_per_task=count), "a GPU trains several owners at once")
+
+
+keep_released_names(__name__)

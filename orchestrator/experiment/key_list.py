@@ -37,10 +37,11 @@ one for [your images](first-steps.md#your-own-images). Only `name`, `method` and
 
 ```yaml
 name: images
+defaults: "0.29"
 data: {name: folder, params: {root: images}, partition: {name: by_domain}}
 model: {backbone: google/siglip-base-patch16-224}
 method: {name: fedclip, params: {epochs: 5}}
-rounds: {versions: 10, in_flight: 3, quorum: 2, floor: 1}
+rounds: {versions: 10}
 ```
 
 - A *plugin* is written with its parameters, like `method` here, or by its name alone: `method: logistic`.
@@ -48,6 +49,29 @@ rounds: {versions: 10, in_flight: 3, quorum: 2, floor: 1}
 - `quorate check images.yaml --verbose` prints the file with all defaults.
 - `quorate run images.yaml --set rounds.versions=5` changes a value for one run.
 - `quorate list rounds` prints one table of this page.
+
+## Defaults
+
+`quorate init` writes `defaults: "0.29"`, and then only what you decide: data, backbone, method and protection. Each key
+that you leave out gets the best value for the method, or else the *plain* default from the tables of keys below. So
+editing `method`, passing `--set method=fedclip` and running `init --method fedclip` give the same run.
+
+**To turn a setting off, write `false`, `0` or `null`,** as its type allows. Removing the key brings its best value
+back.
+
+A value that you write, in the file or with `--set`, is used or refused. Quorate lists all conflicts at once:
+
+```text
+rounds.keep_latest is true, but masks hide each owner's model; leave it out
+rounds.tolerance is 0.05, but method fedclip always makes all versions; leave it out
+```
+
+A value that equals the plain default is never said to have no effect. Some values can only be judged once the
+model is built or the owners have answered, such as the parameters of an optimiser. These get a warning instead.
+
+A file without `defaults` gets the plain defaults, which are weaker on photographs. `check`, `run` and `submit` warn of
+each of its values that is changed or has no effect. You can [move it](upgrade.md#move-a-file-to-the-new-defaults) to
+the new defaults.
 """
 
 _END = """\

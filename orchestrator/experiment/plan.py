@@ -3,8 +3,9 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Literal
+from typing import Any, Literal
 
+from quorate.infra import plugins
 from quorate.learning.class_texts import REAL_CLIP
 from quorate.learning.method import Method
 from quorate.learning.methods._penalised import PenalisedTraining
@@ -12,8 +13,11 @@ from quorate.learning.orchestrator_plugins import Aggregator, Latency, Presence,
 from quorate.learning.pipeline import Codec, Transform
 from quorate.learning.unused_params import is_bundled, own_warnings, under, unused
 from quorate.models._base import Backbone
+from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.privacy.budget import Budget
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.base import Choice
+from quorate.schemas.experiment import Data, Experiment, Simulate
+from quorate.schemas.no_effect import NoEffect
 
 
 @dataclass(frozen=True)
@@ -40,6 +44,11 @@ class Plan:
     def least(self) -> int:
         """The fewest clients whose updates make a version, even if fewer could be asked."""
         return self.experiment.rounds.floor if self.experiment.is_protected else self.aggregator.least
+
+    @property
+    def uses_weights(self) -> bool:
+        """Whether owners count by their weights, and not all alike."""
+        return self.aggregator.uses_weights and not self.experiment.is_protected
 
     @property
     def has_outline(self) -> bool:
@@ -70,7 +79,7 @@ class Plan:
         keys = {"local_only": ("aggregator", "codec"), "zero_shot": ("aggregator", "codec", "selector")}
         for key in keys.get(method, ()):
             if (name := getattr(experiment, key).name) != Experiment.model_fields[key].default.name:
-                yield f"{key} {name} has no effect, because method {method} sends no updates"
+                yield NoEffect(f"{key} {name} has no effect, because method {method} sends no updates")
 
     def _subclass_warnings(self) -> Iterator[str]:
         """Of a method from outside whose penalty may have another unit than that of its base class."""
@@ -81,14 +90,44 @@ class Plan:
     def _weight_warnings(self) -> Iterator[str]:
         """Of the owners' weights, if the run does not use them. Plugins from outside may mean something else."""
         experiment, aggregator = self.experiment, self.experiment.aggregator.name
-        if ":" in experiment.method.name or ":" in aggregator:
-            return
-        if experiment.is_protected:
-            yield from unused(self.method.params, "weight", because="all owners count alike with masks or privacy")
-        elif not self.aggregator.uses_weights:
-            yield from unused(self.method.params, "weight", because=f"all owners count alike for {aggregator}")
+        if not (self.uses_weights or ":" in experiment.method.name or ":" in aggregator):
+            cause = "with masks or privacy" if experiment.is_protected else f"for {aggregator}"
+            yield from unused(self.method.params, "weight", because=f"all owners count alike {cause}")
 
     @cached_property
     def privacy_budget(self) -> Budget | None:
         """None without differential privacy. Raises ConfigError."""
         return Budget.of(self.experiment.privacy) if self.experiment.privacy else None
+
+
+def load_plan(experiment: Experiment) -> Plan:
+    """Load all plugins of the experiment. `loader.plan` also checks that they go together. Raises PluginError."""
+    simulate = experiment.simulate or Simulate()
+    result = Plan(
+        experiment=experiment,
+        method=plugins.load(FAMILIES["method"], experiment.method),
+        backbone=load_plugin("backbone", experiment.model.backbone, Backbone),
+        codec=plugins.load(FAMILIES["codec"], experiment.codec),
+        aggregator=load_plugin("aggregator", experiment.aggregator, Aggregator),
+        selector=load_plugin("selector", experiment.selector, Selector),
+        latency=load_plugin("latency", simulate.latency, Latency),
+        presence=load_plugin("presence", simulate.presence, Presence),
+        transforms=tuple(load_plugin("transform", choice, Transform) for choice in experiment.transforms),
+    )
+    if experiment.public is not None:
+        plugins.load(FAMILIES["dataset"], experiment.public)
+    if experiment.data is not None:
+        plugins.load(FAMILIES["dataset"], dataset_of(experiment.data))
+        if experiment.data.partition is not None:
+            plugins.load(FAMILIES["partition"], experiment.data.partition)
+    return result
+
+
+def load_plugin(family: str, choice: Choice, base: type[Any]) -> Any:
+    """Load a plugin, with what it lacks of its family's base class. Raises PluginError."""
+    return plugins.with_defaults(plugins.load(FAMILIES[family], choice), base)
+
+
+def dataset_of(data: Data) -> Choice:
+    """The plugin that reads the images."""
+    return Choice(name=data.name, params=dict(data.params))

@@ -20,6 +20,7 @@ from quorate.infra.object_store.blobs import BlobStore
 from quorate.infra.plugins import load, path_fields, plugin_class, with_defaults
 from quorate.infra.queues.bus import LONGEST_S
 from quorate.infra.settings import Settings
+from quorate.infra.terminal.formatting import counted
 from quorate.infra.terminal.status_line import LOADING_S, Status
 from quorate.learning import training_device
 from quorate.learning.class_texts import ClassCheck, check_classes
@@ -63,12 +64,30 @@ def needs_all_sites(plan: Plan) -> bool:
 def floor_warnings(plan: Plan) -> Iterator[str]:
     """A warning if the run cannot go on while one site is away, unless sites have several clients."""
     sites, floor = plan.experiment.sites or (), plan.experiment.rounds.floor
-    if 1 < len(sites) <= floor and plan.versions:
+    if doomed := doomed_warnings(plan):
+        yield from doomed
+    elif 1 < len(sites) <= floor and plan.versions:
         cure = "add a site" if plan.experiment.secure_aggregation else "add a site, or lower rounds.floor"
         yield (
             f"rounds.floor is {floor} and there are {len(sites)} sites: if each is one owner, the run pauses while one "
             f"is away and stops if one refuses ({cure})"
         )
+
+
+def doomed_warnings(plan: Plan) -> list[str]:
+    """A warning if there are too few sites for any version. Only they can tell whether they have several owners."""
+    if plan.versions and 0 < (sites := len(plan.experiment.sites or ())) < plan.least:
+        return [f"unless a site has several owners, the run will be refused: {too_few_owners(plan, sites)}"]
+    return []
+
+
+def too_few_owners(plan: Plan, owners: int) -> ConfigError:
+    """Return the error for a run that has fewer owners than `plan.least`, and so can never make a version."""
+    experiment, few = plan.experiment, f"only {counted(owners, 'owner')} can train"
+    if experiment.is_protected:
+        return ConfigError(f"rounds.floor is {plan.least}, but {few}", hint="add a site, or lower rounds.floor")
+    message = f"aggregator {experiment.aggregator.name} needs {plan.least} updates, but {few}"
+    return ConfigError(message, hint="add a site, or use another aggregator")
 
 
 def check_extension(known: Experiment, plan: Plan, run: str, version: int) -> None:

@@ -1,39 +1,52 @@
-"""Takes the preset `narrow` out of an experiment that cannot use it, and says so.
+"""The steps that take FedCLIP's preset `narrow` out of an experiment that cannot use it."""
 
-`init` writes that preset for FedCLIP. Users then change the file, and such changes work with the preset `default`.
-"""
-
-from collections.abc import Collection
+from collections.abc import Iterator
 
 from quorate.infra import plugins
-from quorate.infra.terminal.formatting import print_warning
+from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment import starting_model
+from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Conflict, Draft, Note, with_unset
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
-from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import IN_WORDS
 from quorate.schemas.presets import has_narrow_preset
 
 
-def for_its_method(experiment: Experiment, known: Collection[str]) -> Experiment:
-    """The experiment without the preset if its method has been replaced by one without presets. known: its params."""
-    if not is_narrow(experiment.method) or "preset" in known:
-        return experiment
-    print_warning(f"method {experiment.method.name} has no preset narrow, so this run does without it")
-    return _without_preset(experiment)
+def match_method(draft: Draft) -> Iterator[Change]:
+    """Make the preset fit the method's other parameters, before they are parsed. Raises PluginError."""
+    e, name = draft.experiment, draft.experiment.method.name
+    if is_narrow(e.method) and "preset" not in plugins.plugin_class(FAMILIES["method"], name).Params.model_fields:
+        yield Change(without_preset(e), f"method {name} has no preset narrow")
+    elif e.has_method_defaults and name == "fedclip" and e.method.params.get("hidden"):
+        yield Change(with_unset(e, {"method.params.preset": "narrow"}), "only that preset has `hidden`")
 
 
-def for_its_settings(experiment: Experiment) -> Experiment:
-    """The experiment with the preset `default` if `narrow` would fail in it. Raises ConfigError, PluginError."""
-    if not (is_narrow(experiment.method) and (reason := _against_narrow(experiment))):
-        return experiment
-    if experiment.start_from and is_narrow(starting_model.read(experiment.start_from).facts.method):
-        hint = "leave out that setting, or start_from"
-        raise ConfigError(f"start_from: the model has preset narrow, which {reason}", hint=hint)
-    split = " and a plain split" if experiment.use_all_labels else ""
-    print_warning(f"this run takes FedCLIP's preset default{split}, because preset narrow {reason}")
-    return _without_preset(experiment)
+def fall_back(draft: Draft) -> Iterator[Change | Conflict | Note]:
+    """Take the preset `default` if `narrow` would fail. Raises ConfigError, PluginError."""
+    e = draft.experiment
+    if not (is_narrow(e.method) and (reason := _against_narrow(e))):
+        return
+    if e.start_from and is_narrow(starting_model.read(e.start_from).facts.method):
+        yield Conflict(
+            f"start_from: the model has preset narrow, which {reason}; leave out that setting, or start_from"
+        )
+        return
+    cure = "leave it out; such a run takes FedCLIP's preset default, which is less accurate"
+    yield Change(without_preset(e), f"preset narrow {reason}", cure)
+    if not draft.is_written("method.params.preset"):
+        yield Note(f"this run takes FedCLIP's less accurate preset default, because preset narrow {reason}")
+
+
+def lacking(experiment: Experiment, lack: str) -> tuple[str, str]:
+    """Return the reason and the cure for a key that the method cannot use. lack: such as `cannot cross-validate`."""
+    method = experiment.method
+    if method.name != "fedclip":
+        return f"method {method.name} {lack}", LEAVE_OUT
+    reason = f"FedCLIP's preset {method.params.get('preset', 'default')} {lack}"
+    if obstacle := _against_narrow(experiment):
+        return f"{reason}, and preset narrow {obstacle}", LEAVE_OUT
+    return reason, "set method.params.preset: narrow, which is more accurate on photographs, or leave the key out"
 
 
 def is_narrow(method: Choice) -> bool:
@@ -56,6 +69,10 @@ def _against_narrow(experiment: Experiment) -> str:
     return next((reason for reason, holds in reasons.items() if holds), "")
 
 
-def _without_preset(experiment: Experiment) -> Experiment:
+def without_preset(experiment: Experiment) -> Experiment:
+    """Return the experiment with the preset `default`."""
     params = {name: value for name, value in experiment.method.params.items() if name not in ("preset", "hidden")}
     return experiment.model_copy(update={"method": Choice(name=experiment.method.name, params=params)})
+
+
+keep_released_names(__name__)

@@ -10,6 +10,7 @@ from quorate.learning.local import LocalMethod
 from quorate.learning.method import Method
 from quorate.learning.orchestrator_plugins import Selector
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import IN_WORDS
 
@@ -19,11 +20,12 @@ LOUD = 0.05
 
 
 def privacy_conflicts(plan: Plan) -> Iterator[str]:
-    """Why the guarantees would not hold. Raises ConfigError if the budget allows no update."""
+    """Why the guarantees would not hold."""
     e = plan.experiment
     if e.privacy and e.privacy.is_per_unit:
         yield from _per_unit(plan, e.privacy.unit)
-    if plan.privacy_budget:
+    if e.privacy:
+        yield from _budget(plan)
         yield from _only_sums(plan, "privacy covers only a noisy sum of clipped updates")
     independent = type(plan.method).train_many in (Method.train_many, LocalMethod.train_many)
     if e.privacy and e.rounds.clients_per_task > 1 and not independent:
@@ -35,8 +37,9 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
         yield "privacy does not cover evaluations, but evaluate.patience lets them choose the result; leave it out"
     if e.privacy and e.privacy.noise_by == "clients" and not (e.secure_aggregation or e.privacy.is_per_unit):
         yield "an owner's share of the noise is too small to hide its update; use secure_aggregation: true"
-    if e.secure_aggregation:
+    if e.secure_aggregation and not e.privacy:  # privacy has named the same conflicts
         yield from _only_sums(plan, "secure_aggregation reveals only a sum of rounded updates")
+    if e.secure_aggregation:
         yield from _masks(e)
 
 
@@ -70,6 +73,14 @@ def _needless_noise(e: Experiment) -> Iterator[str]:
             f"{clients} owners add {sqrt(clients / shares):.2g} times the noise that one sum of all needs, which "
             f"costs accuracy ({cure} and rounds.quorum to {clients})"
         )
+
+
+def _budget(plan: Plan) -> Iterator[str]:
+    """The conflict if the budget allows no update."""
+    try:
+        _ = plan.privacy_budget
+    except ConfigError as error:
+        yield str(error)
 
 
 def _per_unit(plan: Plan, unit: str) -> Iterator[str]:
@@ -121,6 +132,6 @@ def _masks(e: Experiment) -> Iterator[str]:
     if e.codec.name != "raw":
         yield f"codec {e.codec.name} cannot pack the masked updates of secure_aggregation; use codec: raw"
     if e.rounds.floor < 2:
-        yield "secure_aggregation cannot hide an update in a sum of one; use rounds.floor: 3 or more"
+        yield "secure_aggregation cannot hide an update in a sum of one; use rounds.floor: 3 and at least 3 owners"
     if e.rounds.in_flight > MAX_IN_FLIGHT:
         yield f"secure_aggregation allows at most {MAX_IN_FLIGHT} owners at a time; lower rounds.in_flight"

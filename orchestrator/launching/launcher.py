@@ -20,6 +20,7 @@ from quorate.infra.state_store.stream import Stream
 from quorate.infra.terminal.formatting import print_lines, print_note
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment import preflight
+from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.defaults import with_defaults
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.launching import run_names
@@ -58,7 +59,7 @@ class Interrupted(KeyboardInterrupt):
 
 @leftovers.released()
 def launch(
-    experiment: Experiment | None,
+    experiment: Experiment | Resolved | None,
     *,
     name: str | None,
     resume: str | None = None,
@@ -74,15 +75,15 @@ def launch(
     standby: wait for its lease as long as it takes. verbose: print every version and problem. callback: see `Reporter`.
     observer: makes one more watcher. Raises Interrupted after a signal, and what the callback raises.
     """
+    resolved = Resolved(experiment) if isinstance(experiment, Experiment) else experiment
     environment, interrupts, console = settings.read(), Interrupts(), _console(quiet=quiet)
     runtime = _connect(environment, interrupts, is_stored=experiment is None)
     with ExitStack() as stack:
-        choose = partial(_choose, runtime, experiment, name, resume, stack, quiet=quiet)
+        choose = partial(_choose, runtime, resolved.experiment if resolved else None, name, resume, stack, quiet=quiet)
         experiment, name, reopen = outages.with_retries(choose, environment.patience_s)  # the stores have answered
-        plan = preflight.checked_plan(experiment, environment)
-        _check_locally(plan, name, runtime, environment, console)
-        if experiment.secure_aggregation and not runs.exists(runtime, name):
-            key_holder_client.connect(runtime.key_holder).public_key()  # a wrong address ends a new run at once
+        plan = _checked_plan(experiment, name, runtime, environment, console)
+        if resolved and (resolved.adjustments or resolved.notes) and _can_take(runtime, name, experiment):
+            resolved.announce()
         wait_s = float("inf") if standby else RESUME_WAIT_S if resume else 0.0
         stack.enter_context(_explained(name))
         stack.enter_context(interrupts)
@@ -109,6 +110,20 @@ def _connect(environment: Settings, interrupts: Interrupts, *, is_stored: bool) 
     connected = partial(connect, environment, _local_worker(environment, interrupts), outages.warn_once)
     runtime = outages.with_retries(connected, environment.patience_s) if is_stored else connected()
     return replace(runtime, stream=interrupts.guard(runtime.stream))
+
+
+def _can_take(runtime: Runtime, name: str, experiment: Experiment) -> bool:
+    """Whether the run is new, or can go on with this experiment."""
+    return not runs.exists(runtime, name) or runs.continues(runs.stored_experiment(runtime, name), experiment)
+
+
+def _checked_plan(experiment: Experiment, name: str, runtime: Runtime, environment: Settings, console: Console) -> Plan:
+    """The plan, after all checks that can refuse the run here."""
+    plan = preflight.checked_plan(experiment, environment)
+    _check_locally(plan, name, runtime, environment, console)
+    if experiment.secure_aggregation and not runs.exists(runtime, name):
+        key_holder_client.connect(runtime.key_holder).public_key()  # a wrong address ends a new run at once
+    return plan
 
 
 def _check_locally(plan: Plan, name: str, runtime: Runtime, environment: Settings, console: Console) -> None:

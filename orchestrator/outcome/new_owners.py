@@ -25,7 +25,7 @@ def warnings(evaluations: Evaluations, version: int) -> Iterator[str]:
         cure = "raise model.zero_shot_for_visitors" if share else "set model.zero_shot_for_visitors: 0.5"
         yield (
             f"the model is clearly worse than no training for the held-out {listed(harmed, MOST_NAMED)}; "
-            f"for such a new owner, use quorate adapt, or {cure}"
+            f"for such a new owner, use quorate adapt, or with logistic or fedclip {cure}"
         )
 
 

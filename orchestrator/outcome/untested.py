@@ -13,7 +13,7 @@ _MORE_GROUPS = "add images of other patients or groups"
 CAUSES: dict[Cause, tuple[str, str]] = {
     "few": (
         "there are too few images or groups to set one aside",
-        f"{_MORE_GROUPS}, set use_all_labels: true, or in a simulation use fewer owners",
+        f"{_MORE_GROUPS}, set use_all_labels: true with logistic, or in a simulation use fewer owners",
     ),
     "given": ("the split that the data give has none", "mark some images as test, or give no split"),
     "privacy": ("with privacy, chance decides the part of each image or group, and drew none", _MORE_GROUPS),

@@ -49,7 +49,8 @@ def _hand_over(job: Job, plan: Plan, need: Need | None) -> str:
         elif job.is_open() and not job.is_cancelled() and runs.continues(known, experiment):
             return "was submitted before, and goes on"
         continued = experiment.continuing(known)
-        experiment = experiment.model_copy(update={"rounds": continued.rounds, "method": continued.method})
+        kept = {"rounds": continued.rounds, "method": continued.method}
+        experiment = continued if experiment.has_method_defaults else experiment.model_copy(update=kept)
     unset = {"defaults"} - experiment.model_fields_set  # a run of an earlier release keeps its own
     job.submit(Submission(experiment=experiment.model_dump(mode="json", exclude=unset), need=need), is_first=is_first)
     return "is submitted" if is_first else "is submitted again"

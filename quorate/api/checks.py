@@ -25,6 +25,7 @@ from quorate.infra.terminal.status_line import LOADING_S, Status
 from quorate.learning.class_texts import name_warnings
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import capacity, preflight, starting_model, vote_rules
+from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.owner_count_rules import owner_count_warnings
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
@@ -35,6 +36,7 @@ from quorate.pixels import image_files
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.no_effect import NoEffect
 from quorate.schemas.objective import FEWEST_CLASSES, IN_WORDS
 from quorate.schemas.privacy import unit_word
 from quorate.workers.execution.site import shared_domains
@@ -89,6 +91,14 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
                 findings.add_fact(fact, is_main=True)
 
 
+def add_adjustments(resolved: Resolved, findings: Findings) -> None:
+    """Note how the experiment differs from the written one, unless a problem stops it anyway."""
+    if not findings.problems:
+        findings.warnings[:0] = map(NoEffect, resolved.warnings)
+        for note in resolved.notes:
+            findings.add_fact(note, is_main=True)
+
+
 def _note_what_sites_send(plan: Plan, findings: Findings) -> None:
     experiment = plan.experiment
     sites = ", ".join(experiment.sites or ())
@@ -97,6 +107,7 @@ def _note_what_sites_send(plan: Plan, findings: Findings) -> None:
     )
     if waiting := about_slow_sites(experiment, plan.method, plan.aggregator, plan.transforms):
         findings.summary.append(waiting)
+        findings.add_fact(waiting)
     for item in disclosures(experiment.model_dump(mode="json")):
         findings.add_fact(f"leaves each site: {item}")
     if plan.method.sends:

@@ -12,6 +12,7 @@ from quorate.infra.terminal.status_line import LONG_S, Status
 from quorate.reports.screen import HEIGHT, Step, screen
 from quorate.schemas.collected_errors import collect_errors
 from quorate.schemas.errors import ConfigError, DataError, QuorateError
+from quorate.schemas.no_effect import NoEffect
 
 MAX_PRINTED = 50
 """The most problems that are printed."""
@@ -95,7 +96,8 @@ class Findings:
     def print_short(self, subject: str, steps: Sequence[Step], again: str) -> int:
         """Print one screen; the exit code. steps: if there is no problem. again: the command that has checked."""
         console, everything = stdout(), f"{again} --verbose"
-        worries = [*self.warnings]
+        worries = sorted(self.warnings, key=lambda warning: not isinstance(warning, NoEffect))
+        ignored = sum(isinstance(warning, NoEffect) for warning in worries)
         if self.skipped:
             worries.append(
                 f"left out {counted(len(self.skipped), 'file')} that cannot be read, such as {self.skipped[0]}"
@@ -103,7 +105,7 @@ class Findings:
         said = [self._result(subject), *([] if self.problems else self.summary)]
         result = [line for text in said for line in wrapped(plain(text), console.width, "  ")]
         if not self.problems:
-            print_lines(console, "\n".join(screen([result], worries, steps, console.width, everything)))
+            print_lines(console, "\n".join(screen([result], worries, steps, console.width, everything, kept=ignored)))
             return 0
         print_lines(console, "\n".join([*result, ""]))
         used, left = self._print_first_problems(console.width)

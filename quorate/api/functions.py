@@ -7,8 +7,6 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import yaml
-
 from quorate.api.comparison import Comparison
 from quorate.api.findings import Findings
 from quorate.api.hints import for_python, python_hints
@@ -19,14 +17,15 @@ from quorate.infra.disk.file_status import resolve
 from quorate.infra.formats.yaml_files import Document
 from quorate.infra.settings import require_extra
 from quorate.infra.terminal.formatting import plain, print_warning
+from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.storage.journal import read_journal, read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.reports import comparison
+from quorate.schemas.earlier_defaults import METHOD_DEFAULTS
 from quorate.schemas.errors import AggregationError, Cancelled, ConfigError, QuorumError, RunFailed
-from quorate.schemas.experiment import Experiment, Model
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.short_names import shortened
-from quorate.schemas.input_parsing import parse_input
 from quorate.use.result_lookup import find_result
 
 if TYPE_CHECKING:
@@ -54,41 +53,33 @@ def init(
     unknown: str | Mapping[str, str] | None = None,
     method: str | None = None,
     backbone: str | None = None,
+    defaults: str = "0.4",
     html: str | Path | None = None,
     fields: bool = False,
     verbose: bool = True,
 ) -> dict[str, Any]:
     """An experiment for a folder of images or a table of labels, as a dict for `run`.
 
-    It is what `quorate init` writes: the layout, owners, rounds and a backbone that fit the images.
     layout, exclude, columns, root, encoding: as in the data sets `folder` and `csv`, if they should not be guessed.
     rename: other names for classes, such as `{"cats": "cat"}`.
     roles: the [fields](../data.md#choose-the-roles) of `class`, `owner`, `group` and `split`, such as
     `{"class": "folder2", "group": "name:1", "owner": None}`. html: a file for the page with the pictures.
     unknown: what [unknown labels](../labels.md#a-column-for-each-label) mean: "absent", or `{"uncertain": "present"}`.
     method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
+    defaults: with "0.29" you get what `quorate init` writes. With "0.4" the dict spells out the method's settings.
     verbose: print on stderr what was found and left out. fields: list them too. Raises DataError, ConfigError.
     """
     logs.set_up_library()
     from quorate.api.confirmation_page import propose_with_page  # noqa: PLC0415
     from quorate.discovery.reading import Choices  # noqa: PLC0415
-    from quorate.discovery.show.new_experiment import Training  # noqa: PLC0415
+    from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
 
-    source = Path(os.path.expanduser(images)).absolute()
+    source, page = Path(os.path.expanduser(images)).absolute(), Path(html).expanduser() if html else None
     choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
-    proposal = propose_with_page(source, choices, Path(html).expanduser() if html else None, Training(method, backbone))
+    proposal = propose_with_page(source, choices, page, new_experiment.Training(method, backbone))
     if verbose:
         print(*proposal.lines(fields=fields), sep="\n", file=sys.stderr)
-    return _as_dict(proposal.text)
-
-
-def _as_dict(text: str) -> dict[str, Any]:
-    """Return a new experiment with its backbone and method in the long form, to which a program can add `params`."""
-    values = yaml.safe_load(text)
-    model = parse_input(Model, {"backbone": values["model"]["backbone"]}, lambda _: None)
-    backbone = model.backbone.model_dump(exclude_defaults=True)
-    method = {"name": values["method"]} if isinstance(values["method"], str) else values["method"]
-    return dict(values, model={**values["model"], "backbone": backbone}, method=method)
+    return experiment_dict.as_dict(proposal, str(defaults))
 
 
 @python_hints()
@@ -121,8 +112,8 @@ def run(
     from quorate.orchestrator.launching import launcher  # noqa: PLC0415
 
     with standard_settings():
-        changed = read(experiment, name, changes)
-        report, folder = launcher.launch(changed, name=name, quiet=not verbose, verbose=verbose == 2, callback=callback)
+        found = resolved(experiment, name, changes)
+        report, folder = launcher.launch(found, name=name, quiet=not verbose, verbose=verbose == 2, callback=callback)
     if report.status != "finished":
         kinds = {kind.code: kind for kind in (QuorumError, AggregationError)}
         error = Cancelled if report.status == "cancelled" else kinds.get(report.code, RunFailed)
@@ -297,19 +288,26 @@ def check(experiment: Source, **changes: Any) -> Findings:
     ConfigError if the experiment itself is wrong.
     """
     logs.set_up_library()
-    from quorate.api.checks import check_experiment  # noqa: PLC0415
+    from quorate.api.checks import add_adjustments, check_experiment  # noqa: PLC0415
     from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
     from quorate.orchestrator.experiment.preflight import checked_plan  # noqa: PLC0415
 
     environment, findings = settings.read(), Findings(quiet=True)
     with standard_settings():
-        check_experiment(checked_plan(read(experiment, None, changes), environment), environment, findings)
+        found = resolved(experiment, None, changes)
+        check_experiment(checked_plan(found.experiment, environment), environment, findings)
+    add_adjustments(found, findings)
     return findings
 
 
 def read(experiment: Source, name: str | None, changes: Mapping[str, Any]) -> Experiment:
+    """Only the experiment of `resolved`."""
+    return resolved(experiment, name, changes).experiment
+
+
+def resolved(experiment: Source, name: str | None, changes: Mapping[str, Any]) -> Resolved:
     """The experiment with its changes. name: of one in a dict that has none. Raises ConfigError."""
-    from quorate.orchestrator.experiment.loader import parse_experiment  # noqa: PLC0415
+    from quorate.orchestrator.experiment.loader import resolve_document  # noqa: PLC0415
 
     path, folder = _path(experiment), Path.cwd()
     if path is not None:
@@ -320,9 +318,9 @@ def read(experiment: Source, name: str | None, changes: Mapping[str, Any]) -> Ex
         values = _set_keys(experiment) if isinstance(experiment, Experiment) else experiment
         document = Document({"name": name or "run", **_plain(values)}, "the argument")
     document.change(_plain(changes))
-    if path is None and "method" not in document.changed():
+    if path is None and "method" not in document.changed() and str(document.values.get("defaults")) != METHOD_DEFAULTS:
         _keep_fedclip(document)
-    return parse_experiment(document, folder)
+    return resolve_document(document, folder)
 
 
 def _set_keys(experiment: Experiment) -> dict[str, Any]:
@@ -330,6 +328,8 @@ def _set_keys(experiment: Experiment) -> dict[str, Any]:
     values = experiment.model_dump(exclude_unset=True)
     if "inner_blocks" in experiment.model.model_fields_set:
         values["model"]["inner_blocks"] = experiment.model.inner_blocks
+    if experiment.has_method_defaults and "thresholds" not in experiment.evaluate.model_fields_set:
+        values.get("evaluate", {}).pop("thresholds", None)  # a dump adds `false`
     return values
 
 

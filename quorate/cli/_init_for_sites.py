@@ -7,14 +7,15 @@ import click
 
 from quorate.api.findings import Findings
 from quorate.cli.site_checks import check_sites
-from quorate.discovery.show.joint_experiment import MASKS_FROM, PER_IMAGE, joint_experiment
-from quorate.discovery.show.new_experiment import Training, run_name
+from quorate.discovery.show.joint_experiment import joint_experiment
+from quorate.discovery.show.new_experiment import PER_IMAGE, Training, run_name
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.keyring import Member
 from quorate.infra.settings import Settings
 from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced, announced_objective
 from quorate.infra.terminal.formatting import counted, listed, plain, print_lines, stdout
+from quorate.orchestrator.experiment.best_settings import MASKS_FROM
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
@@ -72,8 +73,7 @@ def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterat
         model = str(model).partition("@")[0]
         yield f"backbone {model}: each site downloads it, or needs a copy from `quorate weights`"
     yield f"updates are not masked, because {no_masks}" if no_masks else "updates are masked"
-    is_published = bool(model) and experiment.method.name == "logistic"
-    if is_published and not experiment.model.inner_blocks:
+    if "inner_blocks" in experiment.model.model_fields_set:
         yield "inner blocks are off, because the key holder would not take the updates of so many classes"
     has_line = experiment.method.name in PER_IMAGE and experiment.objective == "single_label"
     cure = "remove the # before `privacy`" if has_line else "see `quorate list privacy`"

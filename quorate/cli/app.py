@@ -16,7 +16,7 @@ from quorate import __version__
 from quorate.infra import cores, memory
 from quorate.infra.terminal.formatting import print_error
 from quorate.infra.terminal.host_commands import HostCommands, HostStream
-from quorate.schemas.errors import QuorateError
+from quorate.schemas.errors import Conflicts, QuorateError
 
 COMMANDS = {
     "demo": "Run the demo, which needs no files and no download.",
@@ -139,6 +139,10 @@ def program(command: click.Command) -> None:
         path = e.ctx.command_path if isinstance(e, click.UsageError) and e.ctx else name
         print_error(f"{e.format_message()} (see {path} --help)", name)
         sys.exit(2)
+    except Conflicts as e:
+        for conflict in str(e).split("\n"):
+            print_error(conflict, name)
+        sys.exit(e.exit_code)
     except QuorateError as e:
         others = len(getattr(e, "others", ()))
         print_error(f"{e}; and {others} more like it: `quorate check FILE` lists them" if others else e, name)

@@ -103,16 +103,18 @@ def _check_experiment(
     path: Path, overrides: tuple[str, ...], environment: Settings, findings: Findings
 ) -> tuple[str, str]:
     """Returns the experiment with all defaults as YAML, and the command that runs it."""
-    from quorate.api.checks import check_experiment  # noqa: PLC0415
+    from quorate.api.checks import add_adjustments, check_experiment  # noqa: PLC0415
     from quorate.orchestrator.experiment.defaults import with_defaults  # noqa: PLC0415
-    from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+    from quorate.orchestrator.experiment.loader import resolve_file  # noqa: PLC0415
     from quorate.orchestrator.experiment.preflight import checked_plan  # noqa: PLC0415
 
-    experiment = read_experiment(path, overrides)
+    resolved = resolve_file(path, overrides)
+    experiment = resolved.experiment
     plan = checked_plan(experiment, environment)
     document = yaml.safe_dump(with_defaults(plan), sort_keys=False, allow_unicode=True)
     check_experiment(plan, environment, findings)
     check_sites(experiment, findings)
+    add_adjustments(resolved, findings)
     return document, "submit" if experiment.sites and Spool().service() else "run"
 
 

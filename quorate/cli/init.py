@@ -87,6 +87,8 @@ def init(  # noqa: PLR0917
     It prints how it has read them, and writes a page with their pictures. --role corrects the reading. The roles
     that you do not name stay as they are. DICOM files stay grouped by patient even with `--role group=`.
 
+    Each key that the file leaves out gets the best value for its method.
+
     In the folder of a coordinator, leave out IMAGES: joint.yaml is then written for the sites that have joined.
     """
     options = {"layout": layout, "exclude": exclude, "columns": columns, "root": root, "encoding": encoding}

@@ -10,7 +10,7 @@ from quorate.schemas.errors import ConfigError
 @click.command()
 @click.argument("name", required=False)
 @JSON
-@click.option("--markdown", is_flag=True, help="Print all plugins as Markdown; with `experiment`, docs/experiment.md.")
+@click.option("--markdown", is_flag=True, help="Print all plugins as Markdown; with `experiment`, its keys.")
 def list(name: str | None, as_json: bool, markdown: bool) -> None:
     """List all plugins: methods, codecs, selectors and the others. With a NAME: describe one and its parameters.
 

@@ -16,7 +16,7 @@ from quorate.infra.disk.file_status import exists
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.settings import require_extra
 from quorate.infra.terminal.formatting import listed, print_error, stdout
-from quorate.orchestrator.experiment.loader import normalised, read_experiment
+from quorate.orchestrator.experiment.loader import normalised, plan, resolve_file
 from quorate.orchestrator.launching import launcher, run_names
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.journal import read_short_names
@@ -44,10 +44,14 @@ def run_seeds(
     Prints what goes wrong with a single seed. Raises ConfigError, DataError for what would go wrong with all of them.
     """
     require_extra("--seeds", "scipy")
-    experiments = {seed: read_experiment(path, (*overrides, f"seed={seed}")) for seed in parse_seeds(seeds)}
+    resolved = {seed: resolve_file(path, (*overrides, f"seed={seed}")) for seed in parse_seeds(seeds)}
+    experiments = {seed: found.experiment for seed, found in resolved.items()}
     names = {seed: keys.valid_run_name(f"{name or e.name}-s{seed}") for seed, e in experiments.items()}
     for seed, experiment in experiments.items():
         _refuse_other_experiment(experiment, FOLDER / run_names.last_attempt(names[seed]))
+    first = next(iter(resolved.values()))
+    plan(first.experiment)  # conflicts come first
+    first.announce()
     codes: list[int] = []
     for seed, experiment in experiments.items():
         try:
@@ -103,7 +107,7 @@ def parse_seeds(text: str) -> tuple[int, ...]:
 def _refuse_other_experiment(experiment: Experiment, folder: Path) -> None:
     """Raises ConfigError if the folder has the result of another experiment. A failed one may have been changed."""
     known = _known(folder)
-    if known is not None and known != experiment.continuing(known) and _is_done(experiment, folder):
+    if known is not None and known != normalised(experiment.continuing(known)) and _is_done(experiment, folder):
         raise ConfigError(f"{folder} belongs to another experiment", hint="choose another --name, or move it away")
 
 

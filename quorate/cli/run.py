@@ -49,7 +49,7 @@ def run(  # noqa: PLR0917 (click names each)
     _check_options(experiment, name, resume, seeds, overrides, standby=standby)
     with starting(None if seeds is not None else experiment, overrides, quiet=as_json), loading_torch():
         from quorate.cli.multi_seed import run_seeds  # noqa: PLC0415
-        from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+        from quorate.orchestrator.experiment.loader import resolve_file  # noqa: PLC0415
         from quorate.orchestrator.launching import launcher  # noqa: PLC0415
         from quorate.orchestrator.monitoring.progress_display import before_summary  # noqa: PLC0415
 
@@ -57,7 +57,7 @@ def run(  # noqa: PLR0917 (click names each)
     try:
         if seeds is not None and experiment is not None:
             sys.exit(run_seeds(experiment, seeds, name=name, as_json=as_json, overrides=overrides, verbose=verbose))
-        read = None if experiment is None else read_experiment(experiment, overrides)
+        read = None if experiment is None else resolve_file(experiment, overrides)
         with before_summary():
             report, folder = launcher.launch(
                 read, name=name, resume=resume, standby=standby, quiet=as_json, verbose=verbose

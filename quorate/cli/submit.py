@@ -61,12 +61,14 @@ def _submit(
     spool: Spool, service: Service, file: Path, name: str | None, overrides: tuple[str, ...]
 ) -> tuple[Job, str]:
     with starting(file, overrides), loading_torch():
-        from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+        from quorate.orchestrator.experiment.loader import resolve_file  # noqa: PLC0415
+        from quorate.orchestrator.experiment.preflight import doomed_warnings  # noqa: PLC0415
         from quorate.orchestrator.experiment.vote_rules import submission_warnings  # noqa: PLC0415
         from quorate.orchestrator.service import submission  # noqa: PLC0415
 
     logs.setup("error")
-    plan = submission.checked(read_experiment(file, overrides), service)
+    resolved = resolve_file(file, overrides)
+    plan = submission.checked(resolved.experiment, service)
     findings = Findings(quiet=True)
     check_sites(plan.experiment, findings)
     if findings.problems:
@@ -74,6 +76,13 @@ def _submit(
     for fact in findings.facts:
         if fact.startswith("classes "):
             print_note(fact)
-    for warning in (*plan.warnings, *submission_warnings(plan, settings.read()), *findings.warnings):
+    for warning in (
+        *plan.warnings,
+        *doomed_warnings(plan),
+        *submission_warnings(plan, settings.read()),
+        *findings.warnings,
+    ):
         print_warning(warning)
-    return submission.submit(spool, plan, name, service)
+    submitted = submission.submit(spool, plan, name, service)
+    resolved.announce()
+    return submitted

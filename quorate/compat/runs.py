@@ -5,7 +5,7 @@ from pathlib import Path
 from quorate.cli.run import print_result
 from quorate.infra import logs
 from quorate.infra.terminal.formatting import print_error
-from quorate.orchestrator.experiment.loader import read_experiment
+from quorate.orchestrator.experiment.loader import resolve_file
 from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.report import Report
@@ -26,7 +26,7 @@ def carry_out(
 ) -> tuple[Report, Path] | None:  # fmt: skip
     """Run an experiment. Returns its report and its folder, or None if it was interrupted."""
     logs.setup("error")
-    experiment = None if path is None else read_experiment(path, overrides)
+    experiment = None if path is None else resolve_file(path, overrides)
     try:
         return launcher.launch(experiment, name=name, resume=resume, standby=standby, quiet=quiet)
     except launcher.Interrupted as e:

@@ -8,6 +8,8 @@ from collections.abc import Iterable, Iterator
 
 from pydantic import BaseModel
 
+from quorate.schemas.no_effect import NoEffect
+
 
 def is_changed(params: BaseModel, name: str) -> bool:
     """Whether the parameter exists and differs from its default. A file may spell out all defaults."""
@@ -19,7 +21,7 @@ def unused(params: BaseModel, *names: str, because: str) -> Iterator[str]:
     """A warning for each of these parameters that differs from its default."""
     for name in names:
         if is_changed(params, name):
-            yield f"{name} has no effect, because {because}"
+            yield NoEffect(f"{name} has no effect, because {because}")
 
 
 def unused_auto_steps(params: BaseModel, because: str) -> Iterator[str]:
@@ -41,4 +43,4 @@ def own_warnings(plugin: object, hook: str, about: object) -> Iterable[str]:
 
 def under(path: str, warnings: Iterable[str]) -> Iterator[str]:
     """The warnings, with the path before each name."""
-    return (f"{path}.{warning}" for warning in warnings)
+    return (type(warning)(f"{path}.{warning}") for warning in warnings)

@@ -5,7 +5,7 @@ This module finds the weights and checks their activation; `_clip` uses them.
 
 import logging
 import operator
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -24,7 +24,7 @@ from quorate.models._clip import Clip
 from quorate.models._fit import FitParameter, with_fit
 from quorate.models._open_clip_names import architecture_of, published_config, refuse_without_transformers, twin
 from quorate.models._siglip import CPU_BATCH
-from quorate.models._tower_shape import needs_inspection
+from quorate.models._tower_shape import depth_and_width, needs_inspection
 from quorate.models._unavailable import WeightsUnavailable
 from quorate.models._weights import HINT, one_line
 from quorate.schemas.base import Frozen
@@ -68,7 +68,7 @@ class OpenClip(Clip):
         NAME@REVISION. If you pin the revision that you already use, cached features and models stay valid.
         A folder that transformers has saved goes into `weights`. fit: `model.fit` sets it.
         reduced_decoding: decode a large JPEG at a half, a quarter or an eighth of its size, which is several times as
-        fast and changes its feature slightly. `quorate init` sets it.
+        fast and changes its feature slightly. It is on with `defaults: "0.29"`.
         inspect_tower: try out whether an image tower of timm, such as BiomedCLIP's, allows inner blocks and int8. A new
         simulation sets it where it matters. With `sites`, set it yourself.
         """
@@ -137,14 +137,25 @@ class OpenClip(Clip):
 
     def needs_inspection(self) -> bool:
         """Whether `inspect_tower` matters, as far as this machine's files tell. Downloads nothing."""
+        architecture = self._local_architecture()
+        return bool(architecture) and needs_inspection(architecture["vision_cfg"])
+
+    def lacks_inner_blocks(self) -> bool:
+        """Whether this machine's files show that the image tower has none, as for a ResNet. Downloads nothing."""
+        architecture = self._local_architecture()
+        if not architecture or needs_inspection(architecture["vision_cfg"]):
+            return False
+        return "multimodal_cfg" in architecture or depth_and_width(architecture["vision_cfg"], inspect=False) is None
+
+    def _local_architecture(self) -> Mapping[str, Any]:
+        """The architecture; empty if it needs a download."""
         model = self.params.model or ""
         try:
             if model and not model.startswith(LOCAL):
-                return needs_inspection(architecture_of(model)["vision_cfg"])
-            is_local = bool(self.params.weights or model)
-            return is_local and needs_inspection(self._locate().architecture["vision_cfg"])
+                return architecture_of(model)
+            return self._locate().architecture if self.params.weights or model else {}
         except (ConfigError, OSError):  # the first use of the weights reports it
-            return False
+            return {}
 
     def _locate(self) -> Checkpoint:
         model, where = self.params.model or "", self.params.weights

@@ -30,11 +30,13 @@ def screen(
     more: str,
     *,
     height: int = HEIGHT,
+    kept: int = 1,
 ) -> list[str]:
     """The lines of all parts, with an empty one between them.
 
     The last steps give way to worries, and then the last worries give way to a line that counts them. The result, the
     first worry and the first steps always stay. result: paragraphs of finished lines. more: shows everything.
+    kept: how many worries stay, even if they do not fit.
     """
 
     def laid_out(told: int, shown: int) -> list[str]:
@@ -44,8 +46,8 @@ def screen(
         parts = filter(None, (*result, watch, list(step_lines(steps[:shown], width))))
         return [line for part in parts for line in ("", *part)][1:]
 
-    told, shown = min(len(worries), HEIGHT), min(len(steps), _MOST_STEPS)
-    while len(laid_out(told, shown)) > height and (shown > _FEWEST_STEPS or told > 1):
+    told, shown = min(len(worries), max(HEIGHT, kept)), min(len(steps), _MOST_STEPS)
+    while len(laid_out(told, shown)) > height and (shown > _FEWEST_STEPS or told > max(1, kept)):
         told, shown = (told, shown - 1) if shown > _FEWEST_STEPS else (told - 1, shown)
     return laid_out(told, shown)
 

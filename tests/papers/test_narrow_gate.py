@@ -4,7 +4,7 @@ import pytest
 import torch
 from torch.nn import functional
 
-from quorate.api.functions import read
+from quorate.api.functions import resolved
 from quorate.learning.linear.folds import next_fold
 from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.learning.linear.visitors import visitors_model
@@ -26,8 +26,12 @@ NARROW = {"name": "fedclip", "params": {"preset": "narrow"}}
 
 
 def joint(**changes):
+    return resolved_joint(**changes).experiment
+
+
+def resolved_joint(**changes):
     document = {"sites": ["a", "b", "c"], "model": {"inner_blocks": True}, "method": NARROW, "use_all_labels": True}
-    return read(document | changes, "r", {})
+    return resolved(document | changes, "r", {})
 
 
 @pytest.fixture(scope="module")
@@ -139,9 +143,9 @@ def test_with_privacy_the_run_takes_the_default_gate_and_no_moments_leave():
         ({"method": NARROW | {"name": "logistic"}}, "method logistic has no preset narrow"),
     ],
 )
-def test_a_change_that_the_preset_cannot_bear_drops_it_with_a_warning(changes, cause, capsys):
+def test_a_change_that_the_preset_cannot_bear_drops_it_with_a_warning(changes, cause):
     assert joint(**changes).method.params == {}
-    assert cause in " ".join(capsys.readouterr().err.split())
+    assert cause in resolved_joint(**changes).warnings[0]
 
 
 def test_a_site_that_refuses_inner_blocks_sends_no_moments():

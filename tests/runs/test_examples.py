@@ -9,6 +9,7 @@ import subprocess
 import sys
 import textwrap
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,9 +19,10 @@ from click.testing import CliRunner
 from quorate.cli.app import quorate
 from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.experiment import loader
-from quorate.orchestrator.experiment.loader import parse_experiment
+from quorate.orchestrator.experiment.adjustments import Resolved
+from quorate.orchestrator.experiment.loader import resolve_document
 from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Data, Experiment
+from quorate.schemas.experiment import Data
 
 ROOT = Path(__file__).parents[2]
 TUTORIAL = ROOT / "docs/tutorial.md"  # tests/stack/test_tutorial.py types it
@@ -82,9 +84,10 @@ def type_line(line: str) -> None:
             assert not words, f"say why this is not run: {line}"
 
 
-def shortened(document: Document, folder: Path) -> Experiment:
+def shortened(document: Document, folder: Path) -> Resolved:
     """The experiment with two versions, few images, and a bundled CLIP in place of a download."""
-    experiment = parse_experiment(document, folder)
+    resolved = resolve_document(document, folder)
+    experiment = resolved.experiment
     rounds, model, data = experiment.rounds, experiment.model, experiment.data
     if model.backbone.params.keys() & {"pretrained", "repo"}:
         model = model.model_copy(update={"backbone": Choice(name="small")})
@@ -94,7 +97,7 @@ def shortened(document: Document, folder: Path) -> Experiment:
         data = Data(name="shapes", partition=owners, hold_out=("sketch",))
     if data and data.name == "shapes":
         data = data.model_copy(update={"params": data.params | {"per_class": 10}})
-    return experiment.model_copy(update={"rounds": rounds, "model": model, "data": data})
+    return replace(resolved, experiment=experiment.model_copy(update={"rounds": rounds, "model": model, "data": data}))
 
 
 @pytest.fixture(scope="module")
@@ -105,7 +108,7 @@ def prepared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         patch.chdir(folder)
         patch.setenv("QUORATE_CACHE", str(tmp_path_factory.mktemp("cache")))
         patch.setenv("MPLBACKEND", "agg")
-        patch.setattr(loader, "parse_experiment", shortened)
+        patch.setattr(loader, "resolve_document", shortened)
         for line in ("data shapes images --per-class 5", "init images", "run images.yaml --name first", "demo"):
             type_line(f"quorate {line}")
         shutil.copy(min(folder.glob("images/photo/boat/*")), "boat.png")

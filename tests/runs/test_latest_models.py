@@ -4,7 +4,6 @@ from math import inf
 
 import pytest
 import torch
-import yaml
 
 from quorate.api.functions import read
 from quorate.discovery.show.joint_experiment import joint_experiment
@@ -105,8 +104,8 @@ def test_a_run_beside_a_slow_site_takes_a_fraction_of_the_time(images, tmp_path)
 
 
 def from_init():
-    text, _ = joint_experiment("r", SITES, "tiny", masks=False, method="fedclip")
-    return yaml.safe_load(text)["rounds"]
+    _, experiment = joint_experiment("r", SITES, "tiny", masks=False, method="fedclip")
+    return experiment.rounds.model_dump(exclude={"in_flight", "quorum", "floor"})
 
 
 @pytest.mark.parametrize("usual_s", [0.25, 10])

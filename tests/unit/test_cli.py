@@ -377,7 +377,9 @@ def test_a_failed_run_is_exit_code_1_and_has_a_report(quorate: Quorate, file: Pa
 
 def test_a_result_that_cannot_be_kept_is_said_without_a_traceback(quorate: Quorate, file: Path) -> None:
     (file.parent / "runs").write_text("a file where a folder should be")
-    said = quorate("run", str(file), "--name", "toy", "--json", "--set", "method.name=zero_shot")
+    said = quorate(
+        "run", str(file), "--name", "toy", "--json", "--set=method.name=zero_shot", "--set=rounds.versions=0"
+    )
     assert (said.code, said.out) == (1, "")
     assert said.err.startswith("quorate: runs") and said.err.count("\n") == 1
 

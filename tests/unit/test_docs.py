@@ -27,7 +27,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import parse
-from scripts import docs_site, plugin_pages, reference_pages
+from scripts import docs_site, experiment_page, plugin_pages, reference_pages
 from tests.support import embedded
 from tests.support.toys import client, experiment, paint, setting
 
@@ -130,7 +130,7 @@ def test_the_guide_and_the_pages_stay_short() -> None:
 
 
 def test_the_page_of_the_experiment_file_is_up_to_date() -> None:
-    assert (ROOT / "docs/experiment.md").read_text() == key_list.as_markdown() + "\n", "run: make docs"
+    assert (ROOT / "docs/experiment.md").read_text() == experiment_page.pages()["experiment.md"], "run: make docs"
 
 
 def test_every_key_and_every_parameter_of_a_plugin_has_a_meaning() -> None:

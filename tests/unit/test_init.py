@@ -35,8 +35,9 @@ def test_each_domain_is_an_owner_and_the_file_runs(folder: Path) -> None:
     assert "wrote my-images.yaml: 3 owners, 3 classes\n" in said and "\nnext: quorate check my-images.yaml" in said
     assert "backbone google/siglip-base-patch16-224: the first run downloads it (816 MB)" in said
     text = Path("my-images.yaml").read_text()
-    params = "{precision: int8, reduced_decoding: true}"
-    assert re.search(r"backbone: {name: google/siglip-base-patch16-224@[0-9a-f]{40}, params: " + params + "}\n", text)
+    assert re.search(r"backbone: google/siglip-base-patch16-224@[0-9a-f]{40}\n", text)
+    params = read("my-images.yaml", None, {}).model.backbone.params
+    assert params["precision"] == "int8" and params["reduced_decoding"]
     assert "# 3 classes: amber, blue, green\n" in text and "# 3 owners: flat, noisy, striped (" in text
     result = quorate.run(
         "my-images.yaml", model="tests.support.toys:ToyBackbone", rounds={"versions": 1}, verbose=False

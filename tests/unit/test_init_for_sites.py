@@ -9,6 +9,7 @@ from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.sites.address import FILE, PublicAddress
 from quorate.infra.sites.calls import MAX_BYTES
+from quorate.orchestrator.experiment.fold_rules import against_auto
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.schemas.errors import ConfigError
 from tests.support.site_federation import command
@@ -54,13 +55,14 @@ def test_the_sites_get_the_model_and_the_evaluation_of_a_folder_of_photographs(k
     assert (joint.rounds.in_flight, joint.rounds.quorum, joint.rounds.floor) == (2, 1, 1)
 
 
-@pytest.mark.parametrize(("classes", "uses_all"), [(20, "auto"), (21, False)])
+@pytest.mark.parametrize(("classes", "uses_all"), [(20, True), (21, False)])
 def test_all_labels_are_used_unless_the_sites_have_many_classes(keys, monkeypatch, classes, uses_all):
     names = [f"c{i}" for i in range(classes)]
     monkeypatch.setattr(_init_for_sites, "announced", lambda *_: {"north": names[:15], "south": names[5:]})
     join(keys, "south", "north")
     joint, _ = written()
-    assert (joint.use_all_labels, joint.rounds.versions, joint.rounds.tolerance) == (uses_all, 20, 0.05)
+    assert (joint.use_all_labels, joint.rounds.versions, joint.rounds.tolerance) == ("auto", 20, 0.05)
+    assert bool(against_auto(joint, [], classes, None)) != uses_all
 
 
 @pytest.mark.parametrize(

@@ -86,11 +86,13 @@ def submit(file: Path, service: Service, images: Path) -> str:
 
     It does not ask for the service, which Compose may be replacing just now. images: DATA, or its copy.
     """
-    from quorate.orchestrator.experiment.loader import read_experiment  # noqa: PLC0415
+    from quorate.orchestrator.experiment.loader import resolve_file  # noqa: PLC0415
     from quorate.orchestrator.service import submission  # noqa: PLC0415
 
     spool, environment = Spool(), settings.read()
-    plan = submission.checked(read_experiment(file), service)
+    resolved = resolve_file(file)
+    plan = submission.checked(resolved.experiment, service)
+    resolved.announce()
     if plan.experiment.data:
         plan = replace(plan, experiment=_reading(plan.experiment, images))
     for warning in plan.warnings:

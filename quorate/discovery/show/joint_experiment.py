@@ -10,28 +10,13 @@ import yaml
 from quorate.discovery.show import new_experiment
 from quorate.infra.formats.yaml_files import Document
 from quorate.models._recommended import SIGLIP
+from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment.capacity import too_large_to_unmask
 from quorate.orchestrator.experiment.estimate import SIGLIP_TOWER, Shapes, Tower
 from quorate.orchestrator.experiment.loader import parse_experiment, plan
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import Objective
-
-MASKS_FROM = 3
-"""Of a sum of two, each site could work out the other's update."""
-
-VERSIONS, VERSIONS_WITH_FOLDS = 20, 12
-"""What releases up to 0.15 wrote. Programs may import them."""
-
-OTHER_PARAMS = new_experiment.OTHER_PARAMS
-
-PER_IMAGE = ("logistic", "clipped_logistic")
-"""The methods that allow privacy per image."""
-PRIVACY = "\n# privacy: {epsilon: 3, unit: image}  # limits what the sums show of one image, at a cost in accuracy"
-EACH_COUNTS = "\n  min_updates: 1  # wait for a slow site"
-SHORT_GRACE = """
-  grace_s: 0.1  # after the quorum, a round waits so many seconds for the last sites,
-  grace_factor: 1  # and as long again as the quorum took"""
 
 TOO_LARGE = "with {} classes, masked updates would be too large for the key holder"
 FEWER_CANDIDATES = ("{priors: [0.5]}", "{priors: [0.5], penalties: [0.03], whitened_penalties: []}")
@@ -40,15 +25,14 @@ FEWER_CANDIDATES = ("{priors: [0.5]}", "{priors: [0.5], penalties: [0.03], white
 TEXT = """\
 # `quorate check --verbose` shows all other settings with their defaults.
 name: {name}
+{defaults}
 sites: {sites}
 model:
-  backbone: {backbone}{inner_blocks}{zero_shot}
+  backbone: {backbone}{inner_blocks}
   # classes: [CLASS, CLASS]  # then a site with another class cannot take part
 {method}
-secure_aggregation: {masks}  # with masks the coordinator sees only sums over several sites{privacy}
-rounds:  # each round asks all sites, and quorum and floor follow their number
-{ending}{waiting}
-{evaluate}"""
+secure_aggregation: {masks}  # with masks the coordinator sees only sums over several sites
+{options}"""
 
 
 def joint_experiment(
@@ -69,9 +53,8 @@ def joint_experiment(
         "name": json.dumps(name),
         "sites": json.dumps(list(sites)),
         "masks": json.dumps(masks),
-        "privacy": PRIVACY if method in PER_IMAGE and objective == "single_label" else "",
-        "waiting": _waiting_text(method),
-        **new_experiment.training_texts(method, backbone or SIGLIP, classes, objective=objective, owners=len(sites)),
+        "inner_blocks": "",
+        **new_experiment.common_texts(method, backbone or SIGLIP, objective),
     }
     for text in _ever_smaller(parts, classes):
         experiment = parse_experiment(Document(yaml.safe_load(text), name), Path())
@@ -80,17 +63,11 @@ def joint_experiment(
     raise ConfigError(TOO_LARGE.format(f"{classes:,}"), hint="let it serve a port with `quorate key-holder serve`")
 
 
-def _waiting_text(method: str) -> str:
-    if method == "logistic":
-        return ""
-    return SHORT_GRACE if new_experiment.averages_models(method) else EACH_COUNTS
-
-
 def _ever_smaller(parts: dict[str, str], classes: int) -> Iterator[str]:
     """The text as it is, then without inner blocks, and then with fewer and fewer candidates."""
     yield TEXT.format(**parts)
     why = TOO_LARGE.format(f"{classes:,}")
-    if parts["inner_blocks"]:
+    if parts["backbone"] not in new_experiment.BUNDLED:
         parts = parts | {"inner_blocks": f"\n  inner_blocks: false  # {why}"}
         yield TEXT.format(**parts)
     for params in FEWER_CANDIDATES:
@@ -103,3 +80,6 @@ def _fits_key_holder(experiment: Experiment, classes: int) -> bool:
     planned = plan(experiment.with_all_labels(False))
     tower = SIGLIP_TOWER if planned.backbone.is_slow else Tower.of(planned)
     return not too_large_to_unmask(planned, Shapes.for_classes(planned, classes, tower), "site:")
+
+
+keep_released_names(__name__)

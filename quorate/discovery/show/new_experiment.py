@@ -41,11 +41,10 @@ from quorate.infra.plugins import load
 from quorate.infra.terminal.formatting import MOST_NAMES, counted, listed
 from quorate.models._recommended import pinned
 from quorate.old_paths import keep_released_names
-from quorate.orchestrator.experiment.fold_rules import too_large_for_folds
 from quorate.schemas.base import Choice
+from quorate.schemas.earlier_defaults import METHOD_DEFAULTS
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import HUB_NAME, Data, Model
-from quorate.schemas.rounds import counts_for
 from quorate.schemas.validation_errors import shorten
 
 __all__ = ["SIMULATED_OWNERS", "Proposal", "propose", "propose_site", "run_name"]
@@ -53,15 +52,13 @@ __all__ += ["COLOURS", "DARK", "FLAT", "ICON_SIDE", "MOSTLY", "MOST_NAMES", "SAM
 
 PHOTOS = PUBLISHED
 PARAMS = "{precision: int8, reduced_decoding: true}"
-"""Those of SigLIP, in new experiments and for `review`."""
-OTHER_PARAMS = "{precision: auto, reduced_decoding: true}"
-"""Those of another backbone, whose accuracy in int8 is not known."""
+"""Those of SigLIP, for `review`."""
 BUNDLED = {"small": "icons", "tiny": "drawn shapes"}
-AUTO_PRECISION = f"{{name: {PHOTOS}, params: {PARAMS}}}"
 DOWNLOAD = "the first run downloads it (816 MB)"
 TEXT = """\
 # Paths are relative to this file. `quorate check --verbose` shows all other settings with their defaults.
 name: {name}
+{defaults}
 {data}
   # {classes}
   partition: {partition}
@@ -69,48 +66,19 @@ name: {name}
   {hold_out}
 model:
   backbone: {backbone}
-  # {reason}{fit}{inner_blocks}{zero_shot}
+  # {reason}{fit}
 {method}
-rounds:
-{ending}
-  in_flight: {in_flight}  # how many owners are asked at the same time
-  quorum: {quorum}  # how many updates make a new version
-  floor: {floor}  # with how many a round may close at its deadline
-{evaluate}"""
-TOLERANCE, MIN_UPDATES = 0.05, 3
-"""docs/benchmarks.md shows what they cost in accuracy."""
-UNTIL_SETTLED = f"""\
-  versions: 20  # at most
-  tolerance: {TOLERANCE}  # end when a version changes the model by less than this; 0 makes all versions
-  min_updates: {MIN_UPDATES}  # the others go on while an owner is slow, but it must count this often"""
-KEEPING_LATEST = """
-  min_updates: 10  # even a slow owner must answer this often; fewer are faster, but less accurate
-  keep_latest: true  # the others go on while it works, and its latest model stays in the mean; not with masks"""
-NARROW_GATE = "method: {name: fedclip, params: {preset: narrow}}  # others: quorate list method"
-ONE_SHOT = ("gda", "ridge")
-ENDINGS = {
-    "logistic": UNTIL_SETTLED,
-    "promptfl": "  versions: 20  # slow on a CPU, because each step passes through the text tower",
-    "zero_shot": "  versions: 0  # nothing is trained",
-    **dict.fromkeys(ONE_SHOT, "  versions: 2  # one is enough, and the second takes in late owners"),
+# secure_aggregation: true  # with masks the coordinator sees only sums over several owners
+{options}"""
+DEFAULTS = f'defaults: "{METHOD_DEFAULTS}"  # each key that you leave out gets the best value for the method'
+PER_IMAGE = ("logistic", "clipped_logistic")
+"""The methods that allow privacy per image."""
+PRIVACY = "# privacy: {epsilon: 3, unit: image}  # limits what the sums show of one image, at a cost in accuracy\n"
+ROUNDS = "# rounds: {versions: 20}  # the most rounds of training; other keys: quorate list rounds\n"
+SCORES = {
+    "single_label": "# evaluate: {score: balanced_accuracy}  # if rare classes matter as much as common ones\n",
+    "multi_label": "# evaluate: {score: f1}  # gives fewer false alarms for rare labels, and finds fewer cases\n",
 }
-_INNER_BLOCKS = "\n  inner_blocks: true  # also use texture from inside the image tower"
-MIXED = {"fedclip": 0.75, "logistic": 0.5}
-"""Zero-shot's share for each method with which it was measured, on published backbones with one class per image."""
-_ZERO_SHOT = "\n  zero_shot_for_visitors: {}  # zero-shot's share in the model for new owners"
-PERSONAL = """\
-evaluate:
-  personal: true  # each owner adapts the joint model to its own images
-  # score: balanced_accuracy  # if rare classes matter as much as common ones
-"""
-THRESHOLDS = """\
-evaluate:
-  thresholds: auto  # for each label, one that balances sensitivity and specificity
-  # score: f1  # thresholds that give fewer false alarms for rare labels, and find fewer cases
-"""
-TUNING_IMAGES = 512
-TUNING = f"  tuning_images: {TUNING_IMAGES}  # a large owner tries most settings of its own model on only so many\n"
-EVALUATE = {"single_label": PERSONAL, "multi_label": THRESHOLDS}
 SITE_TEXT = """\
 # The data of one site. Paths are relative to this file. `quorate check` shows what leaves the site in a run.
 {data}
@@ -179,11 +147,10 @@ def propose(
         hold_out=f"{_hold_out_text(data)}  # only tests on a domain, and never trains on it",
         reason=reason,
         fit=f"\n  fit: {fit}  # {why}" if fit else "",
-        **training_texts(method, backbone, len(found.classes), len(found), found.objective, owners=len(owners.clients)),
-        **_counts(method, len(owners.clients)),
+        **common_texts(method, backbone, found.objective),
     )
     if training.method:
-        _check(text, owners.classes)
+        _check(text, data, owners.classes)
     chosen = f"backbone {backbone}: {reason}" + (f"\nfit {fit}: {why}" if fit else "")
     confirmation = Confirmation(decision)
     return Proposal(text, owners, chosen, confirmation.found, confirmation)
@@ -256,17 +223,12 @@ def _tag(backbone: str) -> tuple[str, str] | None:
     return model_and_tag(backbone)
 
 
-def _counts(method: str, owners: int) -> dict[str, int]:
-    spares_one = method == "logistic" or averages_models(method)
-    counts = counts_for(1 if method == "centralised" else owners, spares_one=spares_one)
-    return counts | {"quorum": owners} if method in ONE_SHOT else counts
-
-
-def _check(text: str, classes: tuple[str, ...]) -> None:
+def _check(text: str, data: Data, classes: tuple[str, ...]) -> None:
     """Raise the ConfigError that `quorate check` would report for the method. Loads torch, but no published weights."""
     from quorate.orchestrator.experiment import loader, preflight  # noqa: PLC0415
 
-    plan = loader.plan(loader.parse_experiment(Document(yaml.safe_load(text), "the new file"), Path()))
+    values = yaml.safe_load(text) | {"data": data.model_dump(mode="json")}  # with absolute paths
+    plan = loader.plan(loader.parse_experiment(Document(values, "the new file"), Path()))
     is_bundled = plan.experiment.model.backbone.name in BUNDLED
     if is_bundled and (refused := preflight.judge_classes(plan, classes, settings.read()).refused):
         raise ConfigError(refused.message, hint=f"use --backbone {PHOTOS}, or leave out --method")
@@ -308,34 +270,15 @@ def _hold_out_text(data: Data) -> str:
     return f"hold_out: {json.dumps(data.hold_out, ensure_ascii=False)}" if data.hold_out else "# hold_out: [DOMAIN]"
 
 
-def labels_text(classes: int, images: int = 0, owners: int = 0, *, has_inner_blocks: bool = False) -> str:
-    """The line with `use_all_labels`. If the number of images is not known, it is 0, and the run decides."""
-    if why := too_large_for_folds(images=images, classes=classes, owners=owners, has_inner_blocks=has_inner_blocks):
-        return f"use_all_labels: false  # {why}; true learns from all images, but sends several times as much"
-    if not images:
-        return "use_all_labels: auto  # learn from all images and test by cross-validation, unless there are very many"
-    return "use_all_labels: true  # learn from all images, and test by cross-validation"
-
-
-def training_texts(
-    method: str, backbone: str, classes: int, images: int = 0, objective: str = "single_label", *, owners: int = 0
-) -> dict[str, str]:
-    """Return the parts of a file that depend on its method and backbone, by their names in the templates."""
-    is_logistic = method == "logistic"
-    is_mixed = method in MIXED and backbone not in BUNDLED and objective == "single_label"
-    is_narrow = is_mixed and method == "fedclip"
-    has_inner_blocks = is_narrow or (is_logistic and backbone not in BUNDLED)
-    lines = [] if objective == "single_label" else [f"objective: {objective}"]
-    lines.append(NARROW_GATE if is_narrow else f"method: {method}  # others: quorate list method")
-    lines += [labels_text(classes, images, owners, has_inner_blocks=has_inner_blocks)] if is_logistic else []
-    lines += [labels_text(0, images)] if is_narrow else []  # the folds of a gate do not grow with the classes
+def common_texts(method: str, backbone: str, objective: str) -> dict[str, str]:
+    """Return the parts that the files for images and for sites share, by their names in the templates."""
+    objective_line = "" if objective == "single_label" else f"objective: {objective}\n"
+    privacy = PRIVACY if method in PER_IMAGE and objective == "single_label" else ""
     return {
-        "backbone": _backbone_text(backbone),
-        "inner_blocks": _INNER_BLOCKS if has_inner_blocks else "",
-        "zero_shot": _ZERO_SHOT.format(MIXED[method]) if is_mixed else "",
-        "method": "\n".join(lines),
-        "ending": ENDINGS.get(method, "  versions: 20") + (KEEPING_LATEST if averages_models(method) else ""),
-        "evaluate": _evaluate_text(objective, images) if is_logistic and objective in EVALUATE else "",
+        "defaults": DEFAULTS,
+        "backbone": backbone_text(backbone),
+        "method": f"{objective_line}method: {method}  # others: quorate list method",
+        "options": privacy + ROUNDS + SCORES.get(objective, ""),
     }
 
 
@@ -344,24 +287,19 @@ def averages_models(method: str) -> bool:
     return method != "logistic" and bool(load("quorate.learning.methods", Choice(name=method)).averages_models)
 
 
-def _evaluate_text(objective: str, images: int) -> str:
-    """Return the `evaluate` section. It sets `tuning_images` above 2,048 images, and for sites (`images` is 0)."""
-    return EVALUATE[objective] + ("" if 0 < images <= 4 * TUNING_IMAGES else TUNING)
-
-
 def _choice(backbone: str) -> Choice:
-    written = yaml.safe_load(_backbone_text(backbone))
-    return Model.model_validate(written if backbone in BUNDLED else {"backbone": written}).backbone
+    written = yaml.safe_load(backbone_text(backbone))
+    return Model.model_validate(written if isinstance(written, str) else {"backbone": written}).backbone
 
 
-def _backbone_text(backbone: str) -> str:
+def backbone_text(backbone: str) -> str:
+    """Return the value of `model.backbone` for a name as `Training` takes it."""
     if backbone in BUNDLED:
         return backbone
     if tag := _tag(backbone):
-        return f"{{name: open_clip, params: {{model: {tag[0]}, pretrained: {tag[1]}, {OTHER_PARAMS[1:]}}}"
-    name, params = pinned(backbone), PARAMS if _is_siglip(backbone) else OTHER_PARAMS
-    name = name if re.fullmatch(r"[\w./@-]+", name) else json.dumps(name)
-    return f"{{name: {name}, params: {params}}}"
+        return f"{{name: open_clip, params: {{model: {tag[0]}, pretrained: {tag[1]}}}}}"
+    name = pinned(backbone)
+    return name if re.fullmatch(r"[\w./@-]+", name) else json.dumps(name)
 
 
 keep_released_names(__name__)

@@ -19,6 +19,7 @@ from quorate.learning.training import Recipe, TargetLoss, batches
 from quorate.learning.unused_params import unused
 from quorate.schemas.base import Frozen
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.no_effect import NoEffect
 
 
 class Teaching(Frozen):
@@ -44,7 +45,7 @@ class Teaching(Frozen):
             yield from unused(self, *Teaching.model_fields, because="distilled is 0")
         elif is_plain_mean and kinds == [("linear", "uniform")]:
             reason = "the mean of linear heads already gives their mean logits (set distilled: 0)"
-            yield f"distilled has no effect, because {reason}"
+            yield NoEffect(f"distilled has no effect, because {reason}")
             yield from unused(self, *Teaching.model_fields, because=reason)
 
 

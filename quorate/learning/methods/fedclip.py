@@ -48,16 +48,17 @@ class FedClip(LocalMethod):
     `default` uses AdamW with cross-entropy over the classes, and weights owners by images. It trains on centred
     features, and lowers the learning rate in proportion for features of more than 256 numbers.
 
-    Preset `narrow` is the most accurate on photographs, and `quorate init` writes it for a published backbone. Its gate
-    has few hidden units, which read the standardised embedding and the statistics of `model.inner_blocks`. With
-    `use_all_labels` it learns from all images, and cross-validation tests it. It takes one class per image. Its means
-    and deviations must arrive exactly. So a run with privacy, transforms, a lossy codec or another `server_lr` takes
-    preset `default` instead, and says so.
+    Preset `narrow` is the most accurate on photographs. With `defaults: "0.29"` and a published backbone, you get it
+    unless you name another. Its gate has few hidden units, which read the standardised embedding and the statistics of
+    `model.inner_blocks`. With `use_all_labels` it learns from all images, and cross-validation tests it. It takes one
+    class per image. Its means and deviations must arrive exactly. So a run with privacy, transforms, a lossy codec or
+    another `server_lr` takes preset `default` instead, and says so (docs/combinations.md). If you have written both
+    `preset: narrow` and these defaults, such a run is refused.
     """
 
     when = (
-        "You want an adapter as in the paper, or owners have few images per class. For photographs, take what "
-        "`quorate init --method fedclip` writes (docs/photos.md). With preset `default` and very few "
+        "You want an adapter as in the paper, or owners have few images per class. For photographs, take preset "
+        "`narrow`, as a file from `quorate init` does (docs/photos.md). With preset `default` and very few "
         "images, set `epochs: 5`. Try `quorate run experiments/demo.yaml`."
     )
     costs = "One local training per update, on cached features."

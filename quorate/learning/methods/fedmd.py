@@ -23,6 +23,7 @@ from quorate.learning.training import TargetLoss, accuracy, fit, make_update
 from quorate.learning.unused_params import under, unused
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
+from quorate.schemas.no_effect import NoEffect
 
 KIND = "kind"
 """Private tensor: the position of the client's adapter among all."""
@@ -96,7 +97,8 @@ class FedMD(SeveralAdapters):
         elif not self.traits.mixed:
             yield from unused(p, "side", because="the public images are sent as features")
         if p.digest_epochs and 0 < experiment.rounds.versions < 3:
-            yield "digest_epochs has no effect, because owners first get scores for version 3 (raise rounds.versions)"
+            reason = "owners first get scores for version 3 (raise rounds.versions)"
+            yield NoEffect(f"digest_epochs has no effect, because {reason}")
         for name, adapted in p.adapters.items():
             yield from under(f"adapters.{name}", unused(adapted, "weight", because="all scores count alike"))
 

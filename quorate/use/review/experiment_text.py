@@ -27,5 +27,7 @@ def experiment_text(
     text = propose(path, path_cell(path, file.absolute().parent), run_name(file), cache, choices).text
     if not backbone:
         return text
-    model = _flow(model_for(labelled, backbone).model_dump(mode="json", exclude_defaults=True))
+    model = _flow(
+        model_for(labelled, backbone).model_dump(mode="json", exclude_defaults=True, exclude={"inner_blocks"})
+    )
     return re.sub(r"^model:\n(  .*\n)+", lambda _: f"model: {model}\n", text, count=1, flags=re.MULTILINE)

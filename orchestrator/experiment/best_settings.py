@@ -1,0 +1,138 @@
+"""The best settings of each method. With `defaults: "0.29"`, they are the defaults of an experiment.
+
+They are for a run without protection. `resolution` then drops those that the rest of the experiment rules out.
+docs/photos.md and docs/benchmarks.md have the measurements behind them. Never imports torch.
+"""
+
+from dataclasses import dataclass
+from typing import Any
+
+from quorate.models._recommended import SIGLIP
+from quorate.orchestrator.experiment.fold_rules import too_large_for_folds
+from quorate.schemas.base import Choice
+from quorate.schemas.presets import has_narrow_preset
+from quorate.schemas.rounds import FLOOR, counts_for
+
+TOLERANCE, MIN_UPDATES = 0.05, 3
+"""When `logistic` has converged."""
+
+ONE_SHOT = ("gda", "ridge")
+VERSIONS = {"zero_shot": 0} | dict.fromkeys(ONE_SHOT, 2)
+"""A one-shot method needs one version. The second takes in late owners."""
+
+ZERO_SHOT_SHARES = {"fedclip": 0.75, "logistic": 0.5}
+"""Zero-shot's share in the model for visitors, for each method with which it was measured."""
+
+TUNING_IMAGES = 512
+
+MASKS_FROM = 3
+"""Of a sum of two, each site could work out the other's update."""
+
+
+@dataclass(frozen=True)
+class Size:
+    """How many owners train, and what they have together. A number that is not known before the run is 0."""
+
+    owners: int = 0
+    images: int = 0
+    classes: int = 0
+
+
+@dataclass(frozen=True)
+class Setup:
+    """What the best settings depend on. averages_models: as in `Method`."""
+
+    method: Choice
+    averages_models: bool
+    backbone: Choice
+    objective: str
+    size: Size
+    has_sites: bool = False
+
+    @property
+    def is_published(self) -> bool:
+        """Whether the backbone is a published CLIP, and neither bundled nor a plugin from outside."""
+        return self.backbone.name == "open_clip"
+
+
+def best_settings(setup: Setup) -> dict[str, Any]:
+    """Return the values by their dotted keys, apart from those of `best_counts`."""
+    settings = _backbone(setup) | _rounds(setup)
+    if setup.method.name == "logistic":
+        settings |= _logistic(setup)
+    if setup.method.name == "fedclip":
+        settings |= _fedclip(setup)
+    if setup.method.name in ZERO_SHOT_SHARES and setup.is_published and setup.objective == "single_label":
+        settings["model.zero_shot_for_visitors"] = ZERO_SHOT_SHARES[setup.method.name]
+    return settings
+
+
+def best_counts(setup: Setup, asked: int, *, has_masks: bool = False, has_privacy: bool = False) -> dict[str, int]:
+    """Return `in_flight`, `quorum` and `floor` for rounds that ask so many owners.
+
+    Privacy divides each sum by the quorum, so a lower one would enlarge the steps and the noise. With masks the floor
+    cannot change later, so it must also suit a run that gets more sites.
+    """
+    spares_one = "rounds.min_updates" in _rounds(setup) and not has_privacy
+    counts = counts_for(asked, MASKS_FROM if has_masks else 1, spares_one=spares_one)
+    if has_masks and setup.averages_models:
+        counts["floor"] = min(asked, FLOOR)
+        counts["quorum"] = max(counts["floor"], counts["quorum"])
+    if setup.method.name in ONE_SHOT and not setup.has_sites:
+        counts["quorum"] = asked
+    return counts
+
+
+def _backbone(setup: Setup) -> dict[str, Any]:
+    """Only SigLIP's accuracy in int8 is known."""
+    if not setup.is_published:
+        return {}
+    is_siglip = str(setup.backbone.params.get("repo")).partition("@")[0] == SIGLIP
+    return {
+        "model.backbone.params.precision": "int8" if is_siglip else "auto",
+        "model.backbone.params.reduced_decoding": True,
+    }
+
+
+def _rounds(setup: Setup) -> dict[str, Any]:
+    rounds: dict[str, Any] = {"versions": VERSIONS.get(setup.method.name, 20)}
+    if setup.method.name == "logistic":
+        rounds |= {"tolerance": TOLERANCE, "min_updates": MIN_UPDATES}
+    elif setup.averages_models:
+        rounds |= {"min_updates": 10, "keep_latest": True}
+        if setup.has_sites:
+            rounds |= {"grace_s": 0.1, "grace_factor": 1.0}
+    elif setup.has_sites:
+        rounds["min_updates"] = 1
+    return {f"rounds.{key}": value for key, value in rounds.items()}
+
+
+def _logistic(setup: Setup) -> dict[str, Any]:
+    settings: dict[str, Any] = {"use_all_labels": _folds(setup.size, has_inner_blocks=setup.is_published)}
+    if setup.is_published:
+        settings["model.inner_blocks"] = True
+    if setup.objective == "single_label":
+        settings["evaluate.personal"] = True
+    if not 0 < setup.size.images <= 4 * TUNING_IMAGES:
+        settings["evaluate.tuning_images"] = TUNING_IMAGES
+    return settings
+
+
+def _fedclip(setup: Setup) -> dict[str, Any]:
+    suits_narrow = setup.is_published and setup.objective == "single_label"
+    if not (suits_narrow or has_narrow_preset(setup.method.params)):
+        return {}
+    return {
+        "method.params.preset": "narrow",
+        "model.inner_blocks": setup.is_published,
+        "use_all_labels": _folds(Size(images=setup.size.images)),  # the folds of a gate do not grow with the classes
+    }
+
+
+def _folds(size: Size, *, has_inner_blocks: bool = False) -> bool | str:
+    """The value of `use_all_labels`. If the number of images is not known, the run decides."""
+    if not size.images:
+        return "auto"
+    return not too_large_for_folds(
+        images=size.images, classes=size.classes, owners=size.owners, has_inner_blocks=has_inner_blocks
+    )

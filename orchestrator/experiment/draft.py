@@ -1,0 +1,131 @@
+"""What a step of `resolution` gets, and what it can yield."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from pydantic import BaseModel
+
+from quorate.infra import plugins
+from quorate.infra.formats.yaml_files import Document
+from quorate.learning.method import Method
+from quorate.learning.orchestrator_plugins import Aggregator
+from quorate.orchestrator.experiment.plan import load_plugin
+from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from quorate.schemas.base import Frozen
+from quorate.schemas.experiment import Experiment, with_default
+
+LEAVE_OUT = "leave it out"
+
+
+@dataclass(frozen=True)
+class Draft:
+    """An experiment after the steps so far.
+
+    document: the file with its overrides. folder: where its relative paths start. written: its dotted keys.
+    """
+
+    experiment: Experiment
+    document: Document
+    folder: Path
+    written: frozenset[str]
+
+    @cached_property
+    def method(self) -> Method:
+        """The loaded method. Raises PluginError."""
+        method: Method = plugins.load(FAMILIES["method"], self.experiment.method)
+        return method
+
+    @cached_property
+    def aggregator(self) -> Aggregator:
+        """The loaded aggregator. Raises PluginError."""
+        aggregator: Aggregator = load_plugin("aggregator", self.experiment.aggregator, Aggregator)
+        return aggregator
+
+    def is_written(self, key: str) -> bool:
+        """Whether the file or an override has a value at this key, or below it."""
+        return any(is_within(written, [key]) for written in self.written)
+
+    def is_overridden(self, key: str) -> bool:
+        """Whether the value comes from `--set`, or from an argument in Python."""
+        return is_within(key, self.document.changed())
+
+    def is_chosen(self, key: str) -> bool:
+        """Whether a key is written for this method and this aggregator.
+
+        With older defaults, an override of either plugin may replace keys of the file that were meant for another.
+        """
+        has_other_plugin = self.is_overridden("method.name") or self.is_overridden("aggregator.name")
+        if self.experiment.has_method_defaults or not has_other_plugin:
+            return self.is_written(key)
+        is_changed = self.is_overridden(key) or any(is_within(path, [key]) for path in self.document.changed())
+        return is_changed and self.is_written(key)
+
+
+@dataclass(frozen=True)
+class Change:
+    """The experiment after a step, and why it differs. cure: what to do if that replaces a written value."""
+
+    experiment: Experiment
+    reason: str
+    cure: str = LEAVE_OUT
+
+
+@dataclass(frozen=True)
+class Respelling:
+    """The same experiment in the form that a run needs, such as with absolute paths."""
+
+    experiment: Experiment
+
+
+@dataclass(frozen=True)
+class Note:
+    """What the user should know, although no written value is ignored."""
+
+    text: str
+
+
+@dataclass(frozen=True)
+class Conflict:
+    """Why the experiment cannot run, and the cure."""
+
+    text: str
+
+
+def is_within(key: str, paths: Iterable[str]) -> bool:
+    """Whether a dotted key is one of these paths, or below one."""
+    return any(f"{key}.".startswith(f"{path}.") for path in paths)
+
+
+def leaves(value: object, path: str = "", *, only_set: bool = False) -> Iterator[tuple[str, Any]]:
+    """Yield each plain value in an experiment with its dotted key. Unlike a dump, this leaves out no default."""
+    if isinstance(value, BaseModel):
+        value = {key: getattr(value, key) for key in (value.model_fields_set if only_set else vars(value))}
+    if isinstance(value, Mapping):
+        for key, inner in value.items():
+            yield from leaves(inner, f"{path}.{key}" if path else key, only_set=only_set)
+    else:
+        yield path, value
+
+
+def with_unset(experiment: Experiment, values: Mapping[str, object]) -> Experiment:
+    """Return the experiment with these values, by their dotted keys, wherever it sets none itself."""
+    for key, value in values.items():
+        experiment = _with_unset(experiment, key, value)
+    return experiment
+
+
+def _with_unset(section: Frozen | dict[str, Any], path: str, value: object) -> Any:
+    key, _, rest = path.partition(".")
+    if isinstance(section, dict):
+        return section if key in section else section | {key: value}
+    if not rest:
+        return with_default(section, key, value)
+    return section.model_copy(update={key: _with_unset(getattr(section, key), rest, value)})
+
+
+def with_rounds(experiment: Experiment, **changes: object) -> Experiment:
+    """Return the experiment with these values under `rounds`."""
+    return experiment.model_copy(update={"rounds": experiment.rounds.model_copy(update=changes)})

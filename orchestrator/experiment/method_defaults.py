@@ -1,0 +1,115 @@
+"""The step that gives each unset key the best value for the method, if the experiment has `defaults: "0.29"`."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+from quorate.data.splitting.owners import owners_of, read_images
+from quorate.infra import settings
+from quorate.infra.terminal.formatting import counted
+from quorate.orchestrator.experiment import starting_model
+from quorate.orchestrator.experiment.best_settings import MASKS_FROM, Setup, Size, best_counts, best_settings
+from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note, with_unset
+from quorate.orchestrator.experiment.older_files import named_owners
+from quorate.orchestrator.experiment.presets import is_narrow
+from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
+from quorate.schemas.base import Choice
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.rounds import COUNTS, Rounds
+
+
+def fill_in(draft: Draft) -> Iterator[Change | Conflict | Note]:
+    """Take the values of `best_settings`. For a simulation, this lists the images and counts their owners."""
+    e = draft.experiment
+    if not e.has_method_defaults:
+        return
+    is_private_logistic = e.method.name == "clipped_logistic" and e.privacy  # either name gives the same run
+    method = Choice(name="logistic") if is_private_logistic else e.method
+    setup = Setup(method, draft.method.averages_models, e.model.backbone, e.objective, _size(e), bool(e.sites))
+    counts = {f"rounds.{key}": count for key, count in _counts(draft, setup).items()}
+    filled = with_unset(e, _settings(draft, setup) | counts)
+    yield Change(filled, f"these are the best settings for method {e.method.name}")
+    yield from _check_counts(replace(draft, experiment=filled), setup.size.owners)
+
+
+def _size(experiment: Experiment) -> Size:
+    if experiment.data is None:
+        return Size(owners=named_owners(experiment))
+    try:
+        images = read_images(experiment.data, settings.read().cache)
+        owners = owners_of(images, experiment.data, seed=experiment.seed).clients.values()
+    except (ConfigError, DataError):  # the check of the data reports it, unless only the workers have them
+        return Size(owners=named_owners(experiment))
+    return Size(sum(len(owner.parts.train) > 0 for owner in owners), len(images), len(images.classes))
+
+
+def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
+    experiment, best = draft.experiment, best_settings(setup)
+    if experiment.evaluate.all_images or not experiment.evaluate.final:
+        best.pop("evaluate.personal", None)
+    if draft.is_written("rounds.grace_s"):  # then it is the whole grace period
+        best.pop("rounds.grace_factor", None)
+    if best.get("use_all_labels") is False and (experiment.start_from or experiment.privacy):
+        best["use_all_labels"] = "auto"  # the size may not matter then, see `fold_rules.against_auto`
+    if experiment.start_from:
+        best = _after_earlier_model(best, experiment.start_from)
+    if draft.is_written(key := "model.backbone.params.reduced_decoding"):
+        best[key] = False  # parsing keeps a written true, but drops a false
+    return best
+
+
+def _after_earlier_model(best: dict[str, Any], file: str) -> dict[str, Any]:
+    """The settings with which images get the same features as for the earlier model."""
+    facts, prefix = starting_model.read(file).facts, "model.backbone.params."
+    earlier = {prefix + key: value for key, value in facts.backbone.params.items() if prefix + key in best}
+    others = {key: value for key, value in best.items() if not key.startswith(prefix)}
+    if facts.method.name == "logistic" or is_narrow(facts.method):  # other methods had no choice
+        earlier["model.inner_blocks"] = facts.inner_blocks
+    return others | earlier
+
+
+def _counts(draft: Draft, setup: Setup) -> dict[str, int]:
+    """The counts that ask all owners. Unset ones give way to those that are written, and to the aggregator."""
+    e, owners = draft.experiment, setup.size.owners
+    written = e.rounds.model_dump(include=set(COUNTS), exclude_unset=True)
+    asked = written.get("in_flight") or owners or Rounds().in_flight
+    if e.data and owners:
+        asked = min(asked, owners)
+    if e.secure_aggregation:
+        asked = min(asked, MAX_IN_FLIGHT)
+    best = best_counts(setup, asked, has_masks=bool(e.secure_aggregation), has_privacy=bool(e.privacy))
+    highest_floor = written.get("quorum", asked)
+    floor = written.get("floor", max(min(best["floor"], highest_floor), draft.aggregator.least))
+    quorum = written.get("quorum", max(best["quorum"], floor))
+    return {"in_flight": max(asked, quorum), "quorum": quorum, "floor": floor}
+
+
+def _check_counts(draft: Draft, owners: int) -> Iterator[Conflict | Note]:
+    """A site counts as one owner, unless `in_flight` is written."""
+    e, rounds = draft.experiment, draft.experiment.rounds
+    is_counted = draft.is_written("rounds.in_flight")
+    if owners and not (e.sites and is_counted):
+        yield from _too_few_owners(draft, owners)
+    if not (owners or is_counted):
+        yield Note(
+            f"the data cannot be read here, so each round asks {rounds.in_flight} owners and needs {rounds.floor} "
+            "(set rounds.in_flight to the number of owners)"
+        )
+    if e.secure_aggregation and rounds.floor == MASKS_FROM - 1 and not draft.is_written("rounds.floor"):
+        exposure = "in a masked sum of two, each owner can work out the other's update"
+        if owners == rounds.floor:
+            yield Note(f"{exposure} (add a third owner)")
+        else:
+            yield Conflict(f"{exposure}; raise rounds.quorum and in_flight to {MASKS_FROM}, or write rounds.floor: 2")
+
+
+def _too_few_owners(draft: Draft, owners: int) -> Iterator[Conflict]:
+    e, least = draft.experiment, draft.aggregator.least
+    few = f"the experiment has only {counted(owners, 'site' if e.sites else 'owner')}"
+    other_cure = ", or set rounds.in_flight to the number of owners if a site has several" if e.sites else ""
+    for key in ("quorum", "floor"):
+        if draft.is_written(f"rounds.{key}") and (count := getattr(e.rounds, key)) > owners:
+            yield Conflict(f"rounds.{key} is {count}, but {few}; lower it{other_cure}")
+    if least > owners:
+        yield Conflict(f"aggregator {e.aggregator.name} needs {least} updates, but {few}; use another one{other_cure}")

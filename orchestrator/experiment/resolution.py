@@ -1,0 +1,113 @@
+"""Resolves a written experiment into the one that runs, by one ordered list of steps.
+
+A step yields what it has changed and why. This module compares the experiment before and after each change, so no
+step can replace a written value unnoticed. With `defaults: "0.29"` that is a conflict, and otherwise a warning.
+`engine.startup` makes the few decisions that need the sites' answers.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field, replace
+
+from quorate.orchestrator.experiment import following, method_defaults, older_files, presets, spelling, unused_keys
+from quorate.orchestrator.experiment.adjustments import Adjustment, Resolved
+from quorate.orchestrator.experiment.compatibility import conflicts
+from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note, Respelling, leaves
+from quorate.orchestrator.experiment.plan import load_plan
+from quorate.schemas.earlier_defaults import METHOD_DEFAULTS
+from quorate.schemas.errors import Conflicts
+from quorate.schemas.no_effect import NoEffect
+
+Outcome = Change | Respelling | Adjustment | Note | Conflict
+
+STEPS: tuple[Callable[[Draft], Iterable[Outcome]], ...] = (
+    # Read what is written.
+    older_files.raise_quorum_to_floor,
+    older_files.drop_backbone_params,
+    spelling.find_contradictions,
+    presets.match_method,
+    spelling.parse_params,
+    spelling.name_owners,
+    spelling.find_earlier_model,
+    # Fill in what is not.
+    following.inherit_from_earlier_model,
+    method_defaults.fill_in,
+    following.withhold_class_counts,
+    following.choose_thresholds,
+    # Settle the method, and then drop what it cannot use.
+    presets.fall_back,
+    following.clip_each_unit,
+    following.drop_latest_models,
+    following.drop_folds,
+    following.drop_zero_shot,
+    following.keep_exact_numbers,
+    unused_keys.find,
+    following.inspect_tower,
+    # Fit the round rule to the method, the aggregator and the protection.
+    older_files.raise_protected_quorum,
+    older_files.fit_counts,
+    following.pool_owners,
+    following.fit_server_lr,
+    following.fit_staleness,
+    unused_keys.find_discount,
+    following.share_tasks,
+)
+
+NEWER_DEFAULTS = f'with `defaults: "{METHOD_DEFAULTS}"`, each key that you leave out gets the best value for the method'
+
+
+def run_steps(draft: Draft) -> Resolved:
+    """Return the experiment after all steps. Raises PluginError, ConfigError.
+
+    If a step finds a conflict, the error also has those that `loader.plan` would find.
+    """
+    found = _Resolution(draft)
+    for step in STEPS:
+        for outcome in step(found.draft):
+            found.take(outcome)
+    experiment = found.draft.experiment
+    if experiment.has_method_defaults:
+        found.conflicts += [adjustment.refusal for adjustment in found.adjustments]
+        found.conflicts += _unused_params(found.draft)
+    if found.conflicts:
+        raise Conflicts.of([*found.conflicts, *conflicts(load_plan(experiment))])
+    advice = [NEWER_DEFAULTS] if found.adjustments else []
+    return Resolved(experiment, tuple(found.adjustments), (*found.notes, *advice))
+
+
+@dataclass
+class _Resolution:
+    """What the steps have yielded so far."""
+
+    draft: Draft
+    adjustments: list[Adjustment] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    conflicts: list[str] = field(default_factory=list)
+
+    def take(self, outcome: Outcome) -> None:
+        match outcome:
+            case Change(experiment):
+                self.adjustments += _overruled(self.draft, outcome)
+                self.draft = replace(self.draft, experiment=experiment)
+            case Respelling(experiment):
+                self.draft = replace(self.draft, experiment=experiment)
+            case Adjustment():
+                self.adjustments.append(outcome)
+            case Note(text):
+                self.notes.append(text)
+            case Conflict(text):
+                self.conflicts.append(text)
+
+
+def _overruled(draft: Draft, change: Change) -> Iterator[Adjustment]:
+    """The written values that a change replaces. A null leaves the choice to Quorate."""
+    after = dict(leaves(change.experiment))
+    for key, value in leaves(draft.experiment):
+        if key in draft.written and value not in (None, after.get(key)):
+            yield Adjustment(key.removesuffix(".name"), value, after.get(key), change.reason, change.cure)
+
+
+def _unused_params(draft: Draft) -> Iterator[str]:
+    """The written parameters that the plugins will ignore. With older defaults, `Plan.warnings` names them."""
+    for warning in load_plan(draft.experiment).warnings:
+        if isinstance(warning, NoEffect) and draft.is_written(warning.key):
+            yield f"{warning}; change that, or leave the key out"

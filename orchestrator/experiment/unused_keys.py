@@ -1,0 +1,77 @@
+"""The steps that find keys without effect. `Plan.warnings` does the same for the parameters of plugins.
+
+A key that has its plain default is never named, because a file may spell out all defaults.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from quorate.infra import plugins
+from quorate.learning.method import Method
+from quorate.orchestrator.experiment import starting_model
+from quorate.orchestrator.experiment.adjustments import Adjustment
+from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Draft, leaves, with_unset
+from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from quorate.orchestrator.experiment.presets import lacking
+from quorate.schemas.experiment import Experiment
+
+_PLAIN = Experiment.model_validate({"name": "x", "sites": ["x"], "method": {"name": "x"}, "secure_aggregation": True})
+
+
+class _Unused(NamedTuple):
+    key: str
+    reason: str
+    cure: str = LEAVE_OUT
+
+
+def find(draft: Draft) -> Iterator[Adjustment | Change]:
+    """Name each written key that has no effect, and take back such a default of the method."""
+    experiment, values, plain = draft.experiment, dict(leaves(draft.experiment)), dict(leaves(_PLAIN))
+    for key, reason, cure in (*_inner_blocks(draft), *_for_method(draft), *_for_settings(experiment)):
+        value = values.get(key)
+        if not value or value == plain.get(key):
+            continue
+        if draft.is_written(key):
+            yield Adjustment(key.removesuffix(".name"), value, value, reason, cure)
+        elif experiment.has_method_defaults:
+            experiment = with_unset(experiment, {key: plain[key]})
+            yield Change(experiment, reason)
+
+
+def find_discount(draft: Draft) -> Iterator[Adjustment]:
+    """Name a discount of late updates in a run that takes none."""
+    rounds, name = draft.experiment.rounds, draft.experiment.rounds.staleness.name
+    if not rounds.max_staleness and name not in ("constant", _PLAIN.rounds.staleness.name):
+        reason, cure = "no update may be late", "leave it out, or set rounds.max_staleness above 0"
+        yield Adjustment("rounds.staleness", name, name, reason, cure)
+
+
+def _inner_blocks(draft: Draft) -> Iterator[_Unused]:
+    e, key = draft.experiment, "model.inner_blocks"
+    if not e.model.inner_blocks or (e.start_from and starting_model.read(e.start_from).facts.inner_blocks):
+        return  # the comparison with the earlier model needs them
+    is_checked_here = e.has_method_defaults and e.model.backbone.name == "open_clip"  # or else a worker warns
+    if not draft.method.traits.inner_blocks:
+        yield _Unused(key, *lacking(e, "reads only the embedding"))
+    elif is_checked_here and plugins.load(FAMILIES["backbone"], e.model.backbone).lacks_inner_blocks():
+        yield _Unused(key, "the backbone is not a vision transformer with known blocks")
+
+
+def _for_method(draft: Draft) -> Iterator[_Unused]:
+    method, name = draft.method, draft.experiment.method.name
+    if type(method).model_change is Method.model_change:
+        yield _Unused("rounds.tolerance", f"method {name} always makes all versions")
+    if not method.traits.trains:
+        for key in ("versions", "server_lr", "max_norm"):
+            yield _Unused(f"rounds.{key}", f"method {name} trains nothing")
+    if not method.traits.needs_public:
+        yield _Unused("public.name", f"method {name} uses no public images here")
+
+
+def _for_settings(e: Experiment) -> Iterator[_Unused]:
+    if e.privacy:
+        yield _Unused("secure_aggregation.max_value", "privacy bounds the updates itself")
+    if not (e.evaluate.alone or e.evaluate.personal):
+        yield _Unused("evaluate.tuning_images", "owners make no models of their own")
+    if e.rounds.refill == "at_arrival":
+        yield _Unused("rounds.grace_s", "with at_arrival a round closes as soon as it has its quorum")

@@ -1,0 +1,55 @@
+"""A proposed experiment as the dict that `quorate.init` returns."""
+
+from typing import Any
+
+import yaml
+
+from quorate.discovery.show.new_experiment import Proposal, averages_models
+from quorate.orchestrator.experiment.best_settings import Setup, Size, best_counts, best_settings
+from quorate.schemas.base import Choice
+from quorate.schemas.earlier_defaults import METHOD_DEFAULTS
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Model
+from quorate.schemas.input_parsing import parse_input
+
+
+def as_dict(proposal: Proposal, defaults: str) -> dict[str, Any]:
+    """Return the experiment with these defaults. Raises ConfigError."""
+    if defaults not in ("0.4", METHOD_DEFAULTS):
+        raise ConfigError(f"init cannot write the defaults {defaults!r}", hint=f"pass {METHOD_DEFAULTS!r} or '0.4'")
+    return _as_written(proposal) if defaults == METHOD_DEFAULTS else _spelled_out(proposal)
+
+
+def _as_written(proposal: Proposal) -> dict[str, Any]:
+    """Return the file's keys, with backbone and method in the long form, to which a program can add `params`."""
+    values: dict[str, Any] = yaml.safe_load(proposal.text)
+    model = parse_input(Model, {"backbone": values["model"]["backbone"]}, lambda _: None)
+    values["model"]["backbone"] = model.backbone.model_dump(exclude_defaults=True)
+    values["method"] = {"name": values["method"]}
+    return values
+
+
+def _spelled_out(proposal: Proposal) -> dict[str, Any]:
+    """Return the same run with the defaults of 0.4, and so with the method's settings as keys.
+
+    Programs read, change and delete these keys. tests/releases/test_stored_experiments.py holds them fixed.
+    """
+    values, owners = _as_written(proposal), proposal.owners
+    del values["defaults"]
+    method, backbone = Choice(**values["method"]), Choice(**values["model"]["backbone"])
+    images = sum(len(owner.images) for owner in (owners.clients | owners.held_out).values())
+    size = Size(len(owners.clients), images, len(owners.classes))
+    setup = Setup(method, averages_models(method.name), backbone, owners.objective, size)
+    for key, value in best_settings(setup).items():
+        _put(values, key, value)
+    values["rounds"] |= best_counts(setup, 1 if method.name == "centralised" else size.owners)
+    if (method.name, owners.objective) == ("logistic", "multi_label"):
+        _put(values, "evaluate.thresholds", "auto")
+    return values
+
+
+def _put(values: dict[str, Any], path: str, value: object) -> None:
+    *sections, key = path.split(".")
+    for section in sections:
+        values = values.setdefault(section, {})
+    values[key] = value

@@ -1,0 +1,54 @@
+"""The page docs/experiment.md: the keys of `quorate list experiment`, and a table of the methods' best settings."""
+
+import json
+from typing import Any
+
+from benchmarks.markdown import table
+from quorate.discovery.show.new_experiment import averages_models
+from quorate.models._recommended import SIGLIP
+from quorate.orchestrator.experiment import key_list
+from quorate.orchestrator.experiment.best_settings import TUNING_IMAGES, Setup, Size, best_settings
+from quorate.schemas.base import Choice
+from scripts.plugin_pages import GENERATED
+
+METHODS = ("logistic", "fedclip", "fedavg", "gda")
+NEXT_HEADING = "## Keys of the file"
+
+SECTION = """\
+### The best values
+
+These hold for sites, SigLIP and one class per image. An empty cell stands for the plain default.
+
+{table}
+- Other methods that simply average models are like `fedavg`, and `ridge` is like `gda`.
+- `in_flight`, `quorum` and `floor` [follow the number of owners](rounds.md#how-many-owners-a-round-needs).
+- A bundled backbone gets no preset, and none of the values under `model`. FedCLIP then has no folds either.
+- A simulation keeps the plain grace period. It counts its images, and so decides on
+  [cross-validation](scale.md#when-cross-validation-is-off) at once. Up to {images:,} images, it needs no
+  `tuning_images`.
+- With `start_from`, the backbone's parameters are those of the earlier run. So is `inner_blocks`, if that run's method
+  could use them.
+- A written `grace_s` gets no `grace_factor`.
+- A best value gives way to what you write, such as [a protection](combinations.md) or `evaluate.patience`.
+
+"""
+
+
+def pages() -> dict[str, str]:
+    """Return the page by its path below docs/."""
+    start, keys = key_list.as_markdown().rpartition("<!--")[0].split(NEXT_HEADING)
+    section = SECTION.format(table=_table(), images=4 * TUNING_IMAGES)
+    return {"experiment.md": f"{start}{section}{NEXT_HEADING}{keys}{GENERATED}\n"}
+
+
+def _table() -> str:
+    columns = [_settings(method) for method in METHODS]
+    keys = sorted({key for column in columns for key in column})
+    rows = [[f"`{key}`", *(f"`{json.dumps(c[key])}`" if key in c else "" for c in columns)] for key in keys]
+    return table(["key", *(f"`{method}`" for method in METHODS)], rows)
+
+
+def _settings(method: str) -> dict[str, Any]:
+    backbone = Choice(name="open_clip", params={"repo": SIGLIP})
+    setup = Setup(Choice(name=method), averages_models(method), backbone, "single_label", Size(), has_sites=True)
+    return best_settings(setup)

@@ -1,0 +1,60 @@
+"""Experiments resolve as in release 0.28, and none of their values is changed in silence."""
+
+import pytest
+import yaml
+
+from quorate.infra.terminal.formatting import dotted
+from quorate.orchestrator.experiment.loader import resolve_file
+from tests.support.experiment_matrix import edited, init_dict, init_text, matrix_folder, outcome, prepared, recorded
+
+__all__ = ["matrix_folder", "prepared"]
+pytestmark = pytest.mark.usefixtures("matrix_folder")
+
+PARTS = 24
+FIRST_IS_FAST = [0, *(pytest.param(part, marks=pytest.mark.slow) for part in range(1, PARTS))]
+RESPELLED = ("data.", "start_from", "model.backbone.name", "secure_aggregation", "transforms", "defaults")
+
+
+def changed_keys(written, used):
+    """The keys of a file that have another value in a dump, which leaves out some that are off."""
+    used = dotted(used)
+    for key, value in dotted(written).items():
+        found = used.get(key, used.get(f"{key}.name"))
+        if (found or None) != (value or None) and not key.startswith(RESPELLED):
+            yield key.removesuffix(".name")
+
+
+@pytest.mark.parametrize("part", FIRST_IS_FAST)
+def test_each_recorded_experiment_is_unchanged_and_names_what_it_does_not_use(part):
+    for *case, expected in recorded()["cases"][part::PARTS]:
+        name, edits, overrides = case
+        written = yaml.safe_load(edited(recorded()["files"][name], [*edits, *overrides]).read_text())
+        file = edited(recorded()["files"][name], edits)
+        assert outcome(file, overrides) == expected, case
+        if expected:
+            found = resolve_file(file, overrides)
+            named = {one.key for one in found.adjustments if one.used != one.written and one.reason and one.cure}
+            named |= {"method" for note in found.notes if "its private form, clipped_logistic" in note}
+            assert named == set(changed_keys(written, expected["values"])), case
+
+
+@pytest.mark.parametrize("part", FIRST_IS_FAST)
+def test_a_new_file_gives_the_run_and_the_approval_hash_of_the_old_one(part):
+    unedited = [case for case in recorded()["cases"] if not (case[1] or case[2] or case[0].startswith("by hand"))]
+    for name, _, _, expected in unedited[part::PARTS]:
+        file = edited(init_text(*name.split()))
+        if expected is None:
+            assert outcome(file) is None, name
+            continue
+        found = resolve_file(file)
+        assert found.experiment.defaults == "0.29" and not (found.adjustments or found.notes), name
+        assert outcome(file)["hash"] == expected["hash"], name
+        assert found.experiment.rounds.model_dump(mode="json") == expected["values"]["rounds"], name
+        ignored = [one.key for one in resolve_file(edited(recorded()["files"][name])).adjustments]
+        assert ignored == (["rounds.keep_latest"] if "masked fed" in name else []), name
+
+
+@pytest.mark.parametrize("part", FIRST_IS_FAST)
+def test_init_in_python_returns_the_same_dict(part):
+    for name, expected in list(recorded()["dicts"].items())[part::PARTS]:
+        assert init_dict(*name.split()) == expected, name

@@ -1,0 +1,115 @@
+"""The commands say how a run differs from its file, and refuse one that cannot work before it costs anything."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+import yaml
+
+from quorate.api import functions
+from quorate.orchestrator.service.spool import Service, Spool
+from quorate.schemas.errors import ConfigError
+from tests.support.command_line import file, images, quorate
+from tests.support.hospitals import Federation, federated, painted
+from tests.support.terminal import in_terminal
+
+__all__ = ["file", "images", "quorate"]
+
+WITHOUT_EFFECT = (
+    "use_all_labels=true", "model.inner_blocks=true", "rounds.tolerance=0.1", "rounds.keep_latest=true",
+    "rounds.grace_s=5", "public=shapes", "evaluate.tuning_images=100",
+)  # fmt: skip
+MASKED_SITES = """\
+name: jan
+model: {backbone: small}
+sites: [north, south, west]
+method: fedclip
+secure_aggregation: true
+rounds: {versions: 20, min_updates: 10, keep_latest: true, grace_s: 0.1, grace_factor: 1}
+"""
+
+
+@pytest.fixture(autouse=True)
+def own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def sets(*overrides):
+    return [f"--set={override}" for override in overrides]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["check", "run", "submit"])
+def test_a_pipe_and_a_terminal_get_each_value_that_is_not_used(command, quorate, file, tmp_path):
+    words = [command, file.name, *sets(*WITHOUT_EFFECT, "rounds.refill=at_arrival", "evaluate.alone=false")]
+    with Spool().as_service(Service(bus="local", max_runs=1)):
+        piped, screen = quorate(*words), in_terminal(*words, cwd=tmp_path)
+    assert piped.code == screen.status == 0
+    warnings = [line.partition("warning: ")[2] for line in (piped.out + piped.err).splitlines()]
+    for override in WITHOUT_EFFECT:
+        (warning,) = (line for line in warnings if line.startswith(override.partition("=")[0]))
+        assert ", because " in warning and warning.endswith(" out)") and warning in screen.words
+
+
+def test_python_gets_the_same_warning(file, capsys):
+    warning = "rounds.tolerance: 0.1 has no effect, because method fedclip always makes all versions"
+    warning += " (for a new run, leave it out)"
+    assert warning in functions.check(file, rounds={"tolerance": 0.1}).warnings
+    functions.run(file, rounds={"tolerance": 0.1}, verbose=False)
+    assert warning in capsys.readouterr().err
+    with pytest.raises(ConfigError, match="exists with another experiment"):
+        functions.run(file, name="toy", seed=1, rounds={"tolerance": 0.1}, verbose=False)
+    assert warning not in capsys.readouterr().err
+
+
+def test_a_piped_check_says_that_masked_rounds_wait(quorate):
+    Path("jan.yaml").write_text(MASKED_SITES)
+    said = quorate("check", "jan.yaml").out
+    assert "# Each round waits for the slowest site, because masks hide each owner's model." in said
+    assert "# warning: rounds.keep_latest is true, but this run uses false" in said
+    assert yaml.safe_load(said)["rounds"]["keep_latest"] is False
+
+
+@pytest.mark.parametrize("command", ["check", "run", "submit"])
+def test_all_conflicts_come_at_once_and_no_fallback_is_announced(command, quorate, file):
+    conflicts = sets("privacy={epsilon: 3, unit: image}", "evaluate={patience: 2, thresholds: true}", "selector=oort")
+    with Spool().as_service(Service(bus="local", max_runs=1)):
+        said = quorate(command, file.name, *conflicts, *sets("method.params.preset=narrow"))
+    lines = [line for line in said.err.splitlines() if not line.startswith("starting")]
+    assert (said.code, said.out) == (2, "")
+    for line, cause in zip(lines, ("evaluate.thresholds", "use logistic", "oort", "evaluate.patience"), strict=True):
+        assert line.startswith("quorate: ") and cause in line
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"privacy": {"epsilon": 3}}, "rounds.floor is 5, but only 3 owners can train"),
+        ({"aggregator": "krum"}, "aggregator krum needs 5 updates, but only 3 owners can train"),
+    ],
+)
+def test_sites_do_no_work_for_a_run_that_cannot_reach_its_floor(changes, reason, tmp_path):
+    experiment = federated({"in_flight": 6, "quorum": 6, "floor": 5}, method="fedclip", **changes)
+    assert any(reason in warning for warning in functions.check(experiment).warnings)
+    federation = Federation(tmp_path, painted(tmp_path / "images"))
+    report = federation.run(experiment).report
+    assert report.status == "failed" and reason in report.reason
+    assert {task.kind for task in federation.sent} == {"describe"}
+
+
+@pytest.mark.parametrize("rounds", [{}, {"floor": 1}])
+def test_a_run_keeps_its_counts_when_the_data_get_another_owner(file, images, rounds):
+    shutil.copytree(images, "mine")
+    changes = {"defaults": "0.29", "data": {"params": {"root": "mine"}, "partition": "by_domain"}, "rounds": rounds}
+    experiment = yaml.safe_load(file.read_text()) | changes
+    functions.run(experiment, name="a", rounds={"versions": 1}, verbose=False)
+    shutil.copytree("mine/striped", "mine/newcomer")
+    assert functions.read(experiment, None, {}).rounds.in_flight == 4
+    assert functions.run(experiment, name="a", rounds={"versions": 2}, verbose=False).version == 2
+
+
+@pytest.mark.slow
+def test_a_new_file_continues_the_same_run_of_an_older_one(images):
+    older, newer = (functions.init(images, backbone="tiny", defaults=release) for release in ("0.4", "0.29"))
+    functions.run(older, name="a", rounds={"versions": 1}, verbose=False)
+    assert functions.run(newer, name="a", rounds={"versions": 2}, verbose=False).version == 2
