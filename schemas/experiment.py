@@ -266,10 +266,12 @@ class Experiment(Frozen):
         return continued._with_sizes_of(stored) if self.has_method_defaults else continued
 
     def _with_sizes_of(self, stored: "Experiment") -> Self:
-        """With the stored defaults that follow from the data, which may have grown; unchanged if other keys differ."""
-        kept = self.model_copy(update={"defaults": "0.4"}) if stored.defaults == "0.4" else self
+        """With the stored defaults that follow from data and sites, which may grow; unchanged if other keys differ."""
+        kept = self.with_plain_defaults() if stored.defaults == "0.4" else self
         rounds, evaluate = self.rounds, with_default(self.evaluate, "tuning_images", stored.evaluate.tuning_images)
-        for key in COUNTS if self.data else ():
+        is_weakly_masked = self.secure_aggregation and stored.rounds.floor == 2  # keeping that must be a choice
+        at_sites = () if is_weakly_masked else stored.protected_counts
+        for key in COUNTS if self.data else at_sites:
             rounds = with_default(rounds, key, getattr(stored.rounds, key))
         kept = with_default(kept, "use_all_labels", stored.use_all_labels)
         kept = kept.model_copy(update={"rounds": rounds, "evaluate": evaluate})
@@ -285,6 +287,24 @@ class Experiment(Frozen):
     def is_protected(self) -> bool:
         """Whether the run has differential privacy or secure aggregation."""
         return bool(self.privacy or self.secure_aggregation)
+
+    @property
+    def protected_counts(self) -> tuple[str, ...]:
+        """The keys of `rounds` that cannot change during the run, because its protection rests on them."""
+        if self.privacy:
+            return ("floor", "quorum")
+        return ("floor",) if self.secure_aggregation else ()
+
+    def with_plain_defaults(self) -> Self:
+        """Return the same resolved run without the method's defaults, as releases before 0.29 know it."""
+        if not self.has_method_defaults:
+            return self
+        backbone = self.model.backbone
+        params = {key: value for key, value in backbone.params.items() if (key, value) != ("reduced_decoding", False)}
+        if backbone.name == "open_clip":
+            backbone = Choice(name=backbone.name, params=params)
+        model = self.model.model_copy(update={"backbone": backbone})
+        return self.model_copy(update={"defaults": "0.4", "model": model})
 
     @property
     def is_logistic_on_labels(self) -> bool:
@@ -398,9 +418,7 @@ class Setting(Frozen):
 
         `use_all_labels: auto` is `true` for them, until the run decides otherwise.
         """
-        experiment = experiment.with_all_labels(bool(experiment.use_all_labels))
-        if experiment.has_method_defaults:  # they are spelled out by now, so older workers can take part
-            experiment = experiment.model_copy(update={"defaults": "0.4"})
+        experiment = experiment.with_plain_defaults().with_all_labels(bool(experiment.use_all_labels))
         rounds = experiment.rounds.for_workers()
         if experiment.method.name == "logistic":  # releases before 0.16 refuse any other value with it
             rounds = rounds.model_copy(update={"server_lr": 1.0})

@@ -39,7 +39,9 @@ CURES_OF_OLD_WORKERS = {
     "open_clip: precision: Input should be 'fp32', 'bf16', 'fp16' or 'auto'": (
         "set model.backbone.params.precision: auto"
     ),
-    "open_clip: unknown key 'reduced_decoding'": "set defaults: 0.4 and model.backbone.params: {precision: auto}",
+    "open_clip: unknown key 'reduced_decoding'": (
+        "set model.backbone.params: {precision: auto, reduced_decoding: false}"
+    ),
     "open_clip: unknown key 'inspect_tower'": "do without inspect_tower, inner blocks and int8",
 }
 """What older workers say of a backbone's newer parameters, and how the experiment can do without them."""

@@ -25,11 +25,10 @@ class Adjustment:
     @property
     def warning(self) -> str:
         """The line for a file with older defaults, which runs nevertheless."""
+        why = f"because {self.reason} (for a new run, {self.cure})"  # one that has begun must keep its settings
         if self.used in (None, self.written):
-            cure = self.cure if self.used is None else f"for a new run, {self.cure}"  # a begun one has stored the key
-            return f"{self.key}: {_text(self.written)} has no effect, because {self.reason} ({cure})"
-        change = f"{self.key} is {_text(self.written)}, but this run uses {_text(self.used)}"
-        return f"{change}, because {self.reason} ({self.cure})"
+            return f"{self.key}: {_text(self.written)} has no effect, {why}"
+        return f"{self.key} is {_text(self.written)}, but this run uses {_text(self.used)}, {why}"
 
     @property
     def refusal(self) -> str:

@@ -96,12 +96,13 @@ def _check_counts(draft: Draft, owners: int) -> Iterator[Conflict | Note]:
             f"the data cannot be read here, so each round asks {rounds.in_flight} owners and needs {rounds.floor} "
             "(set rounds.in_flight to the number of owners)"
         )
-    if e.secure_aggregation and rounds.floor == MASKS_FROM - 1 and not draft.is_written("rounds.floor"):
+    if e.secure_aggregation and rounds.floor < MASKS_FROM and not draft.is_written("rounds.floor"):
         exposure = "in a masked sum of two, each owner can work out the other's update"
-        if owners == rounds.floor:
-            yield Note(f"{exposure} (add a third owner)")
+        if max(owners, rounds.in_flight) >= MASKS_FROM:
+            cure = f"let rounds.quorum and in_flight be at least {MASKS_FROM}, or write rounds.floor: 2"
+            yield Conflict(f"{exposure}; {cure}")
         else:
-            yield Conflict(f"{exposure}; raise rounds.quorum and in_flight to {MASKS_FROM}, or write rounds.floor: 2")
+            yield Note(f"{exposure} (for a new run, add a third owner)")
 
 
 def _too_few_owners(draft: Draft, owners: int) -> Iterator[Conflict]:

@@ -99,8 +99,7 @@ def check_extension(known: Experiment, plan: Plan, run: str, version: int) -> No
             f"{new} cannot join run {run}: with masks, {experiment.method.name} takes no site after version 1",
             hint="start a new run with another --name; start_from lets it begin with this model",
         )
-    fixed = ("floor", "quorum") if known.privacy else ("floor",) if known.secure_aggregation else ()
-    for key in fixed:
+    for key in known.protected_counts:
         if (was := getattr(known.rounds, key)) != getattr(experiment.rounds, key):
             raise ConfigError(f"the protection of run {run} rests on rounds.{key}", hint=f"keep it at {was}")
 

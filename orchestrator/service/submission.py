@@ -1,6 +1,7 @@
 """Checks an experiment and hands it to the service, as a new run or to one that it continues. Needs no secret."""
 
 from collections.abc import Container
+from dataclasses import replace
 from itertools import filterfalse
 
 from quorate.infra import settings
@@ -43,14 +44,14 @@ def submit(
 def _hand_over(job: Job, plan: Plan, need: Need | None) -> str:
     experiment, is_first = plan.experiment, not job.exists()
     if known := None if is_first else _experiment(job):
-        progress = job.progress()
+        progress, continued = job.progress(), experiment.continuing(known)
+        if experiment.has_method_defaults:
+            experiment, plan = continued, replace(plan, experiment=continued)
         if runs.is_extension(known, experiment):
             preflight.check_extension(known, plan, job.name, progress.version if progress else 0)
         elif job.is_open() and not job.is_cancelled() and runs.continues(known, experiment):
             return "was submitted before, and goes on"
-        continued = experiment.continuing(known)
-        kept = {"rounds": continued.rounds, "method": continued.method}
-        experiment = continued if experiment.has_method_defaults else experiment.model_copy(update=kept)
+        experiment = experiment.model_copy(update={"rounds": continued.rounds, "method": continued.method})
     unset = {"defaults"} - experiment.model_fields_set  # a run of an earlier release keeps its own
     job.submit(Submission(experiment=experiment.model_dump(mode="json", exclude=unset), need=need), is_first=is_first)
     return "is submitted" if is_first else "is submitted again"

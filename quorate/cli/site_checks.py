@@ -53,7 +53,7 @@ def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
         ("model.inner_blocks", experiment.model.inner_blocks, (0, 8)),
         ("evaluate.error_rate", experiment.evaluate.error_rate, (0, 9)),
         ("precision: int8", params.get("precision") == "int8", (0, 11)),
-        ("reduced_decoding", "reduced_decoding" in params, (0, 11)),
+        ("reduced_decoding", params.get("reduced_decoding"), (0, 11)),
         ("inspect_tower", "inspect_tower" in params, (0, 17)),
         ("logistic with several labels", experiment.is_logistic_on_labels, (0, 19)),
         ("preset: narrow", has_narrow_preset(experiment.method.params), (0, 23)),

@@ -82,7 +82,7 @@ def test_a_worker_that_does_not_know_the_precision_is_told_apart_with_its_cure(i
 
 def test_a_worker_that_does_not_know_a_parameter_of_the_backbone_is_called_older():
     assert "of an older version" in refusal("open_clip: unknown key 'later'; known: model, pretrained")
-    cure = "upgrade it, or set defaults: 0.4 and model.backbone.params: {precision: auto}"
+    cure = "upgrade it, or set model.backbone.params: {precision: auto, reduced_decoding: false}"
     assert refusal("open_clip: unknown key 'reduced_decoding'; known: model, pretrained").endswith(cure)
 
 

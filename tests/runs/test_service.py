@@ -220,3 +220,12 @@ def test_a_loop_is_restarted_ever_later_and_given_up_only_for_crashes(spool, cod
 def test_only_submit_and_the_loops_load_torch():
     modules = ", ".join(f"quorate.cli.{name}" for name in ("service", "watch", "runs", "cancel", "finish"))
     subprocess.run([sys.executable, "-c", f"import sys, {modules}; assert 'torch' not in sys.modules"], check=True)
+
+
+def test_a_private_run_keeps_its_unwritten_floor_and_quorum_when_it_gets_more_sites(spool):
+    federation(defaults="0.29", method="fedclip", privacy={"epsilon": 8})
+    with spool.as_service(Service(bus="redis", max_runs=1)):
+        command("submit", "r.yaml")
+        assert command("submit", "r.yaml", "--set", "sites=[east, north, south, west, fifth]").stdout == "r\n"
+    rounds = spool.job("r").submission().experiment["rounds"]
+    assert (rounds["in_flight"], rounds["quorum"], rounds["floor"]) == (5, 3, 2)

@@ -15,6 +15,7 @@ from quorate.orchestrator.experiment.defaults import with_defaults
 from quorate.orchestrator.experiment.loader import plan, read_experiment, resolve_file
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Setting
 from tests.support.experiment_matrix import CHANGES, PRIVACY, edited, init_text, matrix_folder, outcome, prepared
 
 __all__ = ["matrix_folder", "prepared"]
@@ -120,7 +121,8 @@ def test_a_value_is_used_or_refused_in_the_file_as_in_an_override_and_when_read_
         (["method=centralised", "rounds.in_flight=3"], "rounds.in_flight is 3, but method centralised lets one"),
         ([MASKS, "method.params.weight=images"], "method.params.weight has no effect, because all owners count alike"),
         ([MASKS, "rounds.staleness=hinge"], "rounds.staleness is hinge, but no update may be late"),
-        ([MASKS, "rounds.quorum=2"], "in a masked sum of two, each owner can work out the other's update; raise"),
+        ([MASKS, "rounds.quorum=2"], "in a masked sum of two, each owner can work out the other's update; let"),
+        ([MASKS, "data=null", "sites=[a, b]", "rounds={in_flight: 6, quorum: 2}"], "in a masked sum of two"),
         ([MASKS, "rounds.in_flight=2"], "in a masked sum of two"),
         (["rounds.in_flight=2", "rounds.floor=3"], "rounds: floor 3 can never be reached with in_flight 2"),
         (["public=shapes"], "public is shapes, but method fedclip uses no public images"),
@@ -186,3 +188,9 @@ def test_a_written_grace_period_is_not_extended():
 def test_inner_blocks_stay_off_only_after_a_method_that_could_have_used_them():
     assert not resolved("start_from=runs/head", method="logistic").experiment.model.inner_blocks
     assert resolved("start_from=runs/gate", method="logistic").experiment.model.inner_blocks
+
+
+def test_workers_get_no_key_that_is_off():
+    experiment = resolved("model.backbone.params.reduced_decoding=false", "use_all_labels=false").experiment
+    sent = canonical(Setting(experiment=experiment)).decode()
+    assert '"defaults":"0.4"' in sent and "reduced_decoding" not in sent and "use_all_labels" not in sent
