@@ -126,9 +126,9 @@ def after_faults(two_owners: None) -> dict[str, Any]:
     """The report of a `fedclip` run with the third owner, in which one site is paused and one killed."""
     (CLONE / "later").rename(DATA / list(SITES)[-1])
     proposed = compose("exec", "-T", "service", "cat", "/proposed/experiment.yaml")
-    text = re.sub(r"(?m)^name: .*", "name: faults", proposed.partition("rounds:")[0])
+    text = re.sub(r"(?m)^name: .*", "name: faults", proposed)
     text = re.sub(r"(?m)^sites: .*", f"sites: {json.dumps(list(SITES.values()))}", text).replace("ridge", "fedclip")
-    rounds = {"versions": VERSIONS, "min_updates": 1, "keep_latest": True, "deadline_s": 30}
+    rounds = {"versions": VERSIONS, "min_updates": 1, "keep_latest": True, "deadline_s": 30, "grace_s": 2}
     text += f"rounds: {json.dumps(rounds)}\nevaluate: {{every: {VERSIONS // 14}}}\n"
     (CLONE / "experiments/faults.yaml").write_text(text)
     before = containers(f"site-{PAUSED}")
