@@ -98,9 +98,9 @@ def to_run(images: Path) -> list[Cell]:
     return allowed if WHOLE else list(selection(allowed))
 
 
-def test_every_cell_is_allowed_or_refused_in_one_sentence_and_most_are_allowed(images: Path) -> None:
+def test_every_cell_is_allowed_or_refused_in_a_sentence_per_conflict_and_most_are_allowed(images: Path) -> None:
     found = {cell: refusal(images, cell) for cell in cells()}
-    assert all("\n" not in why and len(why) < 300 for why in found.values())
+    assert all("; " in line and len(line) < 300 for why in found.values() for line in why.splitlines())
     # The method of privacy per image allows only the plain sum of raw updates, as `privacy` does for every method.
     found = {cell: why for cell, why in found.items() if cell[0] != "clipped_logistic"}
     refused = [why for why in found.values() if why]

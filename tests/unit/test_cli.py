@@ -449,7 +449,8 @@ def test_seeds_end_with_the_warnings_of_their_runs(quorate: Quorate, file: Path)
 
 def test_of_seeds_one_that_goes_wrong_leaves_the_others(quorate: Quorate, file: Path) -> None:
     (file.parent / "runs" / "other-s1").mkdir(parents=True)  # in its way, and no result
-    said = quorate("run", str(file), "--seeds", "0..2", "--name", "other", "--set", "method.name=zero_shot", "--json")
+    untrained = ("--set=method.name=zero_shot", "--set=rounds.versions=0")
+    said = quorate("run", str(file), "--seeds", "0..2", "--name", "other", *untrained, "--json")
     assert said.code == 1
     (line,) = said.err.splitlines()
     assert line.startswith("quorate: other-s1: ")
