@@ -16,7 +16,8 @@ __all__ = ["browser", "redis_server", "s3_server"]
 
 pytest.register_assert_rewrite("tests.support")
 pytest_plugins = [
-    f"tests.support.{name}" for name in ("isolation", "tiers", "fixed_inputs", "shared_fits", "same_splits")
+    f"tests.support.{name}"
+    for name in ("isolation", "tiers", "fixed_inputs", "shared_fits", "shared_results", "same_splits")
 ]
 
 telemetry.turn_off()  # tests import the libraries before Quorate
