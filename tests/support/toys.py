@@ -5,6 +5,8 @@ A toy CLIP sees a 4 x 4 thumbnail through a fixed random matrix, so encoding cos
 
 import hashlib
 from collections.abc import Callable, Sequence
+from functools import cache
+from io import BytesIO
 from pathlib import Path
 
 import numpy as np
@@ -90,11 +92,18 @@ def paint(root: Path, *, domains: Sequence[str] = ("flat", "noisy", "striped"), 
         for c, (name, colour) in enumerate(COLOURS.items()):
             folder = root / domain / name
             folder.mkdir(parents=True)
-            draw = np.random.default_rng([d, c])
-            for i in range(per_class):
-                pixels = np.clip(np.array(colour) + draw.normal(0, 60 + 20 * d, (8, 8, 3)), 0, 255).astype(np.uint8)
-                Image.fromarray(pixels).save(folder / f"{i:03}.png")
+            for i, png in enumerate(_painted(d, c, colour, per_class)):
+                (folder / f"{i:03}.png").write_bytes(png)
     return root
+
+
+@cache
+def _painted(domain: int, label: int, colour: tuple[int, int, int], count: int) -> tuple[bytes, ...]:
+    draw, files = np.random.default_rng([domain, label]), [BytesIO() for _ in range(count)]
+    for file in files:
+        pixels = np.clip(np.array(colour) + draw.normal(0, 60 + 20 * domain, (8, 8, 3)), 0, 255).astype(np.uint8)
+        Image.fromarray(pixels).save(file, "PNG")
+    return tuple(file.getvalue() for file in files)
 
 
 def table(root: Path, **columns: Callable[[int], str]) -> Path:
