@@ -6,7 +6,6 @@ Fixtures that several tests share need their own generator. Keys, ids and the no
 
 import sys
 import zlib
-from collections.abc import Iterator
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -19,13 +18,15 @@ settings.register_profile("fixed", settings.get_profile("random"), derandomize=T
 settings.load_profile("fixed")
 
 
-@pytest.fixture(scope="session", autouse=True)
-def _no_examples_from_the_source() -> Iterator[None]:
-    """Even with a fixed seed, hypothesis tries the constants of all loaded modules. No setting turns that off."""
-    with pytest.MonkeyPatch.context() as patch:
-        if settings().derandomize:
-            patch.setattr(providers, "_get_local_constants", Constants)
-        yield
+def pytest_sessionstart(session: pytest.Session) -> None:
+    """Even with a fixed seed, hypothesis tries the constants of all loaded modules. No setting turns that off.
+
+    A fixture would come too late: hypothesis parses those modules during the collection, which takes seconds.
+    """
+    if settings().derandomize:
+        patch = pytest.MonkeyPatch()
+        patch.setattr(providers, "_get_local_constants", Constants)
+        session.config.add_cleanup(patch.undo)
 
 
 @pytest.fixture(autouse=True)
