@@ -10,6 +10,8 @@ from quorate.schemas.run_records import OpenTask
 
 SETTLED, ON_REQUEST = "the model has settled", "it was ended with `quorate finish`"
 """Two reasons of `Stopped`."""
+ON_HOLD = "an offline site may still return"
+"""The reason of a stop that is always taken back (see `engine.absent_sites`)."""
 
 
 class DecisionHeader(Frozen):
@@ -137,7 +139,7 @@ class Joined(DecisionHeader):
 
 
 class Stopped(DecisionHeader):
-    """The current version is the last one, although the experiment allows more."""
+    """The current version is the last one, although the experiment allows more. An empty reason takes that back."""
 
     kind: Literal["stopped"] = "stopped"
     reason: str

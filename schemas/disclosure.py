@@ -79,8 +79,8 @@ TRAINING = Disclosure(
     is_sent=_is_unprotected,
 )
 PRIVATE_STATE = Disclosure(
-    "a random id and the size of each private state, and whether it was lost",
-    {"ClientResult": "private metrics", "Label": "private metrics", "metrics": "private_lost"},
+    "a random id and the size of each private state, and whether it was lost or used",
+    {"ClientResult": "private metrics", "Label": "private metrics", "metrics": "private_lost replaces_share"},
 )
 COMPARISONS = Disclosure(
     "how the model compares with an owner's own, those of others and an earlier one",

@@ -8,11 +8,19 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator
 
-Release = Annotated[Literal["0.3", "0.4", "0.29"], BeforeValidator(str)]
-"""A release that has its own defaults. To YAML, 0.3 without quotes is a number."""
+Release = Annotated[Literal["0.3", "0.4", "0.29", "0.31"], BeforeValidator(str)]
+"""A release that has its own defaults. To YAML, 0.3 without quotes is a number, and so there is no release 0.30."""
 
 METHOD_DEFAULTS: Release = "0.29"
 """With these defaults, each method brings its best settings, and a written value is used or refused."""
+
+NEWEST_DEFAULTS: Release = "0.31"
+"""What `init` writes. As METHOD_DEFAULTS, with shorter runs of FedCLIP, and less waiting for slow and dead sites."""
+
+
+def is_since(defaults: Release, release: Release) -> bool:
+    """Whether these defaults are those of the release or of a later one."""
+    return int(defaults.removeprefix("0.")) >= int(release.removeprefix("0."))
 
 
 def as_stored(experiment: Any) -> Any:

@@ -177,6 +177,8 @@ class ClosedEvent(Facts):
 
     change: how far the model has moved, in a run with `rounds.tolerance`.
     stand_ins: the clients that count with their latest model again, in a run with `rounds.keep_latest`.
+    stamps: the total of the stamps in a running sum. restarts: that sum drops all shares after this version.
+    constants: this masked sum holds the owners' constants.
     """
 
     group: str = ALL
@@ -185,6 +187,9 @@ class ClosedEvent(Facts):
     updates: tuple[tuple[str, int], ...] = ()
     replaced: tuple[tuple[str, int], ...] = ()
     stand_ins: tuple[str, ...] = ()
+    stamps: int | None = None
+    restarts: bool = False
+    constants: bool = False
     without: tuple[str, ...] = ()
     weights: dict[str, float] = {}
     lags: dict[int, int] = {}
@@ -222,12 +227,14 @@ class DeliveredEvent(Facts):
     """The last version has its scores and can be used, and the verdict follows. The journal does not keep this event.
 
     mean, worst: over the owners; None if they keep their scores or have no test images. left_out: whom they lack.
+    expected: the offline sites that may still return. More versions may then follow.
     """
 
     measure: str = "accuracy"
     mean: float | None = None
     worst: float | None = None
     left_out: tuple[str, ...] = ()
+    expected: tuple[str, ...] = ()
 
 
 class UnevaluatedEvent(Problem):
@@ -274,7 +281,7 @@ class PausedEvent(Problem):
 
 
 class OfflineEvent(Facts):
-    """A site has shown no sign of life for a deadline."""
+    """A site has shown no sign of life for some time (see `engine.site_monitor`)."""
 
     site: str = ""
 

@@ -26,7 +26,7 @@ from pydantic import (
 
 from quorate.schemas.base import UNRESOLVED, Choice, Frozen, Label, TypedName, resumed_choice
 from quorate.schemas.bool_or_auto import BoolOrAuto
-from quorate.schemas.earlier_defaults import METHOD_DEFAULTS, Release, as_stored
+from quorate.schemas.earlier_defaults import METHOD_DEFAULTS, Release, as_stored, is_since
 from quorate.schemas.names import alike, difference
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.policy import Policy
@@ -47,6 +47,7 @@ _TURNED_ON_BY_METHODS = {
     "model": ("inner_blocks", "zero_shot_for_visitors"),
     "rounds": ("tolerance", "min_updates", "keep_latest", "grace_factor"),
     "evaluate": ("personal", "tuning_images"),
+    "secure_aggregation": ("running_sum",),
 }
 
 
@@ -213,7 +214,7 @@ class Experiment(Frozen):
     device: where owners train: `cpu`; `cuda`, which needs workers with a GPU; or `auto`, each worker's GPU if it has
     one and training there is faster.
     defaults: the release whose defaults hold for unset keys and for the method. A run that goes on keeps its own.
-    With 0.29, unset keys get the best values for the method, and each written value is used or refused.
+    With 0.29 and 0.31, unset keys get the best values for the method, and each written value is used or refused.
     With 0.3, the split ignores copies, so an image and its copy can be in both training and test.
     """
 
@@ -281,12 +282,21 @@ class Experiment(Frozen):
     @property
     def has_method_defaults(self) -> bool:
         """Whether unset keys get the best values for the method, and each written value is used or refused."""
-        return self.defaults == METHOD_DEFAULTS
+        return self.has_defaults_of(METHOD_DEFAULTS)
+
+    def has_defaults_of(self, release: Release) -> bool:
+        """Whether its defaults are those of this release or of a later one."""
+        return is_since(self.defaults, release)
 
     @property
     def is_protected(self) -> bool:
         """Whether the run has differential privacy or secure aggregation."""
         return bool(self.privacy or self.secure_aggregation)
+
+    @property
+    def has_running_sum(self) -> bool:
+        """Whether masked updates are weighted, and go into a running sum."""
+        return bool(self.secure_aggregation and self.secure_aggregation.running_sum)
 
     @property
     def protected_counts(self) -> tuple[str, ...]:
@@ -343,6 +353,8 @@ class Experiment(Frozen):
             return values
         for name, keys in _TURNED_ON_BY_METHODS.items():
             section, dumped = (getattr(self, name), values.get(name, {})) if name else (self, values)
+            if section is None:
+                continue
             kept = (key for key in keys if key in section.model_fields_set or not info.exclude_unset)
             dumped.update({key: getattr(section, key) for key in kept})
         return values
@@ -401,6 +413,7 @@ class Setting(Frozen):
     flags: the model may have an outline of the training images. Workers of 0.8 and older cannot read that.
     left_out_labels: labels that too few owners record for masks to hide their sums. They count as unknown everywhere.
     penalty_unit: what the run has chosen for the method's parameter of that name. Workers before 0.25 do not know it.
+    constants_once: an owner's constants enter only the first masked sum. Workers before 0.31 do not know it.
     """
 
     experiment: StoredExperiment
@@ -411,6 +424,7 @@ class Setting(Frozen):
     flags: bool = Field(default=False, exclude_if=operator.not_)
     left_out_labels: tuple[str, ...] = Field(default=(), exclude_if=operator.not_)
     penalty_unit: Literal["step"] | None = Field(default=None, exclude_if=operator.not_)
+    constants_once: bool = Field(default=False, exclude_if=operator.not_)
 
     @field_serializer("experiment", mode="wrap")
     def _omit_implied_defaults(self, experiment: Experiment, serialise: SerializerFunctionWrapHandler) -> object:

@@ -100,9 +100,12 @@ class SecureAggregation(Frozen):
     max_value: the largest absolute value in an update; numbers are rounded to a millionth of it. Leave it out with
     `privacy`, which bounds the updates itself. The sums of `logistic` take 96 bits per number, and may be a million
     times as large.
+    running_sum: weigh the owners as the method does without masks, and keep the sum of their latest updates, so that
+    `rounds.keep_latest` works. It needs a method that simply averages models, and no `privacy`.
     """
 
     max_value: float = Field(default=8.0, ge=1e-9, le=1e9)
+    running_sum: bool = Field(default=False, exclude_if=operator.not_)
 
 
 class Enrolment(Frozen):
@@ -121,11 +124,14 @@ class Protection(Frozen):
     """What a training task says about its updates, beyond the experiment.
 
     clip: the current clipping norm. noise_multiplier: of the whole sum. public_key: of the key holder.
+    With a running sum, weight_unit: by what owners divide their weights; in_sum: those who have a share in it.
     """
 
     clip: float = Field(default=1.0, gt=0)
     noise_multiplier: float = Field(default=0.0, ge=0)
     public_key: str = Field(default="", max_length=64)
+    weight_unit: float | None = Field(default=None, ge=1, exclude_if=operator.not_)
+    in_sum: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
 
 
 class Terms(Frozen):

@@ -7,7 +7,7 @@ from typing import Literal
 
 from pydantic import Field, NonNegativeInt
 
-from quorate.schemas.base import Frozen, Name, Sha256
+from quorate.schemas.base import Frozen, Label, Name, Sha256
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.run_records import LedgerEntry
@@ -80,6 +80,25 @@ class Best(Frozen):
     left_out: tuple[Name, ...] = Field((), exclude_if=operator.not_, description="who is missing from `mean`")
 
 
+class RecallChange(Frozen):
+    """A class, at the owners that have scored both versions."""
+
+    name: Label
+    images: NonNegativeInt = Field(description="number of test images")
+    since: NonNegativeInt = Field(description="the earlier version")
+    before: float = Field(description="recall, 0 to 1")
+    after: float = Field(description="recall, 0 to 1")
+
+
+class Departure(Frozen):
+    """An owner left for good."""
+
+    version: NonNegativeInt = Field(description="the last in which it counted")
+    kept: bool = Field(description="the model still holds its update")
+    fell: tuple[RecallChange, ...] = Field(description="its classes whose recall fell")
+    at_risk: tuple[Label, ...] = Field(description="other classes that mostly it has")
+
+
 class Absence(Frozen):
     """An owner that is missing from versions of the model, or from its scores."""
 
@@ -89,6 +108,7 @@ class Absence(Frozen):
     versions: NonNegativeInt = Field(description="versions of its variant, or else of the run; 0 if it does not train")
     unscored: bool = Field(description="its scores of the last version were due, and did not arrive")
     refused: bool = Field(description="its site has refused, or was refused; `warnings` has the reason")
+    left: Departure | None = Field(default=None, exclude_if=operator.not_, description="if it did not come back")
 
     @property
     def never_counted(self) -> bool:
@@ -122,6 +142,7 @@ class Report(Frozen):
     ranking: Ranking | None = Field(None, exclude_if=operator.not_, description="if multi-label: the AUC")
     missing: tuple[Absence, ...] = Field((), exclude_if=operator.not_, description="who missed versions or scores")
     pace: tuple[Pace, ...] = Field((), exclude_if=operator.not_, description="if a site cost much time")
+    why_waited: str = Field("", exclude_if=operator.not_, description="if masks made all sites wait")
     cross_validated: tuple[Name, ...] = Field(
         (),
         exclude_if=operator.not_,

@@ -45,7 +45,7 @@ def counts_for(clients: int, least: int = 1, *, spares_one: bool = True) -> dict
 class Rounds(Frozen):
     """When a round closes and which updates are aggregated (docs/rounds.md). Times are in seconds of the run's clock.
 
-    With `defaults: "0.29"`, the method replaces some of the defaults below; `quorate check FILE --verbose` shows yours.
+    With `defaults: "0.31"`, the method replaces some of the defaults below; `quorate check FILE --verbose` shows yours.
     Unset `in_flight`, `quorum` and `floor` then follow the number of owners. A round asks all of
     them. Its quorum is three quarters of them, and its floor is half, both rounded up. With `min_updates` and no
     `privacy`, the quorum spares at least one owner if the floor allows it. A site counts as one owner, so several
@@ -56,7 +56,7 @@ class Rounds(Frozen):
     quorum: the number of updates that closes a round. floor: the fewest updates with which it may close at its
     deadline. grace_s: how long to wait for more updates after the quorum.
     deadline_s: how long a round waits for its quorum. It is also how long a task may take, unless `min_updates` extends
-    that, and how long a site may be silent before it is offline.
+    that, and how long a site may be silent before the run gives it up.
     refill: whether owners are asked when a round closes or when an update arrives.
     max_staleness: by how many versions an update may be late and still be aggregated. Unset, it is 20 for `logistic`, 3
     with `keep_latest`, 0 for other runs with `min_updates` and `at_close`, and otherwise 2.
@@ -72,12 +72,13 @@ class Rounds(Frozen):
     clients_per_task: the most owners in one task. They share a variant and a site, and a worker may train them
     together. In a file with `device: cuda` the default is a quarter of in_flight, if the method trains them together.
     tolerance: end when the model has converged: the version with each live owner's last update has changed the model
-    by less than this. Only `logistic` measures its change; other methods make all versions.
+    by less than this. For FedCLIP's preset `narrow`, it bounds the error on the training images instead. Methods other
+    than this and `logistic` make all versions.
     min_updates: how often each live owner must contribute to the run. If set, a slow owner has ten deadlines for a
     task, and unset `in_flight`, `quorum` and `floor` follow the number of sites, so that the others go on without it.
     keep_latest: while a slow owner works, its latest model stays in the mean of every version. Late updates then get no
     discount by default. It needs a method that simply averages models (docs/combinations.md). It does not work with
-    secure aggregation, privacy, `at_arrival` or `mix`.
+    privacy, `at_arrival` or `mix`, and masks need `secure_aggregation.running_sum`.
     grace_factor: extends the grace period by so many times the time that the quorum took, so that it suits short and
     long tasks. The deadline does not cut it short. An owner that has already missed a round gets only `grace_s`.
     """

@@ -44,6 +44,7 @@ class Accepted(Frozen):
     """An admitted update. at: when it was admitted. seconds: between asking and admission, by the run's clock.
 
     loss: as the client reported it; null if it reported none or a negative one.
+    replaces: it takes the client's previous share out of a running sum.
     """
 
     task_id: str
@@ -56,6 +57,7 @@ class Accepted(Frozen):
     private: BlobRef | None = None
     seconds: float = 0.0
     loss: float | None = None
+    replaces: bool = Field(default=False, exclude_if=operator.not_)
 
 
 class Held(Frozen):

@@ -7,7 +7,14 @@ from benchmarks.markdown import table
 from quorate.discovery.show.new_experiment import averages_models
 from quorate.models._recommended import SIGLIP
 from quorate.orchestrator.experiment import key_list
-from quorate.orchestrator.experiment.best_settings import TUNING_IMAGES, Setup, Size, best_settings
+from quorate.orchestrator.experiment.best_settings import (
+    NARROW_ENDING,
+    NARROW_GATE,
+    TUNING_IMAGES,
+    Setup,
+    Size,
+    best_settings,
+)
 from quorate.schemas.base import Choice
 from scripts.plugin_pages import GENERATED
 
@@ -21,8 +28,10 @@ These hold for sites, SigLIP and one class per image. An empty cell stands for t
 
 {table}
 - Other methods that simply average models are like `fedavg`, and `ridge` is like `gda`.
+- With masks and without `privacy`, the averaging methods get a [running sum](masked-rounds.md).
 - `in_flight`, `quorum` and `floor` [follow the number of owners](rounds.md#how-many-owners-a-round-needs).
-- A bundled backbone gets no preset, and none of the values under `model`. FedCLIP then has no folds either.
+- A bundled backbone gets no preset, and none of the values under `model`. FedCLIP then has no folds either, and the
+  rounds of `fedavg`.
 - A simulation keeps the plain grace period. It counts its images, and so decides on
   [cross-validation](scale.md#when-cross-validation-is-off) at once. Up to {images:,} images, it needs no
   `tuning_images`.
@@ -51,4 +60,4 @@ def _table() -> str:
 def _settings(method: str) -> dict[str, Any]:
     backbone = Choice(name="open_clip", params={"repo": SIGLIP})
     setup = Setup(Choice(name=method), averages_models(method), backbone, "single_label", Size(), has_sites=True)
-    return best_settings(setup)
+    return best_settings(setup) | (NARROW_GATE | NARROW_ENDING if method == "fedclip" else {})

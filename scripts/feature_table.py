@@ -13,7 +13,7 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.presets import is_narrow
 from quorate.schemas.base import Choice
-from quorate.schemas.earlier_defaults import METHOD_DEFAULTS
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import Conflicts
 from scripts.plugin_pages import CHOICES, GENERATED
 
@@ -44,7 +44,7 @@ default parameters, and that one feature. `no` means that it refuses the experim
 After a `yes`, the cell names what the feature changes:
 
 - **rounds wait:** each round waits for the [slowest site](rounds.md#slow-sites). A slow site's latest model cannot stay
-  in the average, because masks hide it, and with privacy an update may count only once.
+  in the average, because with privacy an update may count only once.
 - **no folds:** the run does without [cross-validation](how-logistic-works.md#cross-validation).
 - **preset `default`:** [FedCLIP](methods/fedclip.md) cannot use its preset `narrow`. It takes the less accurate one,
   which reads no [inner blocks](backbones.md#inner-blocks).
@@ -52,7 +52,8 @@ After a `yes`, the cell names what the feature changes:
 ## What the table leaves out
 
 - The others go on only if they [reach the floor](rounds.md#how-many-owners-a-round-needs). With secure aggregation, a
-  run of three sites needs all three, and `logistic` needs [every site in round 1](privacy.md#the-sums-of-logistic).
+  run of three sites needs all three, and `logistic` needs
+  [every site in round 1](masked-rounds.md#what-is-sent-only-once).
 - Privacy per patient works wherever privacy per image does. Neither takes multi-label data or `start_from`.
 - With privacy per image, `logistic` also takes secure aggregation.
 - [Large sets](scale.md#when-cross-validation-is-off) get no folds by default.
@@ -67,7 +68,7 @@ def pages() -> dict[str, str]:
     ordered = (name for name in dict.fromkeys([*CHOICES, *methods]) if name in methods)
     rows = [[f"[`{name}`](methods/{name}.md)", *cells(name).values()] for name in ordered]
     text = table(["method", "slow sites", *FEATURES], rows)
-    page = PAGE.format(table=text, defaults=METHOD_DEFAULTS, sites=len(SITES["sites"]), generated=GENERATED)
+    page = PAGE.format(table=text, defaults=NEWEST_DEFAULTS, sites=len(SITES["sites"]), generated=GENERATED)
     return {"combinations.md": page}
 
 
@@ -83,7 +84,7 @@ def cells(method: str) -> dict[str, str]:
 
 
 def _plan(method: str, keys: Keys) -> Plan:
-    values = {"name": "table", "defaults": METHOD_DEFAULTS, "model": {"backbone": SIGLIP}, "method": method, **keys}
+    values = {"name": "table", "defaults": NEWEST_DEFAULTS, "model": {"backbone": SIGLIP}, "method": method, **keys}
     if plugins.load(FAMILIES["method"], Choice(name=method)).traits.needs_public:
         values["public"] = "shapes"
     return loader.plan(loader.parse_experiment(Document(values, "the table"), Path(__file__).parent))

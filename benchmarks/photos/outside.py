@@ -17,6 +17,7 @@ import quorate
 from benchmarks import markdown
 from benchmarks.photos.experiments import LAST_ONLY
 from quorate.infra import logs
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.names import reading
 
 FOLDS = 5
@@ -25,40 +26,42 @@ FOLDS = 5
 @click.command()
 @click.argument("sets", nargs=-1, required=True, type=click.Path(exists=True, resolve_path=True, path_type=Path))
 @click.option("--method", "methods", multiple=True, default=("fedclip", "logistic"), help="May be repeated.")
-def main(sets: tuple[Path, ...], methods: tuple[str, ...]) -> None:
+@click.option("--defaults", default=NEWEST_DEFAULTS, help="Use the defaults of this release.")
+def main(sets: tuple[Path, ...], methods: tuple[str, ...], defaults: str) -> None:
     """Each of SETS has class folders, or a folder of them for each owner. Each fifth of it is left out in turn."""
     logs.set_up_library()
     rows: dict[str, list[float]] = {}
     for root in sets:
-        rows[root.name] = [figure for method in methods for figure in measure(root, method)]
+        rows[root.name] = [figure for method in methods for figure in measure(root, method, defaults)]
         click.echo(f"{root.name}: {rows[root.name]}", err=True)
     rows["mean"] = [fmean(column) for column in zip(*rows.values(), strict=True)]
-    head = [f"{method}{suffix}" for method in methods for suffix in ("", ", as reported")]
-    cells = [[name, *(f"{100 * value:.1f}" for value in row)] for name, row in rows.items()]
+    head = [f"{method}{suffix}" for method in methods for suffix in ("", ", as reported", ", rounds")]
+    cells = [[name, *(f"{value:.1f}" for value in row)] for name, row in rows.items()]
     click.echo(markdown.table(["set", *head], cells))
 
 
-def measure(root: Path, method: str) -> tuple[float, float]:
-    """The owners' mean accuracy on the images that were left out, and the mean of what the runs have reported."""
+def measure(root: Path, method: str, defaults: str) -> tuple[float, float, float]:
+    """The owners' mean accuracy on the images that were left out, the reported one, and the rounds of a run."""
     files = sorted(path for path in root.rglob("*") if path.is_file())
     order = np.random.default_rng(0).permutation(len(files))
-    right, reported = defaultdict[Path, list[bool]](list), []
+    right, reported, rounds = defaultdict[Path, list[bool]](list), [], []
     for fold in range(FOLDS):
         outside = [files[place] for place in order[fold::FOLDS]]
         with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
-            result = _run(root, set(files) - set(outside), method, seed=fold)
+            result = _run(root, set(files) - set(outside), method, defaults, seed=fold)
             for file, answer in zip(outside, result.predict(outside), strict=True):
                 right[file.parents[1]].append(reading(str(answer)) == reading(file.parent.name))
             reported.append(result.accuracy or 0.0)
-    return fmean(map(fmean, right.values())), fmean(reported)
+            rounds.append(result.details.version)
+    return 100 * fmean(map(fmean, right.values())), 100 * fmean(reported), fmean(rounds)
 
 
-def _run(root: Path, files: set[Path], method: str, seed: int) -> quorate.Result:
+def _run(root: Path, files: set[Path], method: str, defaults: str, seed: int) -> quorate.Result:
     for file in files:
         copy = Path("images", file.relative_to(root))
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(file, copy)
-    experiment = quorate.init("images", method=method, verbose=False) | {"evaluate": LAST_ONLY}
+    experiment = quorate.init("images", method=method, defaults=defaults, verbose=False) | {"evaluate": LAST_ONLY}
     return quorate.run(experiment, seed=seed, verbose=False)
 
 

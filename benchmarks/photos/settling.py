@@ -24,6 +24,7 @@ import quorate
 from benchmarks import markdown
 from benchmarks.photos.experiments import LAST_ONLY, Changes
 from quorate.infra import logs
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.report import Report
 
 SLOW_S = 50.0
@@ -44,9 +45,11 @@ Figures = Iterator[tuple[str, float]]
 @click.option("--slow", is_flag=True, help="Make each owner slow in turn.")
 @click.option("--count", "counts", multiple=True, type=int, help="With --slow: also end after so many of its updates.")
 @click.option("--method", default="logistic")
+@click.option("--masks", is_flag=True, help="Use secure aggregation.")
 def main(
-    *, sets: tuple[Path, ...], seeds: int, rate: float | None, slow: bool, counts: tuple[int, ...], method: str
-) -> None:
+    *, sets: tuple[Path, ...], seeds: int, rate: float | None, slow: bool, counts: tuple[int, ...], method: str,
+    masks: bool,
+) -> None:  # fmt: skip
     """Each of SETS is a folder that `quorate init` reads."""
     logs.set_up_library()
     measure: Callable[[Run], Figures] = against_all_rounds
@@ -58,7 +61,8 @@ def main(
     for images in sets:
         found = defaultdict[str, list[float]](list)
         with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
-            experiment = quorate.init(images, method=method, verbose=False) | {"evaluate": LAST_ONLY}
+            experiment = quorate.init(images, method=method, defaults=NEWEST_DEFAULTS, verbose=False)
+            experiment |= {"evaluate": LAST_ONLY, "secure_aggregation": masks}
             for seed in range(seeds):
                 run = partial(_run, experiment, seed=seed)
                 for column, value in measure(run):
@@ -94,10 +98,10 @@ def with_error_rate(run: Run, rate: float) -> Figures:
 
 
 def with_slow_owners(run: Run, counts: tuple[int, ...]) -> Figures:
-    """Each owner's own accuracy after 20 rounds without a straggler, and in the runs in which it is the slow one."""
+    """Each owner's own accuracy without a straggler, and in the runs in which it is the slow one."""
     arms: dict[str, Changes] = {f"{n} updates": {"rounds": {"tolerance": 1, "min_updates": n}} for n in counts}
     arms["as written"] = {}
-    for owner, accuracy in run(rounds=ALL_ROUNDS).accuracy.final.items():
+    for owner, accuracy in run().accuracy.final.items():
         yield "nobody is slow", 100 * (accuracy or 0.0)
         Path("trace.json").write_text(json.dumps({owner: SLOW_S}), encoding="utf-8")
         for arm, changes in arms.items():

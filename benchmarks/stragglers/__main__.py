@@ -10,7 +10,7 @@ import click
 
 from benchmarks.machine import ROOT, here
 from benchmarks.stragglers import results
-from benchmarks.stragglers.cases import CASES, DEATHS, GOAL_DEADLINES, LIMIT_DEADLINES, SITES, Case
+from benchmarks.stragglers.cases import CASES, DEATHS, GOAL_DEADLINES, LIMIT_DEADLINES, Case
 from benchmarks.stragglers.federation import Federation, sites_in
 from benchmarks.stragglers.page import duration, page
 from benchmarks.stragglers.results import Measured, Release, Trial
@@ -32,13 +32,15 @@ def main(
     *, images: Path, beside: Path | None, only: tuple[str, ...], repeats: int, overrides: tuple[str, ...],
     keep: Path | None, to: Path,
 ) -> None:  # fmt: skip
-    """Each of the three folders in IMAGES is a site, and the last one has the trouble.
+    """Each folder in IMAGES is a site, and the last one has the trouble. Cases need three or four sites.
 
     A case with a dead site takes the healthy time from the file of results. If that has none for these images and
     settings, the healthy case is measured first.
     """
-    if len(sites := sites_in(images)) != SITES:
-        raise click.UsageError(f"{images} must have {SITES} folders, and has {len(sites)}")
+    sites = sites_in(images)
+    only = only or tuple(name for name, case in CASES.items() if case.sites == len(sites))
+    if {CASES[name].sites for name in only} != {len(sites)}:
+        raise click.UsageError(f"{images} has {len(sites)} folders; the cases `masked4-*` need four, the others three")
     if keep and keep.exists():
         raise click.UsageError(f"{keep} exists already")
     for number in (signal.SIGTERM, signal.SIGHUP):
@@ -53,7 +55,7 @@ def main(
         federations = [Federation(path, images, root / name, overrides, cleanup) for name, path in checkouts.items()]
         for case in chosen(only, results.read(to), setting, len(federations)):
             healthy = results.read(to)[case.healthy] if case.trouble in DEATHS else None
-            releases = _in_turns(federations, case, repeats, healthy)
+            releases = _in_turns(federations if case.is_compared else federations[:1], case, repeats, healthy)
             results.keep(to, case.name, setting.model_copy(update={"releases": releases}))
     click.echo(page(results.read(to)))
 

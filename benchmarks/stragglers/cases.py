@@ -15,21 +15,35 @@ GOAL_DEADLINES, LIMIT_DEADLINES = 2, 3
 
 @dataclass(frozen=True)
 class Case:
-    """method: empty for that of `quorate init`. time_share, bytes_share: the goals, as shares of the other release."""
+    """method: empty for that of `quorate init`. time_share, bytes_share: the goals, as shares of the other release.
+
+    masked_sites: the number of sites, in a case that measures secure aggregation.
+    """
 
     trouble: Trouble
     method: str = ""
     time_share: float | None = None
     bytes_share: float | None = None
+    masked_sites: int = 0
+
+    @property
+    def sites(self) -> int:
+        return self.masked_sites or SITES
+
+    @property
+    def is_compared(self) -> bool:
+        """Whether the other release runs too. With masks, a dead site could pause it for a week."""
+        return not self.masked_sites or self.time_share is not None
 
     @property
     def name(self) -> str:
-        return f"{self.method}-{self.trouble}" if self.method else self.trouble
+        masks = f"masked{self.masked_sites}" if self.masked_sites else ""
+        return "-".join(filter(None, (masks, self.method, self.trouble)))
 
     @property
     def healthy(self) -> str:
         """The name of the case with the same method and no trouble."""
-        return Case("healthy", self.method).name
+        return Case("healthy", self.method, masked_sites=self.masked_sites).name
 
 
 CASES = {
@@ -41,6 +55,12 @@ CASES = {
         Case("healthy", "fedclip"),
         Case("slow", "fedclip", time_share=0.4),
         *(Case(death, "fedclip") for death in DEATHS),
-        Case("slow-lines", time_share=0.5),  # last, because its key holder, masks and lines stay
+        Case("slow", "fedclip", time_share=0.6, masked_sites=3),  # from here on, the key holder and masks stay
+        Case("healthy", "fedclip", masked_sites=4),
+        Case("slow", "fedclip", time_share=0.6, masked_sites=4),
+        Case("dies-in-training", "fedclip", masked_sites=4),
+        Case("healthy", masked_sites=4),
+        Case("dies-in-training", masked_sites=4),
+        Case("slow-lines", time_share=0.5),  # last, because its lines stay too
     )
 }

@@ -15,7 +15,7 @@ import click
 
 from benchmarks.peers import processes
 from benchmarks.stragglers import signals
-from benchmarks.stragglers.cases import LINE_BITS_PER_S, SITES, Case
+from benchmarks.stragglers.cases import LINE_BITS_PER_S, Case
 from benchmarks.stragglers.line import Line
 from quorate.infra import settings
 from quorate.infra.local.child_process import Child, start, wait_for
@@ -23,8 +23,6 @@ from quorate.infra.local.free_ports import free_port
 
 QUORATE = (sys.executable, "-m", "quorate")
 KEY_HOLDER, EXPERIMENT, HANGS_S = "keys", "joint.yaml", 3600.0
-WARM_UP = ("rounds.versions=1", f"rounds.quorum={SITES}", f"rounds.floor={SITES}", "rounds.deadline_s=600")
-"""One round that cannot do without a site that is still loading."""
 
 
 def sites_in(images: Path) -> list[str]:
@@ -75,7 +73,9 @@ class Federation:
         self._send(signal.SIGCONT)
         self.coordinator = self.coordinator or self._start_coordinator()
         if case.trouble == "slow-lines" and not self._lines:
-            self._add_lines_and_key_holder()
+            self._add_lines()
+        if (case.masked_sites or self._lines) and KEY_HOLDER not in self.members:
+            self._add_key_holder()
         if case.trouble != "off" or case.method not in self._warm_methods:
             self._join([site for site in self.sites if site not in self.members])
         if case.method not in self._warm_methods:
@@ -120,13 +120,16 @@ class Federation:
         _wait_for_text(child, "Ctrl-C")
         return child
 
-    def _add_lines_and_key_holder(self) -> None:
-        """With a key holder, `quorate init` turns masks on. Sites read their proxy only when they start."""
+    def _add_lines(self) -> None:
+        """Sites read their proxy only when they start."""
         for name in self.sites:
             self.kill(name)
             self._lines[name] = Line(self.port)
             self.cleanup.callback(self._lines[name].shut)
-        self._join([*self.sites, KEY_HOLDER])
+
+    def _add_key_holder(self) -> None:
+        """With a key holder, `quorate init` turns masks on."""
+        self._join([name for name in (*self.sites, KEY_HOLDER) if name not in self.members])
         for file in self.folder.glob("*.yaml"):
             file.unlink()
 
@@ -149,10 +152,12 @@ class Federation:
         return start(f"{name}-{next(self._numbers)}", [*QUORATE, *words], self.root / "logs", env=env, cwd=folder)
 
     def _warm_up(self, method: str) -> None:
+        """Run one round that cannot do without a site that is still loading."""
         self._wait_until_idle()
         if not (self.folder / _experiment(method)).exists():
             self.command("init", "--to", _experiment(method), *(["--method", method] if method else []))
-        self.command("watch", self.submit("warm-up", method, *WARM_UP))
+        rounds = {"versions": 1, "quorum": len(self.sites), "floor": len(self.sites), "deadline_s": 600}
+        self.command("watch", self.submit("warm-up", method, *(f"rounds.{key}={n}" for key, n in rounds.items())))
         self._warm_methods.add(method)
 
     def _wait_until_idle(self) -> None:

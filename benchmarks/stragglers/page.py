@@ -46,21 +46,20 @@ def page(results: Mapping[str, Measured]) -> str:
 def section(results: Mapping[str, Measured]) -> str:
     """The section of docs/benchmarks.md."""
     origins = dict.fromkeys(_origin(results[case.name]) for case in _shown(results))
-    healthy, lines = results["healthy"], results["slow-lines"]
+    slow, lines = results["masked3-fedclip-slow"], results["slow-lines"]
     on_lines = lines.releases[0].typical
-    return f"""## Three real sites
+    return f"""## Real sites
 
-`python -m benchmarks.stragglers IMAGES` runs a coordinator and three invited sites on one machine, with what the
-coordinator's `init` writes. The images are those of `{healthy.images}`, and their features are already cached. The time
-runs from `submit` to the printed result, and includes starting these commands. The model can be ready earlier.
+`python -m benchmarks.stragglers IMAGES --beside CHECKOUT` runs a coordinator, a key holder and invited sites on one
+machine, with what `init` writes. So all updates are masked. The images are those of `{slow.images}`, with cached
+features. For four sites, the largest owner is split in two. Times run from `submit` to the printed result.
 
 {summary(results)}
 Each row is {" or ".join(origins)}.
 
-- The slow site gets 1/{SLOWER_BY} of its processor time. Its updates are still aggregated.
-- A dead site costs about one `rounds.deadline_s`, which is {healthy.releases[0].typical.deadline_s:g} s. The accuracy
-  then covers only the other two owners.
-- With secure aggregation and {LINE_BITS_PER_S / 1e6:g} Mbit/s per site, `logistic` takes {on_lines.seconds:.0f} s
+- The slow site gets 1/{SLOWER_BY} of its processor time.
+- The result waits one `rounds.deadline_s` for a dead site. The model is ready before that.
+- With {LINE_BITS_PER_S / 1e6:g} Mbit/s for each of three sites, `logistic` takes {on_lines.seconds:.0f} s
   and transfers {on_lines.bytes / 1e6:.0f} MB. That is {_origin(lines)}.
 """
 
@@ -69,15 +68,16 @@ def summary(results: Mapping[str, Measured]) -> str:
     """The table in docs/benchmarks.md."""
     rows = []
     for case in _shown(results):
-        trial = results[case.name].releases[0].typical
-        time, _, versions, megabytes, accuracy, _, _ = _cells(case, trial)
-        time += "".join(f" (not valid: {flaw})" for flaw in trial.flaws)
-        rows.append([f"`{case.method or 'logistic'}`", IN_WORDS[case.trouble], time, versions, megabytes, accuracy])
-    return table(["method", "what happens", "time", "versions", "MB", "accuracy"], rows)
+        for place_in_case, release in enumerate(results[case.name].releases):
+            time, _, versions, megabytes, accuracy, _, _ = _cells(case, release.typical)
+            time += "".join(f" (not valid: {flaw})" for flaw in release.typical.flaws)
+            what = f"the same with {release.version}" if place_in_case else IN_WORDS[case.trouble]
+            rows.append([f"`{case.method or 'logistic'}`", str(case.sites), what, time, versions, megabytes, accuracy])
+    return table(["method", "sites", "what happens", "time", "versions", "MB", "accuracy"], rows)
 
 
 def _shown(results: Mapping[str, Measured]) -> list[Case]:
-    return [case for case in CASES.values() if case.name in results and case.trouble in IN_WORDS]
+    return [case for case in CASES.values() if case.name in results and case.masked_sites]
 
 
 def _origin(measured: Measured) -> str:

@@ -28,6 +28,9 @@ class CommitCheck:
         yield from self._bookkeeping()
         yield from self._weights()
         yield from self._private()
+        sums = self.history.sums
+        if sums and sums.is_running and sums.shares != {client: a.base for client, a in self.commit.table.items()}:
+            yield "the commit and the journal name different shares of the running sum"
         emptied = self.commit.cursor == START  # the stream was emptied and counts from its beginning
         if self.before is not None and not emptied and position(self.commit.cursor) < position(self.before.cursor):
             yield f"the cursor went back from {self.before.cursor} to {self.commit.cursor}"

@@ -11,7 +11,9 @@ from dataclasses import dataclass, field
 
 from pydantic import ValidationError
 
+from quorate.orchestrator.audit.sum_rules import MaskedSums
 from quorate.schemas.decisions import ON_REQUEST
+from quorate.schemas.events import ClosedEvent
 from quorate.schemas.experiment import Experiment, Rounds
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import Privacy, PrivacySpent
@@ -28,12 +30,13 @@ def same_weights(one: Mapping[str, float], other: Mapping[str, float]) -> bool:
 
 @dataclass(frozen=True)
 class Update:
-    """An admitted update. at: the version that was current when it was admitted."""
+    """An admitted update. at: the version that was current when it was admitted. replaces: see `sum_rules`."""
 
     base: int
     group: str
     weight: float
     at: int
+    replaces: bool = False
 
 
 @dataclass
@@ -82,6 +85,7 @@ class History:
     offline: set[str] = field(default_factory=set)
     is_protected: bool = False
     change: float | None = None
+    sums: MaskedSums | None = None
 
     def add(self, event: Event) -> None:
         """Check the next event and apply it."""
@@ -114,6 +118,8 @@ class History:
         self.spec, self.privacy = experiment.rounds, experiment.privacy
         self.may_stop = experiment.may_end_anywhere
         self.is_protected = experiment.is_protected
+        if experiment.secure_aggregation:
+            self.sums = MaskedSums(self.spec.floor, experiment.has_running_sum)
 
     def _extended(self, event: Event) -> None:
         versions, rounds = int(event.facts["versions"]), event.facts.get("rounds", {})
@@ -185,7 +191,8 @@ class History:
             self._postponed(key)
             return
         base = int(event.facts["base"])
-        update = Update(base, event.facts.get("group", ALL), float(event.facts["weight"]), self.version)
+        replaces = bool(event.facts.get("metrics", {}).get("replaces_share"))
+        update = Update(base, event.facts.get("group", ALL), float(event.facts["weight"]), self.version, replaces)
         lag = self.lag(update, self.version)
         self._becomes(key, event.event)
         if self.bases.get(key) != base or event.event != ("late" if lag else "accepted"):
@@ -209,8 +216,9 @@ class History:
 
     def _rejected(self, event: Event) -> None:
         key = _key(event)
-        if event.facts["reason"] in ("moved", "first update") and (update := self.pending.pop(key, None)):
-            self._set_fate(key, "rejected")  # accepted, but its group or the joint start has ended
+        may_be_void = event.facts["reason"] in ("moved", "first update", "sum restarted")
+        if may_be_void and (update := self.pending.pop(key, None)):
+            self._set_fate(key, "rejected")  # accepted, but its group, the joint start or the running sum has ended
             self.voided |= {key[1]} if update.at == self.version - 1 else set()
         elif key in self.fates or key[0] not in self.tasks:  # a client that the task did not ask has no effect
             self._becomes(key, "rejected")
@@ -248,6 +256,10 @@ class History:
         if event.version != self.version + 1:
             self.report(f"the next commit has version {event.version}")
         self._count(event, group)
+        if self.sums:
+            replacing = {client for (_, client), update in self.last.items() if update.replaces}
+            for violation in self.sums.add(ClosedEvent.model_validate(event.facts), replacing):
+                self.report(violation)
         if self.privacy:
             self._check_budget(self.privacy, PrivacySpent.model_validate(event.facts["privacy"]))
         for changed in event.facts.get("changed", [group]):

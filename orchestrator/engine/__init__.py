@@ -2,7 +2,8 @@
 
 The path of an update: `scheduler` chooses the clients, `decision_log` writes the decision into the stream, `publisher`
 sends the tasks; `dispatch` takes in the answer, `admission` checks and accepts it; `round_rule` closes the round,
-`aggregation` merges the updates, `versions` commits the result.
+`aggregation` merges the updates, `versions` commits the result. With masks or privacy, `protected_rounds` admits and
+merges them, and `running_sum` keeps a slow client's part.
 
 The start: `startup` asks the sites what data they have and makes version 0; `registration` lets other sites join
 later. After a crash, or with `--resume`, `Loop.replay` continues from the last commit (`replay`).
@@ -11,4 +12,5 @@ What goes wrong: `liveness` notices dead workers. `dispatch` gives up clients th
 `decision_log` decides whether a task is sent again, `round_rule` whether a round is retried. `attendance`
 pauses the run for sites that it needs, and `site_monitor` tells it which are offline. `stragglers` says which slow
 clients a round waits for, and when the model has settled. `lost_tasks` tells monitors why a task was given up.
+`absent_sites` says how a run keeps the place of a site that has died.
 """

@@ -82,16 +82,8 @@ class Aggregation:
         return [a for a in counted if only_newest and newest[a.client] != a]
 
     def standing_in(self, counted: list[Accepted]) -> list[Accepted]:
-        """With `keep_latest`, the last counted updates of the clients that are still working on their next one.
-
-        A client whose site is offline or whose task has expired is left out, so that it does not hold the others back.
-        """
-        if not self.spec.keep_latest:
-            return []
-        state = self.state
-        working = {*state.training_clients(), *state.accepted_clients()} - {a.client for a in counted}
-        live = [client for client in sorted(working) if state.roster.sites[client] not in state.offline]
-        return [state.latest[client] for client in live if client in state.latest]
+        """See `RunState.stand_ins`."""
+        return self.state.stand_ins(counted)
 
     def _prepare(self, fold: Fold, accepted: Accepted, lag: int) -> None:
         """Tell a fold the client's last counted update, if it is kept, and its loss if the new update is fresh."""

@@ -30,7 +30,7 @@ class Attendance:
     def __init__(self, plan: Plan, state: RunState, decisions: DecisionLog) -> None:
         self.plan, self.state, self.decisions = plan, state, decisions
         self.sites, self.spec = plan.experiment.sites or (), plan.experiment.rounds
-        self.monitor = SiteMonitor(decisions.runtime.state, silence_s(plan.experiment))
+        self.monitor = SiteMonitor(decisions.runtime.state, silence_s(plan.experiment), is_quick=state.goes_on_at_once)
 
     def invite(self, *, again: bool) -> None:
         """Ask new sites to join. again: also those that have refused, or were refused, or were offline."""
@@ -82,11 +82,17 @@ class Attendance:
             self.monitor.restart(offline, now)
             offline = frozenset()
         self._set_offline(offline)
+        described = offline.intersection(found.site for found in state.commit.descriptions)
+        state.expected = self.monitor.expected(described if state.stopped != ON_REQUEST else (), now)
         self._pause_if_needed(now, {})
         if state.has_last_version() and not (state.awaited_sites(now) and self._needs(offline)):
             for task in state.unanswered():
-                if task.kind == "evaluate" and task.site in offline:
+                if task.kind == "evaluate" and task.site in offline - state.expected:
                     self.decisions.give_up(task, "the site is offline")
+
+    def awaited_until(self, site: str | None) -> float:
+        """Until when the run waits for a site if it stays silent."""
+        return self.monitor.given_up_at(site) if site and site in self.state.expected else self.monitor.offline_at(site)
 
     def _set_offline(self, sites: frozenset[str]) -> None:
         if sites != self.state.offline:

@@ -120,7 +120,7 @@ class DecisionLog:
 
     def _publish(self, task: OpenTask) -> bool:
         model = None if task.kind == "describe" else self.state.model_blobs[task.base][task.group]
-        protection = self.protected.protection() if self.protected else None
+        protection = self.protected.protection(task.clients) if self.protected else None
         is_last = task.base == self.state.version and self.state.has_last_version()
         setting = self.state.commit.setting
         if is_last and task.kind == "evaluate":

@@ -10,6 +10,7 @@ version come later. If a worker is older than 0.23, or its task has several vari
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from typing import Any
 
 from quorate.orchestrator.engine.admission import _scores
 from quorate.orchestrator.engine.registration import sites_joined_later
@@ -30,12 +31,12 @@ OF_VERDICT = ("baselines", "comparisons", "class_changes", "personal_predictions
 
 @dataclass(eq=False)
 class Delivery:
-    """early: the usable results of early manifests, by their task, until it is answered."""
+    """early: the usable results of early manifests, by their task, until it is answered. delivered: a version."""
 
     state: RunState
     commits: Commits
     early: dict[str, tuple[OpenTask, list[ClientResult]]] = field(default_factory=dict)
-    is_done: bool = False
+    delivered: int | None = None
 
     def hear(self, manifest: Manifest) -> None:
         """Keep the scores of an early manifest, or forget them if this is the answer."""
@@ -51,14 +52,17 @@ class Delivery:
             self.early[task.task_id] = task, usable
 
     def deliver(self, now: float) -> None:
-        """Store the scores and tell the watchers, once, if the run waits only for the verdict. Raises BlobError."""
-        if self.is_done or not self._waits_only_for_verdict():
+        """Store the scores and tell the watchers, once, if the run waits only for the verdict or an offline site.
+
+        Raises BlobError.
+        """
+        if self.delivered == self.state.version or not self._waits_only_for_verdict():
             return
         state = self.state
         known = [event for event in state.journal.events if event.event in DELIVERED]
         events = [self._without_verdict(event) for event in (*known, *self._events(now))]
         self.commits.put_early_events(state.version, events)
-        self.is_done = True
+        self.delivered = state.version
         state.journal.announce(self._announcement(events, now))
 
     def record_unanswered(self, now: float) -> None:
@@ -73,10 +77,9 @@ class Delivery:
 
     def _waits_only_for_verdict(self) -> bool:
         state = self.state
-        tasks = {
-            t.task_id for t in state.open.values() if t.kind == "evaluate" and t.base == state.version and t.clients
-        }
-        return state.has_last_version() and bool(tasks) and tasks <= self.early.keys()
+        tasks = [t for t in state.open.values() if t.kind == "evaluate" and t.base == state.version and t.clients]
+        is_scored = all(task.task_id in self.early or task.site in state.expected for task in tasks)
+        return state.has_last_version() and bool(tasks) and is_scored
 
     def _events(self, now: float) -> Iterator[Event]:
         version = self.state.version
@@ -95,5 +98,6 @@ class Delivery:
         measure, evaluations = measured(Evaluations([*owners, *events]), version)
         scores = evaluations.at(version).clients.values()
         facts = {"measure": measure, "mean": mean(scores), "worst": min(scores, default=None)}
-        lacking = {"left_out": names} if (names := evaluations.left_out(version)) else {}
+        lacking: dict[str, Any] = {"left_out": names} if (names := evaluations.left_out(version)) else {}
+        lacking |= {"expected": tuple(sorted(self.state.expected))} if self.state.expected else {}
         return Event(event="delivered", at=now, wall=time.time(), version=version, facts=facts | lacking)

@@ -4,10 +4,11 @@ With secure aggregation all first updates must be in version 1. A later one woul
 the tensors that are sent once, so the masks would not hide them.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from quorate.compute.tensors import Tensors
 from quorate.learning.method import Method
+from quorate.orchestrator.engine.events import record_lost
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.schemas.messages import ClientResult, Rejected
 from quorate.schemas.run_records import OpenTask
@@ -34,10 +35,23 @@ def rejection(state: RunState, task: OpenTask, result: ClientResult) -> Rejected
 
 def end_joint_start(state: RunState, at: float) -> None:
     """Reject first updates that came while version 1 was being closed, and warn of the clients that it lacks."""
-    for a in state.revoke_accepted():
-        facts = {"task": a.task_id, "base": a.base, "group": a.group, "bytes": 0, **TOO_LATE.model_dump()}
-        state.journal.record("rejected", at, state.version, a.client, **facts)
+    _reject_accepted(state, state.roster.sites, TOO_LATE, at)
     warn_of_latecomers(state, _of_willing_sites(state), at)
+
+
+def void_updates(state: RunState, clients: Collection[str], why: Rejected, at: float) -> None:
+    """Give up the waiting updates and the tasks of these clients, so that the next round asks them again."""
+    _reject_accepted(state, clients, why, at)
+    for task in state.training_tasks():
+        if any(client in clients for client in task.clients):
+            state.expire(task.task_id)
+            record_lost(state, task, at, why.reason)
+
+
+def _reject_accepted(state: RunState, clients: Collection[str], why: Rejected, at: float) -> None:
+    for a in state.revoke_accepted(clients):
+        facts = {"task": a.task_id, "base": a.base, "group": a.group, "bytes": 0, **why.model_dump()}
+        state.journal.record("rejected", at, state.version, a.client, **facts)
 
 
 def warn_of_latecomers(state: RunState, clients: Iterable[str], at: float) -> None:

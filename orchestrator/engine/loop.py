@@ -15,7 +15,15 @@ from quorate.infra.queues.bus import LocalBus
 from quorate.infra.queues.early_scores import early_scores_to
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.stream import Entry
-from quorate.orchestrator.engine import awaited_clients, lost_tasks, round_rule, stragglers, unwanted_tasks, validation
+from quorate.orchestrator.engine import (
+    absent_sites,
+    awaited_clients,
+    lost_tasks,
+    round_rule,
+    stragglers,
+    unwanted_tasks,
+    validation,
+)
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
 from quorate.orchestrator.engine.attendance import Attendance
@@ -38,7 +46,7 @@ from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
-from quorate.schemas.decisions import ON_REQUEST, SETTLED, Started, Stopped
+from quorate.schemas.decisions import ON_HOLD, ON_REQUEST, SETTLED, Started, Stopped
 from quorate.schemas.errors import BlobExists, BlobMissing
 from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import Commit, Event
@@ -59,7 +67,7 @@ class Loop:
             self.spec, least=plan.least, trains=plan.method.traits.trains, journal=self.journal,
             ledger=Ledger(plan.privacy_budget.participations if plan.privacy_budget else None),
             once_per_version=plan.experiment.is_protected, joint_start=needs_all_sites(plan),
-            is_masked=bool(plan.experiment.secure_aggregation),
+            is_masked=bool(plan.experiment.secure_aggregation), goes_on_at_once=absent_sites.goes_on_at_once(plan),
         )  # fmt: skip
         self.protected = ProtectedRounds(plan, state, runtime, lease) if plan.experiment.is_protected else None
         self.admission = Admission(plan, commits, state, simulator, self.protected)
@@ -108,12 +116,13 @@ class Loop:
         with self._adopting():
             self._stop_if_done()
             self.scheduler.evaluate()
-            if self.state.has_last_version():
+            is_on_hold = self.state.stopped == ON_HOLD
+            if self.state.has_last_version() and not is_on_hold:
                 self.attendance.check(self.clock.now())
             if not self.state.has_last_version():
                 self.drain()
                 self._take_turn()
-            elif any(task.kind == "evaluate" for task in self.state.open.values()):
+            elif is_on_hold or any(task.kind == "evaluate" for task in self.state.open.values()):
                 self.delivery.deliver(self.clock.now())
                 self._listen(self.state.open.next_due())
             else:
@@ -181,16 +190,33 @@ class Loop:
     def _stop_if_done(self) -> None:
         """End with the current version if an operator has asked for that, or if the model has just settled."""
         state = self.state
-        if state.pause:
+        if state.pause or state.expected:
             self._check_finish_flag()
         if self.must_finish and state.stopped != ON_REQUEST:
             for site in state.awaited_sites(self.clock.now()):
                 self.attendance.monitor.suspect(site)
             return self._stop(ON_REQUEST)
-        if not self.spec.tolerance or state.has_last_version() or any(r.batches for r in state.rounds.values()):
+        if state.stopped == ON_HOLD and not self._must_hold():
+            self._stop("")
+        if state.has_last_version() or state.accepted or any(r.batches for r in state.rounds.values()):
             return
-        if not state.accepted and stragglers.has_settled(state, self.scheduler.away(), self.clock.now()):
+        if self._must_hold():
+            for task in state.training_tasks():
+                self.decisions.give_up(task, "the run is on hold")
+            self._stop(ON_HOLD)
+        elif self._has_settled():
             self._stop(SETTLED)
+
+    def _must_hold(self) -> bool:
+        """Whether the run can do nothing more until an expected site returns (see `absent_sites`)."""
+        state = self.state
+        if not state.expected:
+            return False
+        is_idle = all(task.site in state.offline for task in state.training_tasks())
+        return (is_idle and absent_sites.needs_other_versions(state)) or self._has_settled()
+
+    def _has_settled(self) -> bool:
+        return bool(self.spec.tolerance) and stragglers.has_settled(self.state, self.scheduler.away(), self.clock.now())
 
     def _check_finish_flag(self) -> None:
         self.must_finish = self.runtime.state.flagged(self.run, "finish")
@@ -308,7 +334,7 @@ class Loop:
         self.shown_troubles = dict(self.state.troubles), dict(self.state.refused)
         if not self.virtual:
             self.state.busy = self.attendance.monitor.busy(self.state, self.clock.now())
-            waiting = awaited_clients.in_round(self.state, self.clock.now(), self.attendance.monitor.offline_at)
+            waiting = awaited_clients.in_round(self.state, self.clock.now(), self.attendance.awaited_until)
             if waiting and self.plan.experiment.simulate:
                 waiting.facts["simulated"] = self.state.training_clients()
             self.journal.announce(awaited_clients.with_troubles(waiting, self.state, self.run))

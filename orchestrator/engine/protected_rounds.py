@@ -4,8 +4,9 @@ The commits say how often each client has taken part, so the spent budget surviv
 """
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
+from functools import cached_property
 from math import sqrt
 from statistics import fmean
 
@@ -16,17 +17,20 @@ from quorate.infra.runtime import Runtime
 from quorate.learning.method import State
 from quorate.learning.pipeline import Codec
 from quorate.learning.privacy import fixed_point
-from quorate.orchestrator.engine.increments import update_form
+from quorate.learning.privacy.share import STAMP
+from quorate.orchestrator.engine.increments import TOO_LATE, update_form, void_updates
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.running_sum import RESTARTED, SUM, UNIT, RunningSum
 from quorate.orchestrator.engine.update_checks import admit
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy.masked_sum import MaskedCodec
 from quorate.orchestrator.privacy.mechanism import Mechanism
 from quorate.orchestrator.storage import keys
-from quorate.orchestrator.storage.commits import LARGEST, put_once
+from quorate.orchestrator.storage.commits import LARGEST, Commits, put_once
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import AggregationError, MaskRefused
+from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ClientResult, Rejected
 from quorate.schemas.privacy import Protection
 from quorate.schemas.run_records import Accepted, OpenTask
@@ -48,53 +52,106 @@ class ProtectedRounds:
         self.codec: Codec = MaskedCodec() if masked else plan.codec
         self.dtype = torch.int32 if masked else torch.float32
         self.blobs, self.skipped = runtime.blobs, 0
+        self.running_sum: RunningSum | None = None
+        if masked and masked.running_sum:
+            read_model = Commits(lease.run, self.blobs).get_model
+            self.running_sum = RunningSum(state, read_model, masked.max_value / fixed_point.LEVELS)
 
-    def protection(self) -> Protection:
-        """What training tasks tell their clients now."""
-        return self.mechanism.protection(self.state.model.server)
+    def protection(self, clients: Collection[str] = ()) -> Protection:
+        """What a training task tells these clients now."""
+        protection = self.mechanism.protection(self.state.model.server)
+        if self.running_sum is None:
+            return protection
+        in_sum = tuple(client for client in clients if client in self.state.latest)
+        return protection.model_copy(update={"weight_unit": self.running_sum.unit, "in_sum": in_sum})
 
     def admit(self, result: ClientResult, task: OpenTask, form: Tensors) -> Tensors | Rejected:
         """What the client has sent, or why it does not count. Raises BlobError, StoreError."""
+        if rejected := self._rejection(result, task):
+            return rejected
+        client, form = result.client, self.mechanism.sent_form(self.widened(form))
+        sent = admit(result, task, self.lease.run, form=form, blobs=self.blobs, codec=self.codec, dtype=self.dtype)
+        return sent if isinstance(sent, Rejected) else self.mechanism.rejection(client, task.task_id, sent) or sent
+
+    def _rejection(self, result: ClientResult, task: OpenTask) -> Rejected | None:
         client, ledger = result.client, self.state.ledger
         if ledger.is_exhausted(client):
             return Rejected(reason="privacy budget", detail=f"{client} has taken part {ledger.max_updates} times")
         if client in self.state.accepted_clients():
             return Rejected(reason="counted", detail=f"{client} has an update in this version")
+        if self.state.version and not task.base and self._has_constants_once:
+            return TOO_LATE
+        if self.running_sum:
+            return self.running_sum.rejection(task, result)
         if result.weight != 1:
             return Rejected(reason="weight", detail=f"{result.weight}, but all protected updates weigh 1")
-        form = self.mechanism.sent_form(self.widened(form))
-        sent = admit(result, task, self.lease.run, form=form, blobs=self.blobs, codec=self.codec, dtype=self.dtype)
-        return sent if isinstance(sent, Rejected) else self.mechanism.rejection(client, task.task_id, sent) or sent
+        return None
 
     def merge(self, counted: list[Accepted], read: Callable[[Accepted], Tensors]) -> State:
         """The next model; the same one, with a warning, if the masks cannot be removed. Raises StoreError."""
         state, before, group = self.state, self.state.model, counted[0].group
         form = self.widened(update_form(self.plan.method, before.tensors[group], is_first=not state.version))
-        updates = ((a.client, a.task_id, read(a)) for a in counted)
+        before = replace(before, server={name: t for name, t in before.server.items() if not name.startswith(SUM)})
         try:
-            if self.mechanism.client_noise and self.mechanism.key_holder:
+            if self.mechanism.key_holder and (self.mechanism.client_noise or self._sums_constants):
                 self._unmask_once(counted)
             with self.lease.keep_alive(len(counted) * size(form)):
-                mean, changed = self.mechanism.step(updates, len(counted), form, before.server)
+                step, changed = self._step(counted, read, form)
         except MaskRefused as e:
             self._skip(e.message)
             return before
         self.skipped = 0
-        merged = self.plan.method.merge(before, {group: self._step(mean, counted)}, state.spec.server_lr)
+        merged = self.plan.method.merge(before, {group: step}, state.spec.server_lr)
         return replace(merged, server=merged.server | changed)
 
-    def widened(self, form: Tensors) -> Tensors:
-        """The form under the masks, where each number of an incremental update has several digits."""
-        if not self.plan.method.traits.incremental:
-            return form
-        return {name: t.expand(len(fixed_point.PLACES), *t.shape) for name, t in form.items()}
+    def void_unusable(self, at: float) -> None:
+        """After a version, give up the updates on their way that no later sum can take."""
+        state = self.state
+        if state.version == 1 and self._has_constants_once:
+            void_updates(state, state.roster.sites, TOO_LATE, at)
+        elif self.running_sum and not state.latest:
+            void_updates(state, state.commit.table, RESTARTED, at)
 
-    def _step(self, mean: Tensors, counted: list[Accepted]) -> Tensors:
-        """What the method merges. Single updates cannot be discounted, so the step gets the mean of their discounts."""
+    def widened(self, form: Tensors) -> Tensors:
+        """The form under the masks, where some numbers have several digits."""
+        wide = {name: t.expand(len(fixed_point.PLACES), *t.shape) for name, t in form.items() if self._has_digits(name)}
+        return form | wide | ({STAMP: torch.zeros(1)} if self.running_sum else {})
+
+    def _joined(self, sums: Tensors) -> Tensors:
+        return {name: fixed_point.join(t) if self._has_digits(name) else t for name, t in sums.items()}
+
+    def _has_digits(self, name: str) -> bool:
+        return fixed_point.has_digits(name, incremental=self.plan.method.traits.incremental)
+
+    @cached_property
+    def _has_constants_once(self) -> bool:
+        if not self.plan.method.traits.has_constants:
+            return False
+        return Setting.model_validate_json(self.blobs.get(self.state.commit.setting)).constants_once
+
+    @property
+    def _sums_constants(self) -> bool:
+        """Whether the sum of the open round holds the owners' constants."""
+        return not self.state.version and (self.state.joint_start or self._has_constants_once)
+
+    def _step(
+        self, counted: list[Accepted], read: Callable[[Accepted], Tensors], form: Tensors
+    ) -> tuple[Tensors, Tensors]:
+        """What the method merges, and the server tensors that change. Raises MaskRefused."""
+        updates, server = ((a.client, a.task_id, read(a)) for a in counted), self.state.model.server
+        if self.running_sum:
+            total = self.mechanism.total(updates, self.running_sum.bound(counted), form)
+            mean, kept = self.running_sum.add(self._joined(total), counted)
+            return self._discounted(mean, counted), kept | {UNIT: server[UNIT]}
+        mean, changed = self.mechanism.step(updates, len(counted), form, server)
         if self.mechanism.is_per_unit:
-            return mean
+            return mean, changed
         if self.plan.method.traits.incremental:
-            return {name: fixed_point.join(len(counted) * t) for name, t in mean.items()}
+            return self._joined({name: len(counted) * t for name, t in mean.items()}), changed
+        return self._discounted(self._joined(mean), counted), changed
+
+    def _discounted(self, mean: Tensors, counted: list[Accepted]) -> Tensors:
+        """Single updates cannot be discounted, so the step gets the mean of their discounts."""
         self._check_rounding(mean, len(counted))
         discount = fmean(self.state.spec.staleness.of(self.state.lag(a)) for a in counted)
         return {name: (discount * t).float() for name, t in mean.items()}
@@ -116,8 +173,9 @@ class ProtectedRounds:
         """Record whose updates this version unmasks. Raises MaskRefused if it has unmasked others before.
 
         That takes a crash and the loss of the stream. The clients of the first sum then pay for it with their budget.
+        Without noise, the same clients may send their constants again, because that gives the same sum.
         """
-        state, members = self.state, {a.client: a.update.sha256 for a in counted}
+        state, members = self.state, {a.client: a.update.sha256 if self.budget else "" for a in counted}
         key = keys.sum_members(self.lease.run, state.version + 1)
         put_once(self.blobs, key, canonical(members))
         state.garbage.mark([key])
@@ -129,8 +187,10 @@ class ProtectedRounds:
     def _skip(self, why: str) -> None:
         """Warn of a version without a step. Raises AggregationError if the run cannot go on without it."""
         state, self.skipped = self.state, self.skipped + 1
-        if self.plan.method.traits.incremental:
-            hint = "the method needs every sum; the journal names the owners in this one"
+        if self.running_sum:
+            self.running_sum.give_up()
+        if self.plan.method.traits.incremental or self._sums_constants:
+            hint = "the method needs this sum, so start a new run; the journal names the owners in it"
             raise AggregationError(f"version {state.version + 1} could not be unmasked: {why}", hint=hint)
         if self.skipped == MAX_SKIPPED:
             hint = "the journal names their owners; leave out a site that is in all of them"
@@ -147,12 +207,13 @@ class ProtectedRounds:
         return f"{len(spent)} of {len(clients)} owners have spent their privacy budget"
 
     def facts(self) -> dict[str, object]:
-        """For the journal: the budget that is spent with the version that has just been merged.
+        """For the journal: what the sum of the version just merged holds, or the budget that is spent with it.
 
         A site that adds its own noise also pays for an update that was not counted, but only once per version.
         """
         if self.budget is None:
-            return {}
+            constants: dict[str, object] = {"constants": True} if self._sums_constants else {}
+            return constants | (self.running_sum.facts if self.running_sum else {})
         most = max(map(self.state.ledger.participations, self.state.roster.sites))
         if self.mechanism.is_per_unit:
             most = max(most, min(self.state.version + 1, self.budget.participations))

@@ -17,7 +17,7 @@ from quorate.old_paths import keep_released_names
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.events import site_facts
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.experiment import fold_rules, label_rules
+from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules
 from quorate.orchestrator.storage import keys
 from quorate.schemas._site_classes import unknown_class
 from quorate.schemas.decisions import Joined, Postponed
@@ -46,6 +46,16 @@ CURES_OF_OLD_WORKERS = {
 }
 """What older workers say of a backbone's newer parameters, and how the experiment can do without them."""
 
+OLDER_GATE = "its worker is too old for FedCLIP's newer settings: upgrade it, or start a new run while it is online"
+REASONS_OF_OLD_WORKERS: dict[tuple[str, ...], str] = {
+    ("the setting is not understood: experiment.evaluate.thresholds",): label_rules.OLD_WORKER,
+    ("fedclip: preset: Input should be 'default' or 'paper'", "fedclip: unknown key 'hidden'"): (
+        "its worker is too old for preset narrow: upgrade it, or set method.params: {preset: default}"
+    ),
+    ("fedclip: unknown key 'track_error'", "fedclip: hidden: Input should be a valid integer"): OLDER_GATE,
+}
+"""How their messages begin for other newer settings, and what the run says instead."""
+
 OTHER_VERSION = "the run uses "
 """How the message of a worker begins that does not know a key of the experiment."""
 
@@ -72,6 +82,7 @@ class Registration:
             or label_rules.against_worker(agreed.experiment, found)
             or label_rules.against_late_site(agreed, commit.descriptions, found)
             or fold_rules.against_late_site(agreed.experiment, found)
+            or constant_rules.against_late_site(self.decisions.plan, agreed)
         )
         self._join(task, None if refused else found, refused)
 
@@ -80,7 +91,9 @@ class Registration:
         reason, agreed = refusal(failure.message), self._agreed()
         experiment = agreed.experiment
         could_do_without = experiment.evaluate.tuning_images or may_unmix(experiment) or agreed.penalty_unit
-        if reason.startswith(OTHER_VERSION) and could_do_without:
+        if reason.startswith(OTHER_VERSION) and (too_old := constant_rules.against_older_site(self.decisions.plan)):
+            reason = too_old
+        elif reason.startswith(OTHER_VERSION) and could_do_without:
             reason += "; or start a new run while it is online"
         elif reason.startswith(OTHER_VERSION) and experiment.use_all_labels:
             reason += f"; or {fold_rules.WITHOUT_ALL_LABELS}"
@@ -159,10 +172,9 @@ def refusal(message: str) -> str:
     for words, cure in CURES_OF_OLD_WORKERS.items():
         if message.startswith(words):
             return f"its worker is too old for the backbone's parameters: upgrade it, or {cure}"
-    if message.startswith("the setting is not understood: experiment.evaluate.thresholds"):
-        return label_rules.OLD_WORKER
-    if message.startswith(("fedclip: preset: Input should be 'default' or 'paper'", "fedclip: unknown key 'hidden'")):
-        return "its worker is too old for preset narrow: upgrade it, or set method.params: {preset: default}"
+    for beginnings, reason in REASONS_OF_OLD_WORKERS.items():
+        if message.startswith(beginnings):
+            return reason
     if ": unknown key 'penalty_unit'" in message:
         return "its worker is too old for method.params.penalty_unit: upgrade it, or leave that key out"
     if not message.startswith(("the setting is not understood: unknown key", "open_clip: unknown key")):

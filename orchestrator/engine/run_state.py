@@ -12,6 +12,7 @@ from typing import Any
 
 from quorate.infra.clock import TimerQueue
 from quorate.learning.method import State
+from quorate.learning.privacy.share import REPLACES
 from quorate.orchestrator.engine import groups, validation
 from quorate.orchestrator.engine.ledger import Ledger
 from quorate.orchestrator.engine.round_rule import Progress
@@ -32,7 +33,8 @@ class RunState(TaskState):
     least: fewest clients whose updates the aggregator can work with.
     once_per_version: a client has at most one update in each version. trains: the method makes versions after 0.
     joint_start: version 1 waits for all clients, as long as it has retries, and only its clients go on (`increments`).
-    is_masked: the run has secure aggregation.
+    is_masked: the run has secure aggregation. goes_on_at_once: see `absent_sites`.
+    expected: the offline sites that may still return in time. Only a living loop knows them.
     commit: the last one; its descriptions also name the sites that have joined since.
     model: the tensors of the open version. model_blobs: where the models lie that tasks may start from, by version and
     group. latest: the last counted update of each client, for aggregators and methods that need it.
@@ -54,6 +56,8 @@ class RunState(TaskState):
     once_per_version: bool = False
     joint_start: bool = False
     is_masked: bool = field(default=False, kw_only=True)
+    goes_on_at_once: bool = field(default=False, kw_only=True)
+    expected: frozenset[str] = field(default=frozenset(), compare=False, kw_only=True)
     commit: Commit = field(init=False, repr=False, compare=False)
     model: State = field(default_factory=lambda: State({}), repr=False, compare=False)
     model_blobs: dict[int, dict[str, BlobRef]] = field(default_factory=dict, compare=False)
@@ -139,7 +143,8 @@ class RunState(TaskState):
     def fewest_clients(self, group: str = ALL) -> int:
         """Of how many clients the round needs updates, even if fewer could be asked."""
         if self.joint_start and not self.version and self.rounds[group].retries < self.spec.retries:
-            least = max(self.least, len(self.willing_clients(group)))
+            given_up = self.offline - self.expected if self.goes_on_at_once else ()
+            least = max(self.least, sum(self.roster.sites[c] not in given_up for c in self.willing_clients(group)))
         else:
             least = max(self.least, self.round_numbers(group).floor) if self.refused else self.least
         return max(least, len(self.accepted_clients()) + 1) if self._would_expose_labels() else least
@@ -162,6 +167,19 @@ class RunState(TaskState):
     def accepted_clients(self) -> set[str]:
         """Clients with an update that waits for its version."""
         return {client for _, client in self.accepted}
+
+    def stand_ins(self, counted: Collection[Accepted]) -> list[Accepted]:
+        """With `keep_latest`, the last counted updates of the clients that are still working on their next one.
+
+        A client whose site is offline or whose task has expired is left out, so that it does not hold the others back.
+        If sites are offline within seconds, their updates stay as long as those of a slow site would.
+        """
+        if not self.spec.keep_latest:
+            return []
+        working = {*self.training_clients(), *self.accepted_clients()} - {a.client for a in counted}
+        latest = [self.latest[client] for client in sorted(working) if client in self.latest]
+        oldest = self.version - self.spec.max_staleness if self.goes_on_at_once else inf
+        return [a for a in latest if self.roster.sites[a.client] not in self.offline or a.base >= oldest]
 
     def progress(self, group: str = ALL) -> Progress:
         """The numbers that the round rule asks for."""
@@ -323,12 +341,14 @@ class RunState(TaskState):
         self.rounds, self.roster = kept | new, roster
         return gone
 
-    def revoke_accepted(self) -> list[Accepted]:
-        """Remove and return the first updates that a closing has left over, with their private states."""
-        revoked, self.accepted = list(self.accepted.values()), {}
+    def revoke_accepted(self, clients: Collection[str] | None = None) -> list[Accepted]:
+        """Remove and return the updates of these clients, or of all, that a closing has left over."""
+        revoked = [a for a in self.accepted.values() if clients is None or a.client in clients]
         for a in revoked:
+            del self.accepted[a.task_id, a.client]
             self.ledger.count((a.client,), rejected=1, late=-1)
-            del self.private[a.client]
+            if self.joint_start:
+                del self.private[a.client]
         return revoked
 
     def invite(self, site: str, at: float) -> None:
@@ -376,7 +396,7 @@ class RunState(TaskState):
         accepted = Accepted(
             task_id=task.task_id, client=result.client, base=task.base, group=task.group, update=result.update,
             weight=result.weight, at=at, private=result.private, seconds=at - task.asked_at,
-            loss=loss if loss >= 0 else None,
+            loss=loss if loss >= 0 else None, replaces=bool(result.metrics.get(REPLACES)),
         )  # fmt: skip
         self.accepted[task.task_id, result.client] = accepted
         self.seen.add((result.client, task.base, task.group))

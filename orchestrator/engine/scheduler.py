@@ -63,6 +63,8 @@ class Scheduler:
     def round_numbers(self, group: str, progress: Progress) -> Rounds:
         """The numbers for the round rule. A round at its floor waits for simulated dropouts in simulated seconds."""
         spec, scale = self.state.round_numbers(group), self.simulator.scale
+        if self.state.goes_on_at_once and progress.offline:  # or else the quorum could not spare a slow site too
+            spec = spec.model_copy(update={"quorum": max(spec.floor, spec.quorum - progress.offline)})
         if scale >= 1 or progress.accepted < spec.floor or progress.clients_needed:
             return spec
         only_dropouts = all(self.simulator.drops(task) for task in self.state.training_tasks() if task.group == group)

@@ -3,6 +3,8 @@
 A sign of life is an answer, the heartbeat of a task, or the claim that a site's worker renews while it runs. So a site
 that is busy with another run is not offline. A loop that starts again counts the silence from its own start.
 The claim of a killed worker lasts up to 15 s, so noticing that can take this long even with a shorter deadline.
+
+A run that goes on at once (`absent_sites`) does not wait that long: a missed renewal or a lost task is enough.
 """
 
 from collections.abc import Iterable
@@ -11,13 +13,16 @@ from math import inf
 from quorate.infra.state_store.state import StateStore, claim_name
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.schemas.experiment import START_S, WEEK_S, Experiment
-from quorate.workers.execution.site import CLAIM_S
+from quorate.workers.execution.site import CLAIM_S, RENEW_S
 
 POLL_S = 1.0
 """Seconds between two looks at the claims."""
 
 BUSY_S = 5.0
 """A site that is online and has not begun a task after so many seconds is doing something else."""
+
+GONE_S = RENEW_S + 2
+"""A worker that has not renewed its claim for so many seconds is probably dead."""
 
 OFFLINE_S = 60.0
 """How long an offline site may hold up a run that only scores a model, however long the deadline of its tasks is."""
@@ -37,12 +42,13 @@ def silence_s(experiment: Experiment) -> float:
 class SiteMonitor:
     """Watches the sites of one run. limit_s: how long one may be silent.
 
+    is_quick: a site is offline after GONE_S, and is expected back until the limit.
     answered: sites that have sent something since the last check. claimed: sites whose workers hold their claims.
     suspects: sites whose last task has lost its heartbeats or is overdue. Their workers may hang despite a claim.
     """
 
-    def __init__(self, store: StateStore, limit_s: float) -> None:
-        self.store, self.limit_s = store, limit_s
+    def __init__(self, store: StateStore, limit_s: float, *, is_quick: bool = False) -> None:
+        self.store, self.limit_s, self.is_quick = store, limit_s, is_quick
         self.silent_since: dict[str, float] = {}
         self.answered: set[str] = set()
         self.claimed: set[str] = set()
@@ -87,11 +93,20 @@ class SiteMonitor:
         """When a site will be offline if it stays silent; infinity if it is known to be there."""
         if site is None or site in self.claimed:
             return inf
-        return self.silent_since.get(site, inf) + self.limit_s
+        quick_s = 0.0 if site in self.suspects else min(GONE_S, self.limit_s)
+        return self.silent_since.get(site, inf) + (quick_s if self.is_quick else self.limit_s)
+
+    def expected(self, offline: Iterable[str], now: float) -> frozenset[str]:
+        """Those of these offline sites that may still return in time."""
+        return frozenset(site for site in offline if self.is_quick and now < self.given_up_at(site))
+
+    def given_up_at(self, site: str) -> float:
+        """When a silent site is no longer expected."""
+        return self.silent_since.get(site, -inf) + self.limit_s
 
     def next_check(self, now: float) -> float:
-        """When the next site may turn out to be offline."""
-        moments = (since + self.limit_s for since in self.silent_since.values())
+        """When the next site may turn out to be offline, or is no longer expected."""
+        moments = (*map(self.given_up_at, self.silent_since), *map(self.offline_at, self.silent_since))
         return min((moment for moment in moments if moment > now), default=inf)
 
     def _poll_claims(self, now: float) -> None:
@@ -102,4 +117,5 @@ class SiteMonitor:
                 _, left_s = claim
                 renewed_at = now if left_s is None else now + left_s - CLAIM_S
                 self.silent_since[site] = max(self.silent_since[site], renewed_at)
-                self.claimed.add(site)
+                if not self.is_quick or now < renewed_at + GONE_S:
+                    self.claimed.add(site)

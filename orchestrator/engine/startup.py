@@ -11,6 +11,7 @@ from functools import partial
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
 from quorate.learning.method import State
+from quorate.orchestrator.engine import running_sum
 from quorate.orchestrator.engine.continuation import Continuation
 from quorate.orchestrator.engine.encoding import encode_images, encodes_first
 from quorate.orchestrator.engine.events import _first_warnings, described_facts
@@ -18,6 +19,7 @@ from quorate.orchestrator.engine.first_estimate import checked_estimate
 from quorate.orchestrator.engine.first_state import read_first_state
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.registration import (
+    OLDER_GATE,
     CheckedDescriptions,
     check_descriptions,
     classes_of,
@@ -25,7 +27,7 @@ from quorate.orchestrator.engine.registration import (
 )
 from quorate.orchestrator.engine.site_monitor import gives_up_offline_sites
 from quorate.orchestrator.engine.startup_tasks import StartupTasks
-from quorate.orchestrator.experiment import fold_rules, label_rules, starting_model
+from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules, presets, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import needs_all_sites, too_few_owners
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
@@ -84,11 +86,12 @@ class Startup:
         descriptions = tuple(d.model_copy(update={"split": None, "client_classes": {}}) for d in descriptions)
         facts = described_facts(self.plan, setting, descriptions, self.missing, self.simulator)
         self.journal.record("described", self.clock.now(), 0, **facts)
-        for reason in warnings:
+        for reason in (*warnings, *running_sum.warnings(self.plan, descriptions)):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
         ref = self.commits.put_setting(canonical(setting))
         self._descriptions = descriptions
         state = self.start_from(self.init(ref, descriptions), setting)
+        state = replace(state, server=state.server | running_sum.first_tensors(self.plan, descriptions))
         self._check_size(state, descriptions)
         if encodes_first(self.plan) and not self.virtual:
             self._encode(ref, descriptions)
@@ -113,7 +116,7 @@ class Startup:
 
         Raises RunFailed if fewer than `floor` clients would train.
         """
-        asked = self._unmixed_for_older(self._without_unit_for_older(self._ask_for_descriptions()))
+        asked = self._ask_as_sites_understand()
         found = self._described(asked)
         if found.older and self.plan.experiment.evaluate.tuning_images:  # it only saves time, and needs 0.19
             reason = f"{', '.join(found.older)} must be upgraded for evaluate.tuning_images"
@@ -158,7 +161,10 @@ class Startup:
 
     def _ask_for_descriptions(self, name: str = "describe") -> list[OpenTask]:
         """Send the tasks, and wait for their answers. name: a part of their ids."""
-        first = Setting(experiment=self.plan.experiment, earlier=self._earlier, penalty_unit=self.plan.penalty_unit)
+        first = Setting(
+            experiment=self.plan.experiment, earlier=self._earlier, penalty_unit=self.plan.penalty_unit,
+            constants_once=self.plan.constants_once,
+        )  # fmt: skip
         setting = self.commits.put_setting(canonical(first))
         sites: tuple[str | None, ...] = self.plan.experiment.sites or (None,)
         asked = sorted((self._task("describe", site, name) for site in sites), key=lambda task: task.task_id)
@@ -171,6 +177,29 @@ class Startup:
             awaits_offline=lambda: self._awaits_classes(self._described(asked).fitting),
         )
         return asked
+
+    def _ask_as_sites_understand(self) -> list[OpenTask]:
+        """Ask for the descriptions, and again without each newer setting that a site does not know."""
+        asked = self._repeating_for_older(self._ask_for_descriptions())
+        return self._plain_gate_for_older(self._unmixed_for_older(self._without_unit_for_older(asked)))
+
+    def _repeating_for_older(self, asked: list[OpenTask]) -> list[OpenTask]:
+        """The same tasks, or new ones without `Setting.constants_once` if a site is older than 0.31."""
+        if not (constant_rules.may_repeat(self.plan) and (older := self._described(asked).older)):
+            return asked
+        text = f"no site can join later: {', '.join(older)} must be upgraded to send its mean feature only once"
+        self.journal.record("noted", self.clock.now(), 0, text=text)
+        self.plan = replace(self.plan, has_older_workers=True)
+        return self._ask_again(self.plan.experiment, "describe-repeating")
+
+    def _plain_gate_for_older(self, asked: list[OpenTask]) -> list[OpenTask]:
+        """The same tasks, or new ones without FedCLIP's newer parameters if a site is older than 0.31."""
+        older = [site for site, reason in self._described(asked).refused.items() if reason == OLDER_GATE]
+        if not older or (plain := presets.for_older_workers(self.plan.experiment)) is self.plan.experiment:
+            return asked
+        outcome = "the run makes all versions, and `hidden: auto` is 8"
+        self.journal.record("warned", self.clock.now(), 0, reason=f"{outcome}: {', '.join(older)} must be upgraded")
+        return self._ask_again(plain, "describe-gate")
 
     def _without_unit_for_older(self, asked: list[OpenTask]) -> list[OpenTask]:
         """The same tasks, or new ones without `Setting.penalty_unit` if a site is older than 0.25."""
@@ -269,6 +298,7 @@ class Startup:
         experiment = self.plan.experiment
         least = FEWEST_CLASSES[experiment.objective]
         with self._failing_the_run():
+            constant_rules.check_owners(self.plan, self._active_clients(descriptions))
             known = starting_model.read(experiment.start_from).facts.classes if experiment.start_from else ()
             renamed = Renames.of(experiment, known, descriptions).clear
             classes = starting_model.classes_of(experiment, classes_of(descriptions), renamed) if least else ()
@@ -281,7 +311,7 @@ class Startup:
         flags = self.plan.has_outline and all(d.flags for d in descriptions)
         return Setting(
             experiment=experiment, classes=classes, fingerprint=prints[0], split=split, earlier=earlier, flags=flags,
-            left_out_labels=left_out, penalty_unit=self.plan.penalty_unit,
+            left_out_labels=left_out, penalty_unit=self.plan.penalty_unit, constants_once=self.plan.constants_once,
         )  # fmt: skip
 
     def init(self, setting: BlobRef, descriptions: tuple[Description, ...]) -> State:

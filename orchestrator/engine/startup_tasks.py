@@ -9,10 +9,11 @@ from quorate.orchestrator.engine import awaited_clients, lost_tasks
 from quorate.orchestrator.engine.events import read, record_postponed
 from quorate.orchestrator.engine.liveness import WORKER_GONE, LivenessMonitor
 from quorate.orchestrator.engine.publisher import OUTPUTS, Publisher
-from quorate.orchestrator.engine.registration import OTHER_VERSION, is_refusal, postponed, refusal
+from quorate.orchestrator.engine.registration import OLDER_GATE, OTHER_VERSION, is_refusal, postponed, refusal
 from quorate.orchestrator.engine.senders import why_foreign
 from quorate.orchestrator.engine.site_monitor import SiteMonitor, gives_up_offline_sites, silence_s
 from quorate.orchestrator.engine.task_state import ATTEMPTS, TaskState
+from quorate.orchestrator.experiment import constant_rules
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy import key_holder_client
 from quorate.orchestrator.storage import keys
@@ -208,10 +209,13 @@ class StartupTasks(TaskState):
             reason = refusal(failure.message)
             if "this worker uses 0.3." in reason and self.plan.experiment.defaults != "0.3":
                 reason = f'{reason.removesuffix(")")}, or add defaults: "0.3" to the experiment)'
+            if reason.startswith(OTHER_VERSION):
+                reason = constant_rules.against_older_site(self.plan) or reason
             self._answer(task, reason)
             experiment = self.plan.experiment
             may_go = experiment.use_all_labels or experiment.evaluate.tuning_images or may_unmix(experiment)
-            is_asked_again = reason.startswith(OTHER_VERSION) and (may_go or self.plan.penalty_unit)
+            may_go = may_go or bool(self.plan.penalty_unit) or constant_rules.may_repeat(self.plan)
+            is_asked_again = reason == OLDER_GATE or (reason.startswith(OTHER_VERSION) and may_go)
             if task.site and is_refusal(failure, task.site) and not is_asked_again:
                 self.refuse(task.site, reason, self.journal, at)
             elif not is_asked_again:

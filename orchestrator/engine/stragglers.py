@@ -8,6 +8,7 @@ from collections.abc import Collection
 from math import inf
 from statistics import median_low
 
+from quorate.orchestrator.engine.absent_sites import needs_other_versions
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.schemas.experiment import START_S
 from quorate.schemas.messages import STILL_ENCODING
@@ -23,7 +24,9 @@ def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
 
     A live client is awaited if its update cannot wait: one more version would make it too stale, or the client needs
     all remaining versions for its `min_updates`. It is also awaited if a version without it would gain nothing: the
-    round is below its floor, the others are done, or its site is large and has most of the images.
+    round is below its floor, the others are done, or its site is large and has most of the images. The first
+    round of a running sum waits too, because a slow client has no share yet that could stand in for it. So does
+    the last round before a hold (`absent_sites`).
     """
     if not state.spec.waits_for_slow_sites:
         return []
@@ -31,6 +34,8 @@ def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
     progress, joining = state.progress(group), joining_tasks(state, now)
     if progress.accepted < min(state.round_numbers(group).floor, progress.asked) or progress.clients_needed:
         return live
+    if (state.is_masked and state.spec.keep_latest and not state.latest) or needs_other_versions(state):
+        return live + joining
     if all(_is_done(state, client) for client in state.accepted_clients()):  # more versions would not help these
         return joining + [task for task in live if not all(_is_done(state, client) for client in task.clients)]
     versions_left = state.spec.versions - state.version

@@ -73,7 +73,7 @@ class Versions:
         counted = state.take_counted(closed)
         began = time.perf_counter()
         state.model = refined or self.aggregation.merge(counted)
-        stand_ins = self._renew_latest(counted)
+        stand_ins = {} if self.plan.experiment.has_running_sum else self._renew_latest(counted)
         change = self._note_change(before, counted)
         merged = time.perf_counter()
         self._inform_selector(before, counted, closed, at)
@@ -86,15 +86,22 @@ class Versions:
         if self.plan.method.traits.incremental and not state.joint_start and state.version == self.plan.versions:
             increments.warn_of_unheard(state, at)
         self._expire_stale_tasks(at)
+        if self.protected:
+            self.protected.void_unusable(at)
         self._keep_models(stored)
         state.adopt(self.commits.write(self._snapshot(counted, closed, at)))
         spent = {"fold_s": merged - began, "commit_s": time.perf_counter() - merged}
         self.state.journal.record("committed", at, state.version, **spent)
 
     def stop(self, reason: str, at: float) -> None:
-        """Make the current version the last one, and store a setting that tells workers of any release so."""
+        """Make the current version the last one, and store a setting that tells workers of any release so.
+
+        An empty reason takes that back.
+        """
         state = self.state
-        state.stopped = reason
+        state.stopped, self.last_setting = reason, None
+        if not reason:
+            return
         state.end_pause()
         state.journal.record("stopped", at, state.version, reason=reason)
         setting = Setting.model_validate_json(self.commits.blobs.get(state.commit.setting))

@@ -1,4 +1,4 @@
-"""The best settings of each method. With `defaults: "0.29"`, they are the defaults of an experiment.
+"""The best settings of each method. Since `defaults: "0.29"`, they are the defaults of an experiment.
 
 They are for a run without protection. `resolution` then drops those that the rest of the experiment rules out.
 docs/photos.md and docs/benchmarks.md have the measurements behind them. Never imports torch.
@@ -10,11 +10,15 @@ from typing import Any
 from quorate.models._recommended import SIGLIP
 from quorate.orchestrator.experiment.fold_rules import too_large_for_folds
 from quorate.schemas.base import Choice
-from quorate.schemas.presets import has_narrow_preset
+from quorate.schemas.presets import NARROW_PARAMS, has_narrow_preset
 from quorate.schemas.rounds import FLOOR, counts_for
 
 TOLERANCE, MIN_UPDATES = 0.05, 3
 """When `logistic` has converged."""
+
+NARROW_GATE = {f"method.params.{name}": value for name, value in NARROW_PARAMS.items()}
+NARROW_ENDING = {"rounds.tolerance": 0.015, "rounds.min_updates": 6}
+"""What FedCLIP's preset `narrow` adds since the defaults of 0.31: it ends when it has learned its training images."""
 
 ONE_SHOT = ("gda", "ridge")
 VERSIONS = {"zero_shot": 0} | dict.fromkeys(ONE_SHOT, 2)
@@ -67,7 +71,9 @@ def best_settings(setup: Setup) -> dict[str, Any]:
     return settings
 
 
-def best_counts(setup: Setup, asked: int, *, has_masks: bool = False, has_privacy: bool = False) -> dict[str, int]:
+def best_counts(
+    setup: Setup, asked: int, *, has_masks: bool = False, has_privacy: bool = False, has_running_sum: bool = False
+) -> dict[str, int]:
     """Return `in_flight`, `quorum` and `floor` for rounds that ask so many owners.
 
     Privacy divides each sum by the quorum, so a lower one would enlarge the steps and the noise. With masks the floor
@@ -75,7 +81,7 @@ def best_counts(setup: Setup, asked: int, *, has_masks: bool = False, has_privac
     """
     spares_one = "rounds.min_updates" in _rounds(setup) and not has_privacy
     counts = counts_for(asked, MASKS_FROM if has_masks else 1, spares_one=spares_one)
-    if has_masks and setup.averages_models:
+    if has_masks and setup.averages_models and not has_running_sum:
         counts["floor"] = min(asked, FLOOR)
         counts["quorum"] = max(counts["floor"], counts["quorum"])
     if setup.method.name in ONE_SHOT and not setup.has_sites:

@@ -49,6 +49,8 @@ OUTLINE_ROWS = 1 + MOST_DIRECTIONS + len(BLANK)
 """Features in a model's outline of its training images, which only a worker with the backbone can make."""
 TYPICAL_ROUNDS = 6
 """`logistic` with `rounds.tolerance` usually converges after 4 to 6 on photographs."""
+AVERAGING_ROUNDS = 10
+"""The same for FedCLIP."""
 
 
 @dataclass(frozen=True)
@@ -190,8 +192,8 @@ def sent_bytes(plan: Plan, raw: int) -> int:
 
 
 def _rounds(plan: Plan) -> int:
-    settles = plan.experiment.rounds.tolerance and type(plan.method).model_change is not Method.model_change
-    return min(plan.versions, TYPICAL_ROUNDS) if settles else plan.versions
+    typical = AVERAGING_ROUNDS if plan.method.averages_models else TYPICAL_ROUNDS
+    return min(plan.versions, typical) if plan.experiment.rounds.tolerance and plan.method.settles else plan.versions
 
 
 def _step(plan: Plan, shapes: Shapes, width: int, owners: Sequence[Split]) -> float:

@@ -37,7 +37,7 @@ one for [your images](first-steps.md#your-own-images). Only `name`, `method` and
 
 ```yaml
 name: images
-defaults: "0.29"
+defaults: "0.31"
 data: {name: folder, params: {root: images}, partition: {name: by_domain}}
 model: {backbone: google/siglip-base-patch16-224}
 method: {name: fedclip, params: {epochs: 5}}
@@ -52,7 +52,7 @@ rounds: {versions: 10}
 
 ## Defaults
 
-`quorate init` writes `defaults: "0.29"`, and then only what you decide: data, backbone, method and protection. Each key
+`quorate init` writes `defaults: "0.31"`, and then only what you decide: data, backbone, method and protection. Each key
 that you leave out gets the best value for the method, or else the *plain* default from the tables of keys below. So
 editing `method`, passing `--set method=fedclip` and running `init --method fedclip` give the same run.
 
@@ -62,8 +62,8 @@ back.
 A value that you write, in the file or with `--set`, is used or refused. Quorate lists all conflicts at once:
 
 ```text
-rounds.keep_latest is true, but masks hide each owner's model; leave it out
-rounds.tolerance is 0.05, but method fedclip always makes all versions; leave it out
+rounds.keep_latest is true, but with privacy, each update may count only once; leave it out
+rounds.tolerance is 0.05, but method fedavg always makes all versions; leave it out
 ```
 
 A value that equals the plain default is never said to have no effect. Some values can only be judged once the

@@ -1,4 +1,4 @@
-"""The step that gives each unset key the best value for the method, if the experiment has `defaults: "0.29"`."""
+"""The step that gives each unset key the best value for the method, with the defaults of 0.29 or later."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -8,7 +8,15 @@ from quorate.data.splitting.owners import owners_of, read_images
 from quorate.infra import settings
 from quorate.infra.terminal.formatting import counted
 from quorate.orchestrator.experiment import starting_model
-from quorate.orchestrator.experiment.best_settings import MASKS_FROM, Setup, Size, best_counts, best_settings
+from quorate.orchestrator.experiment.best_settings import (
+    MASKS_FROM,
+    NARROW_ENDING,
+    NARROW_GATE,
+    Setup,
+    Size,
+    best_counts,
+    best_settings,
+)
 from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note, with_unset
 from quorate.orchestrator.experiment.older_files import named_owners
 from quorate.orchestrator.experiment.presets import is_narrow
@@ -26,11 +34,26 @@ def fill_in(draft: Draft) -> Iterator[Change | Conflict | Note]:
         return
     is_private_logistic = e.method.name == "clipped_logistic" and e.privacy  # either name gives the same run
     method = Choice(name="logistic") if is_private_logistic else e.method
-    setup = Setup(method, draft.method.averages_models, e.model.backbone, e.objective, _size(e), bool(e.sites))
+    averages = draft.method.averages_models
+    setup = Setup(method, averages, e.model.backbone, e.objective, _size(e), bool(e.sites))
+    if e.secure_aggregation and averages and not e.privacy and e.has_defaults_of("0.31"):
+        e = with_unset(e, {"secure_aggregation.running_sum": True})
+        draft = replace(draft, experiment=e)
     counts = {f"rounds.{key}": count for key, count in _counts(draft, setup).items()}
     filled = with_unset(e, _settings(draft, setup) | counts)
     yield Change(filled, f"these are the best settings for method {e.method.name}")
     yield from _check_counts(replace(draft, experiment=filled), setup.size.owners)
+
+
+def fit_narrow_gate(draft: Draft) -> Iterator[Change]:
+    """Add the settings of FedCLIP's preset `narrow`, once it is certain that the run has it."""
+    e = draft.experiment
+    if not (e.has_defaults_of("0.31") and e.method.name == "fedclip" and is_narrow(e.method) and e.rounds.versions):
+        return
+    e = with_unset(e, NARROW_GATE)
+    if e.method.params["track_error"]:
+        e = with_unset(e, NARROW_ENDING)
+    yield Change(e, "these are the best settings for preset narrow")
 
 
 def _size(experiment: Experiment) -> Size:
@@ -78,7 +101,8 @@ def _counts(draft: Draft, setup: Setup) -> dict[str, int]:
         asked = min(asked, owners)
     if e.secure_aggregation:
         asked = min(asked, MAX_IN_FLIGHT)
-    best = best_counts(setup, asked, has_masks=bool(e.secure_aggregation), has_privacy=bool(e.privacy))
+    has_masks, has_privacy = bool(e.secure_aggregation), bool(e.privacy)
+    best = best_counts(setup, asked, has_masks=has_masks, has_privacy=has_privacy, has_running_sum=e.has_running_sum)
     highest_floor = written.get("quorum", asked)
     floor = written.get("floor", max(min(best["floor"], highest_floor), draft.aggregator.least))
     quorum = written.get("quorum", max(best["quorum"], floor))

@@ -48,7 +48,7 @@ class Plan:
     @property
     def uses_weights(self) -> bool:
         """Whether owners count by their weights, and not all alike."""
-        return self.aggregator.uses_weights and not self.experiment.is_protected
+        return self.aggregator.uses_weights and (self.experiment.has_running_sum or not self.experiment.is_protected)
 
     @property
     def has_outline(self) -> bool:
@@ -60,6 +60,16 @@ class Plan:
         """The unit that a new run chooses for the method's penalty, if the experiment names none."""
         is_wanted = isinstance(self.method, PenalisedTraining) and self.method.takes_step_unit(self.experiment)
         return "step" if is_wanted and not self.has_older_workers else None
+
+    @property
+    def has_masked_constants(self) -> bool:
+        """Whether the masks must hide something that is the same in all of an owner's updates."""
+        return bool(self.experiment.secure_aggregation and self.method.traits.has_constants)
+
+    @property
+    def constants_once(self) -> bool:
+        """Whether a new run lets these enter only its first sum (see `constant_rules`)."""
+        return self.has_masked_constants and not self.has_older_workers
 
     @property
     def warnings(self) -> list[str]:

@@ -32,6 +32,7 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
+from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.names import unknown_names
 from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.schemas.run_records import Commit
@@ -62,11 +63,11 @@ def needs_all_sites(plan: Plan) -> bool:
 
 
 def floor_warnings(plan: Plan) -> Iterator[str]:
-    """A warning if the run cannot go on while one site is away, unless sites have several clients."""
+    """A warning if the run cannot go on while one site is away, unless `about_slow_sites` says why."""
     sites, floor = plan.experiment.sites or (), plan.experiment.rounds.floor
     if doomed := doomed_warnings(plan):
         yield from doomed
-    elif 1 < len(sites) <= floor and plan.versions:
+    elif 1 < len(sites) <= floor and plan.versions and not why_all_wait(plan.experiment.model_dump()):
         cure = "add a site" if plan.experiment.secure_aggregation else "add a site, or lower rounds.floor"
         yield (
             f"rounds.floor is {floor} and there are {len(sites)} sites: if each is one owner, the run pauses while one "

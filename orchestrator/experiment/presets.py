@@ -1,16 +1,16 @@
-"""The steps that take FedCLIP's preset `narrow` out of an experiment that cannot use it."""
+"""The steps that fit FedCLIP's preset `narrow` to an experiment, or take it out of one that cannot use it."""
 
 from collections.abc import Iterator
 
 from quorate.infra import plugins
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment import starting_model
-from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Conflict, Draft, Note, with_unset
+from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Conflict, Draft, Note, Respelling, with_unset
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import IN_WORDS
-from quorate.schemas.presets import has_narrow_preset
+from quorate.schemas.presets import HIDDEN_UNITS, NARROW_PARAMS, has_narrow_preset
 
 
 def match_method(draft: Draft) -> Iterator[Change]:
@@ -18,8 +18,8 @@ def match_method(draft: Draft) -> Iterator[Change]:
     e, name = draft.experiment, draft.experiment.method.name
     if is_narrow(e.method) and "preset" not in plugins.plugin_class(FAMILIES["method"], name).Params.model_fields:
         yield Change(without_preset(e), f"method {name} has no preset narrow")
-    elif e.has_method_defaults and name == "fedclip" and e.method.params.get("hidden"):
-        yield Change(with_unset(e, {"method.params.preset": "narrow"}), "only that preset has `hidden`")
+    elif e.has_method_defaults and name == "fedclip" and any(map(e.method.params.get, NARROW_PARAMS)):
+        yield Change(with_unset(e, {"method.params.preset": "narrow"}), "only that preset has these parameters")
 
 
 def fall_back(draft: Draft) -> Iterator[Change | Conflict | Note]:
@@ -69,9 +69,27 @@ def _against_narrow(experiment: Experiment) -> str:
     return next((reason for reason, holds in reasons.items() if holds), "")
 
 
+def keep_width(draft: Draft) -> Iterator[Respelling]:
+    """With `start_from`, `hidden: auto` stands for the earlier gate's width, even with more classes."""
+    e, params = draft.experiment, draft.experiment.method.params
+    tensors = starting_model.read(e.start_from).tensors if e.start_from and params.get("hidden") == "auto" else {}
+    if HIDDEN_UNITS in tensors:
+        method = e.method.model_copy(update={"params": params | {"hidden": len(tensors[HIDDEN_UNITS])}})
+        yield Respelling(e.model_copy(update={"method": method}))
+
+
+def for_older_workers(experiment: Experiment) -> Experiment:
+    """Return the experiment without the values of the preset that workers before 0.31 do not know."""
+    method = experiment.method
+    params = {name: value for name, value in method.params.items() if (name, value) not in NARROW_PARAMS.items()}
+    if not is_narrow(method) or params == method.params:
+        return experiment
+    return experiment.model_copy(update={"method": Choice(name=method.name, params=params)})
+
+
 def without_preset(experiment: Experiment) -> Experiment:
     """Return the experiment with the preset `default`."""
-    params = {name: value for name, value in experiment.method.params.items() if name not in ("preset", "hidden")}
+    params = {name: value for name, value in experiment.method.params.items() if name not in ("preset", *NARROW_PARAMS)}
     return experiment.model_copy(update={"method": Choice(name=experiment.method.name, params=params)})
 
 

@@ -41,6 +41,10 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
         yield from _only_sums(plan, "secure_aggregation reveals only a sum of rounded updates")
     if e.secure_aggregation:
         yield from _masks(e)
+    if e.has_running_sum and e.privacy:
+        yield "with privacy, each update may count only once; leave out secure_aggregation.running_sum"
+    elif e.has_running_sum and not plan.method.averages_models:
+        yield f"method {e.method.name} does not simply average models; leave out secure_aggregation.running_sum"
 
 
 def privacy_warnings(plan: Plan) -> Iterator[str]:

@@ -13,7 +13,7 @@ from quorate.orchestrator.experiment.adjustments import Adjustment, Resolved
 from quorate.orchestrator.experiment.compatibility import conflicts
 from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note, Respelling, leaves
 from quorate.orchestrator.experiment.plan import load_plan
-from quorate.schemas.earlier_defaults import METHOD_DEFAULTS
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import Conflicts
 from quorate.schemas.no_effect import NoEffect
 
@@ -35,6 +35,8 @@ STEPS: tuple[Callable[[Draft], Iterable[Outcome]], ...] = (
     following.choose_thresholds,
     # Settle the method, and then drop what it cannot use.
     presets.fall_back,
+    method_defaults.fit_narrow_gate,
+    presets.keep_width,
     following.clip_each_unit,
     following.drop_latest_models,
     following.drop_folds,
@@ -52,7 +54,7 @@ STEPS: tuple[Callable[[Draft], Iterable[Outcome]], ...] = (
     following.share_tasks,
 )
 
-NEWER_DEFAULTS = f'with `defaults: "{METHOD_DEFAULTS}"`, each key that you leave out gets the best value for the method'
+NEWER_DEFAULTS = f'with `defaults: "{NEWEST_DEFAULTS}"`, each key that you leave out gets the best value for the method'
 
 
 def run_steps(draft: Draft) -> Resolved:

@@ -7,12 +7,11 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from quorate.infra import plugins
-from quorate.learning.method import Method
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.adjustments import Adjustment
 from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Draft, leaves, with_unset
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.orchestrator.experiment.presets import lacking
+from quorate.orchestrator.experiment.presets import is_narrow, lacking
 from quorate.schemas.experiment import Experiment
 
 _PLAIN = Experiment.model_validate({"name": "x", "sites": ["x"], "method": {"name": "x"}, "secure_aggregation": True})
@@ -59,8 +58,9 @@ def _inner_blocks(draft: Draft) -> Iterator[_Unused]:
 
 def _for_method(draft: Draft) -> Iterator[_Unused]:
     method, name = draft.method, draft.experiment.method.name
-    if type(method).model_change is Method.model_change:
-        yield _Unused("rounds.tolerance", f"method {name} always makes all versions")
+    if not method.settles:
+        unless = " without track_error" if is_narrow(draft.experiment.method) else ""
+        yield _Unused("rounds.tolerance", f"method {name} always makes all versions{unless}")
     if not method.traits.trains:
         for key in ("versions", "server_lr", "max_norm"):
             yield _Unused(f"rounds.{key}", f"method {name} trains nothing")

@@ -22,7 +22,9 @@ from quorate.orchestrator.monitoring.encoding_line import TASK, EncodingLine
 from quorate.orchestrator.monitoring.score_lines import ScoreLines
 from quorate.schemas import events
 from quorate.schemas._site_classes import overview
+from quorate.schemas.decisions import ON_HOLD
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.from_events.short_names import short_names, shortened
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.messages import ALL, OVERDUE, Split
@@ -186,19 +188,23 @@ class ProgressDisplay(LiveDisplay):
                 self.excuses[site] = reason
                 self.routine.add(reason)  # the updates that are lost with it need no line
             case events.PausedEvent():
-                has_begun = self.totals.counts["described"]
-                self._tell(f"{self._open_version(event) if has_begun else version} paused: {facts.reason}")
-                self._tell(events.way_out(self.run, event.version))
-            case events.OfflineEvent():
-                self._tell(f"{version} {facts.site} is offline")
+                self._paused(event, facts)
+            case events.OfflineEvent() | events.OnlineEvent():
+                self._tell(f"{version} {facts.site} is {event.event}")
             case events.StoppedEvent():
-                self._tell(f"{version} this is the last version, because {facts.reason}")
-                self.versions = event.version
+                self._stopped(event.version, facts.reason)
             case events.ResumedEvent():
                 self._tell(f"{version} going on after a pause of {duration(facts.seconds)}")
             case events.RetriedEvent():
                 line = f"{self._open_version(event)} {counted(facts.accepted, 'update')} at the deadline, asking again"
                 self._print_once("retried", "", line)
+
+    def _paused(self, event: Event, facts: events.PausedEvent) -> None:
+        has_begun = self.totals.counts["described"]
+        self._tell(f"{self._open_version(event) if has_begun else self._label(event.version)} paused: {facts.reason}")
+        if why := why_all_wait(self.experiment.model_dump(), self.totals.evaluations):
+            self._print_once("paused", why, why)
+        self._tell(events.way_out(self.run, event.version))
 
     def _waiting(self, facts: events.WaitingEvent) -> None:
         for site, trouble in facts.troubles.items():  # the journal records a failure at the start only after the wait
@@ -274,11 +280,22 @@ class ProgressDisplay(LiveDisplay):
         for warning in self.totals.final_warnings():
             self._tell(f"warning: {warning}")
 
+    def _stopped(self, version: int, reason: str) -> None:
+        if reason == ON_HOLD:
+            self._tell(f"{self._label(version)} scoring this version now; more may follow, because {reason}")
+        else:
+            self._tell(f"{self._label(version)} this is the last version, because {reason}")
+            self.versions = version
+
     def _delivered(self, version: int, facts: events.DeliveredEvent) -> None:
         label = self._label(version)
         for line in self.scores.delivered(version, facts):
             self._tell(f"{label} {line}")
-        self._tell(f"{label} ready to use as {self.run}@{version}, while the owners fit their own models to compare")
+        if facts.expected:  # the store may not keep this version if others follow
+            ready = f"{self.run}, while the run waits for {self._names(facts.expected, 'sites')}"
+        else:
+            ready = f"{self.run}@{version}, while the owners fit their own models to compare"
+        self._tell(f"{label} ready to use as {ready}")
 
     def _problem(self, event: Event, facts: events.Problem) -> None:
         """Print what went wrong, if it is no routine and one of the first few reasons of its kind."""

@@ -1,8 +1,8 @@
 """Who was missing in a run: finds them in its journal, and says so in words.
 
-These are sites that never answered or missed many versions, owners that were asked and never aggregated, and owners
-whose last scores did not arrive. Only new updates count, also with `keep_latest`. An owner is not missing if it was not
-sampled, has no test images or withholds its scores.
+These are sites that never answered or missed many versions, owners that left or were asked and never aggregated, and
+owners whose last scores did not arrive. Only new updates count, also with `keep_latest`. An owner is not missing if it
+was not sampled, has no test images or withholds its scores.
 """
 
 from collections import Counter, defaultdict
@@ -12,13 +12,14 @@ from pathlib import Path
 
 from quorate.infra.terminal.formatting import counted, listed
 from quorate.orchestrator.outcome import pace
+from quorate.orchestrator.outcome.departures import Departures, consequences
 from quorate.orchestrator.outcome.reviews import with_review
 from quorate.orchestrator.storage.journal import read_ends, read_journal
 from quorate.orchestrator.storage.run_folder import REPORT, read_report
 from quorate.schemas import events as kinds
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.report import Absence, Report
+from quorate.schemas.report import Absence, Departure, Report
 from quorate.schemas.run_records import Event
 
 NOTABLE = 0.2
@@ -41,9 +42,9 @@ class _Turnout:
         self.joined: set[str] = set()
         self.takes_turns = evaluations.experiment.get("rounds", {}).get("refill") == "at_arrival"
 
-    def add(self, event: Event) -> None:
+    def add(self, event: Event, facts: kinds.Facts) -> None:
         owner = str(event.client)
-        match facts := kinds.facts_of(event):
+        match facts:
             case kinds.AskedEvent():
                 self.groups[owner].add(facts.group)
                 if not self.takes_turns:  # asynchronous versions close without healthy owners too
@@ -65,7 +66,7 @@ class _Turnout:
             case kinds.InvitedEvent():
                 self.refused -= set(facts.sites)
 
-    def absence(self, name: str, *, unscored: bool) -> Absence | None:
+    def absence(self, name: str, left: Departure | None, *, unscored: bool) -> Absence | None:
         known, site, times = self.evaluations, self.evaluations.site_of(name), self.counted[name]
         versions = sum(self.closed[group] for group in self.groups[name]) or self.closed.total()
         if name in known.held_out or known.clients.get(name, {}).get("train") == 0:
@@ -74,20 +75,24 @@ class _Turnout:
         missed = min(self.missed[name], versions - times)
         has_gaps = missed > 0 and (not times or (site and missed / versions >= NOTABLE))
         came_too_late = name in self.joined and versions and not times
-        if not (is_silent or unscored or has_gaps or came_too_late):
+        if not (is_silent or unscored or has_gaps or came_too_late or left):
             return None
         refused = site in self.refused
-        return Absence(name=name, site=site, counted=times, versions=versions, unscored=unscored, refused=refused)
+        return Absence(
+            name=name, site=site, counted=times, versions=versions, unscored=unscored, refused=refused, left=left
+        )
 
 
 def find(events: Iterable[Event], evaluations: Evaluations, version: int) -> tuple[Absence, ...]:
     """Who is missing from a version or from its scores. evaluations: of these events. Raises ConfigError."""
     turnout, unscored = _Turnout(evaluations), set(evaluations.unscored(version))
+    departures = Departures(evaluations, version)
     for event in events:
+        departures.add(event, facts := kinds.facts_of(event))
         if event.event != "closed" or event.version <= version:
-            turnout.add(event)
-    names = sorted({*evaluations.clients, *evaluations.silent_sites(), *unscored})
-    return tuple(filter(None, (turnout.absence(name, unscored=name in unscored) for name in names)))
+            turnout.add(event, facts)
+    left, names = departures.find(), sorted({*evaluations.clients, *evaluations.silent_sites(), *unscored})
+    return tuple(filter(None, (turnout.absence(name, left.get(name), unscored=name in unscored) for name in names)))
 
 
 def saved_report(folder: Path) -> Report:
@@ -109,12 +114,12 @@ def sentences(missing: Iterable[Absence], warnings: Sequence[str] = ()) -> Itera
     """A few sentences, the gravest first. warnings: the run's, if they are shown too; they are not repeated."""
     has_warned = any(warning.startswith(_UNHEARD) for warning in warnings)
     by_fate = defaultdict[str, list[str]](list)
-    for absence in sorted(missing, key=lambda a: (not a.never_counted, not a.unscored, a.counted)):
-        is_told = absence.refused or (has_warned and not absence.site and not absence.unscored)
+    for absence in sorted(missing, key=lambda a: (not a.never_counted, not _has_harmed(a), not a.unscored, a.counted)):
+        is_told = absence.refused or (has_warned and not (absence.site or absence.unscored or absence.left))
         if not (warnings and is_told):
             by_fate[_fate(absence)].append(absence.name)
     for fate, names in list(by_fate.items())[:MOST_SENTENCES]:
-        yield f"{listed(names, MOST_NAMED)} {fate.format(was='were' if names[1:] else 'was')}"
+        yield f"{listed(names, MOST_NAMED)} {fate.replace('was not scored', 'were not scored') if names[1:] else fate}"
     if more := sum(map(len, list(by_fate.values())[MOST_SENTENCES:])):
         yield f"{counted(more, 'more owner')} missed versions or scores"
 
@@ -129,10 +134,17 @@ def footnote(run: str) -> str:
     return f"* the mean of {run} is of fewer owners"
 
 
+def _has_harmed(absence: Absence) -> bool:
+    return bool(absence.left and (absence.left.fell or absence.left.at_risk))
+
+
 def _fate(absence: Absence) -> str:
     if not absence.versions:
-        return "{was} not scored" if absence.unscored else "took no part"
+        return "was not scored" if absence.unscored else "took no part"
     said = f"counted in {absence.counted:,} of {counted(absence.versions, 'version')}"
+    if absence.left:
+        said += ", then left and was not scored" if absence.unscored else ", then left"
+        return "; ".join((said, *consequences(absence.left)))
     if not absence.unscored:
         return said
-    return f"{said}, {'and' if absence.counted < absence.versions else 'but'} {{was}} not scored"
+    return f"{said}, {'and' if absence.counted < absence.versions else 'but'} was not scored"

@@ -8,7 +8,7 @@ from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.objective import THRESHOLD
 from quorate.schemas.scores._scored import Estimate, ScoresOfClass
-from quorate.schemas.scores.class_scores import ClassScores, _totals, _units
+from quorate.schemas.scores.class_scores import ClassScores, _units, class_totals
 from quorate.schemas.scores.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC, OwnerRanking, Ranking
 from quorate.schemas.scores.thresholds import Decisions
 
@@ -47,7 +47,7 @@ class ClassIntervals:
         self._classes = evaluations.class_scores(version)
         self._images = sum(own.total for own in predictions.values())
         self._pairs = sum(evaluations.grouped_pairs(version, owner) for owner in predictions)
-        _, taken, right = _totals(predictions.values())
+        _, taken, right = class_totals(predictions.values())
         at_one_half = [
             Decisions(THRESHOLD, c.images, self._others(c), right[place], taken[place] - right[place])
             for place, c in enumerate(self._classes)

@@ -15,6 +15,7 @@ from quorate.schemas.events import AcceptedEvent, AnsweredEvent, AskedEvent, Clo
 from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.report import Best, Report
@@ -128,6 +129,12 @@ def _warnings(events: Iterable[Event]) -> list[str]:
     return [*warnings, *refused.values()]
 
 
+def _waits(events: Iterable[Event], totals: Totals) -> dict[str, Any]:
+    """The fields of a report that say who has held the run up, and why the others had to wait."""
+    paces, why = pace.find(events, totals.evaluations), why_all_wait(totals.started.experiment, totals.evaluations)
+    return {"pace": paces, "why_waited": why if paces or totals.counts["paused"] else ""}
+
+
 def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> Report:
     """The report of a run. Raises RunFailed if the run has not ended."""
     totals = Totals(events)
@@ -142,7 +149,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         objective=started.experiment.get("objective", "single_label"),
         **scores_at(totals.evaluations, totals.version),
         missing=absences.find(events, totals.evaluations, totals.version),
-        pace=pace.find(events, totals.evaluations),
+        **_waits(events, totals),
         seconds=max(0.0, events[-1].wall - events[0].wall),
         virtual_seconds=events[-1].at - totals.started_at if started.virtual else None,
         best=_best(finished.best, totals.evaluations) if finished.best else None,

@@ -1,8 +1,8 @@
 """Turns protected updates into a step of the model: sums them, removes the masks, and adds the server's noise.
 
-All updates have the same weight. Weights would change how much one client can move the sum, and an orchestrator could
-choose them so that a sum shows a single update.
-The sums of `logistic` still weigh each owner by its number of images. An owner has at most one update in a version.
+The server gives all updates the same weight. Weights would change how much one client can move the sum, and an
+orchestrator could choose them so that a sum shows a single update. For `logistic` and in a running sum, owners weigh
+their own updates by their numbers of images. An owner has at most one update in a version.
 With privacy per owner, updates without a mask are clipped again here.
 """
 
@@ -83,7 +83,11 @@ class Mechanism:
         changed = {CLIP: torch.tensor(clipping.next_clip(total, count, clip, adaptive))} if adaptive else {}
         return clipping.to_update(mean, clip, adaptive), changed
 
-    def _noisy_sum(self, updates: Iterable[Sent], count: int, length: int) -> torch.Tensor:
+    def total(self, updates: Iterable[Sent], bound: float, form: Tensors) -> Tensors:
+        """Without privacy, the sum in float64. Raises MaskRefused if it is above `bound` times `max_value`."""
+        return unflatten(self._noisy_sum(updates, bound, _length(form)), form)
+
+    def _noisy_sum(self, updates: Iterable[Sent], count: float, length: int) -> torch.Tensor:
         if self.key_holder is None and self.is_per_unit:
             return sum((flatten(tensors) for *_, tensors in updates), start=torch.zeros(length))
         if self.key_holder is None:
@@ -98,7 +102,7 @@ class Mechanism:
             raise MaskRefused("the sum is too large, so one of the masked updates is not valid")
         return total
 
-    def _is_possible(self, total: torch.Tensor, count: int) -> bool:
+    def _is_possible(self, total: torch.Tensor, count: float) -> bool:
         """Whether honest clients can have made this sum. Noise is above its bound with a probability below 1e-21."""
         largest = max_value(self.experiment, self.noise_multiplier)
         if self.is_per_unit:

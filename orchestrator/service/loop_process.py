@@ -62,8 +62,8 @@ class Feed:
             return {"version": event.version, "last": event.wall, "waiting": None, "is_delivered": False}
         if event.event == "delivered":
             facts = first([event], DeliveredEvent)
-            scores = {**dict(facts), "scored_version": event.version} if facts.mean is not None else {}
-            return {"is_delivered": True, **scores}
+            scores = facts.model_dump(exclude={"expected"}) | {"scored_version": event.version}
+            return {"is_delivered": True, **(scores if facts.mean is not None else {})}
         return {}
 
     def _scores(self, event: Event) -> dict[str, object]:

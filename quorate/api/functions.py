@@ -22,7 +22,7 @@ from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.storage.journal import read_journal, read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.reports import comparison
-from quorate.schemas.earlier_defaults import METHOD_DEFAULTS
+from quorate.schemas.earlier_defaults import METHOD_DEFAULTS, NEWEST_DEFAULTS
 from quorate.schemas.errors import AggregationError, Cancelled, ConfigError, QuorumError, RunFailed
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.short_names import shortened
@@ -66,7 +66,7 @@ def init(
     `{"class": "folder2", "group": "name:1", "owner": None}`. html: a file for the page with the pictures.
     unknown: what [unknown labels](../labels.md#a-column-for-each-label) mean: "absent", or `{"uncertain": "present"}`.
     method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
-    defaults: with "0.29" you get what `quorate init` writes. With "0.4" the dict spells out the method's settings.
+    defaults: with "0.31" you get what `quorate init` writes. With "0.4" the dict spells out the method's settings.
     verbose: print on stderr what was found and left out. fields: list them too. Raises DataError, ConfigError.
     """
     logs.set_up_library()
@@ -318,7 +318,8 @@ def resolved(experiment: Source, name: str | None, changes: Mapping[str, Any]) -
         values = _set_keys(experiment) if isinstance(experiment, Experiment) else experiment
         document = Document({"name": name or "run", **_plain(values)}, "the argument")
     document.change(_plain(changes))
-    if path is None and "method" not in document.changed() and str(document.values.get("defaults")) != METHOD_DEFAULTS:
+    has_method_defaults = str(document.values.get("defaults")) in (METHOD_DEFAULTS, NEWEST_DEFAULTS)
+    if path is None and "method" not in document.changed() and not has_method_defaults:
         _keep_fedclip(document)
     return resolve_document(document, folder)
 

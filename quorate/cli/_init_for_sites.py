@@ -19,6 +19,7 @@ from quorate.orchestrator.experiment.best_settings import MASKS_FROM
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.protection import why_all_wait
 
 
 def write_experiment(target: Path, backbone: str | None, method: str | None = None, only: Container[str] = ()) -> None:
@@ -73,6 +74,8 @@ def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterat
         model = str(model).partition("@")[0]
         yield f"backbone {model}: each site downloads it, or needs a copy from `quorate weights`"
     yield f"updates are not masked, because {no_masks}" if no_masks else "updates are masked"
+    if why := why_all_wait(experiment.model_dump()):
+        yield why
     if "inner_blocks" in experiment.model.model_fields_set:
         yield "inner blocks are off, because the key holder would not take the updates of so many classes"
     has_line = experiment.method.name in PER_IMAGE and experiment.objective == "single_label"

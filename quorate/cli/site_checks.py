@@ -58,6 +58,7 @@ def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
         ("logistic with several labels", experiment.is_logistic_on_labels, (0, 19)),
         ("preset: narrow", has_narrow_preset(experiment.method.params), (0, 23)),
         ("penalty_unit", "penalty_unit" in experiment.method.params, (0, 25)),
+        ("secure_aggregation.running_sum", experiment.has_running_sum, (0, 31)),
     )
     return [key for key, is_set, since in needs if is_set and known < since]
 

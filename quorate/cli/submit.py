@@ -63,6 +63,7 @@ def _submit(
     with starting(file, overrides), loading_torch():
         from quorate.orchestrator.experiment.loader import resolve_file  # noqa: PLC0415
         from quorate.orchestrator.experiment.preflight import doomed_warnings  # noqa: PLC0415
+        from quorate.orchestrator.experiment.slow_site_rules import about_slow_sites  # noqa: PLC0415
         from quorate.orchestrator.experiment.vote_rules import submission_warnings  # noqa: PLC0415
         from quorate.orchestrator.service import submission  # noqa: PLC0415
 
@@ -76,6 +77,11 @@ def _submit(
     for fact in findings.facts:
         if fact.startswith("classes "):
             print_note(fact)
+    has_masked_sites = plan.experiment.sites and plan.experiment.secure_aggregation
+    if has_masked_sites and (
+        waiting := about_slow_sites(plan.experiment, plan.method, plan.aggregator, plan.transforms)
+    ):
+        print_note(waiting)
     for warning in (
         *plan.warnings,
         *doomed_warnings(plan),

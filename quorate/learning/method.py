@@ -32,6 +32,10 @@ LEFT_OUT = SOLVER + "left_out."
 """How the names of those tensors of version 0 begin that come from the models of an earlier run's folds. Its delivered
 model has learned from all images, so no model that is tested on them may start from it."""
 
+ONCE = SOLVER + "once."
+"""How the names of those tensors of version 0 begin that collect the owners' constants under masks, such as moments.
+They enter only the first sum, with 96 bits per number. `merge` must then drop them from the model."""
+
 INNER = "inner_blocks."
 """How the names of those tensors begin, perhaps after SOLVER, that need the statistics of inner blocks. The others
 are a whole model on the embedding, which serves sites that took no part."""
@@ -76,6 +80,8 @@ class Traits:
     cross_validates: with `use_all_labels` it gets `Client.folds`, and has the models of `Method.without`.
     fast_server_lr: the default of `rounds.server_lr` with `rounds.tolerance` and `model.inner_blocks`. A method that
     names one takes `server_lr` even if it combines the updates itself.
+    has_constants: its updates hold something that is the same in every round. Two masked sums of different owners
+    would reveal it, so with `Setting.constants_once` it must go into tensors whose names begin with `solver.once.`.
     """
 
     sums: bool = True
@@ -99,6 +105,7 @@ class Traits:
     inner_blocks: bool = False
     cross_validates: bool = False
     fast_server_lr: float | None = None
+    has_constants: bool = False
 
 
 @dataclass(frozen=True)
@@ -366,6 +373,11 @@ class Method(Plugin, ABC):
     def model_change(self, before: State, after: State) -> float | None:
         """How far a merge has moved the model, for `rounds.tolerance`. By default None: the run makes all versions."""
         return None
+
+    @property
+    def settles(self) -> bool:
+        """Whether `rounds.tolerance` can end its runs."""
+        return type(self).model_change is not Method.model_change
 
     def refines(self, version: int) -> bool:
         """Whether a worker calls `refine` on the merged model of this version."""

@@ -62,6 +62,7 @@ class Setting:
     _flags: the model may have an outline of the training images, which all workers of the run can read.
     left_out_labels: labels of the data that count as unknown everywhere, because masks would not hide their sums.
     penalty_unit: the unit of a method's penalty, unless its parameters name one (see `learning.penalties`).
+    constants_once: the run has masks, and the method the trait `has_constants`.
     """
 
     experiment: experiment.Experiment
@@ -78,6 +79,7 @@ class Setting:
     _flags: bool = False
     left_out_labels: tuple[str, ...] = ()
     penalty_unit: Unit = "weights"
+    constants_once: bool = False
 
     def with_backbone(self, backbone: Choice | None) -> "Setting":
         """The same classes with another backbone; None keeps this one. `model.fit` holds for it. Raises ConfigError."""
@@ -128,6 +130,7 @@ def agree(
         _flags=agreed.flags,
         left_out_labels=agreed.left_out_labels,
         penalty_unit=agreed.penalty_unit or "weights",
+        constants_once=agreed.constants_once,
     )
 
 

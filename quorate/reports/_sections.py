@@ -100,7 +100,8 @@ def _pace(report: Report, room: Room) -> Section:
         for p in report.pace[: room.rows]
     ]
     details = [Rows("time per task, and rounds held up", head, rows, by="site")] if rows else []
-    return Section("pace", "Who held the run up", list(pace.sentences(report.pace)), details=details)
+    sentences = list(filter(None, (*pace.sentences(report.pace), report.why_waited)))
+    return Section("pace", "Who held the run up", sentences, details=details)
 
 
 def _folds(report: Report, room: Room) -> Section:

@@ -42,6 +42,7 @@ from quorate.schemas.errors import (
 )
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
+from quorate.schemas.from_events.protection import protection_label, why_all_wait
 from quorate.schemas.from_events.short_names import short_names_in
 from quorate.schemas.from_events.timeline import RunOwner, RunTimeline, TimelineRound
 from quorate.schemas.from_events.version_scores import VersionScores, newest_scores, scores_of
@@ -268,6 +269,8 @@ def _timeline(
         reason=end.reason if end else "",
         method=experiment.get("method", {}).get("name", ""),
         protection=builder.start.protection,
+        protection_label=protection_label(experiment),
+        why_all_wait=why_all_wait(experiment, known),
         version=version,
         clients=len(known.clients),
         began=builder.started.wall if builder.started else None,

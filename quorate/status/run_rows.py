@@ -16,6 +16,7 @@ from quorate.reports.short_report import scored_version
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import WaitingEvent, first
 from quorate.schemas.from_events.measure import Measure, measure_of
+from quorate.schemas.from_events.protection import protection_label
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.from_events.timeline import RunTimeline
 
@@ -132,7 +133,8 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
         elif without := [action.who for action in to_do if action.run == job.name]:
             reason = remark = f"no work from {', '.join(without)}"
     facts = {"run": job.name, "status": status, "reason": reason, "began": job.submission().at}
-    run = RunTimeline.model_validate(facts | known)
+    experiment = progress.experiment.model_dump() if progress else job.submission().experiment
+    run = RunTimeline.model_validate(facts | known | {"protection_label": protection_label(experiment or {})})
     if progress is None:
         return Row(run, (None, None), remark)
     scores = progress.mean, progress.worst

@@ -106,6 +106,8 @@ class RunTimeline(Frozen):
     reason: str = ""
     method: str = ""
     protection: str = Field(default="", exclude=True, description="whether updates are masked or the model is private")
+    protection_label: str = Field(default="", exclude=True, description="the same in a few words; empty if unknown")
+    why_all_wait: str = Field(default="", exclude=True, description="if masks make all sites wait for each other")
     owner: RunOwner | None = None
     version: NonNegativeInt = 0
     versions: NonNegativeInt = Field(default=0, description="the number of its last version")

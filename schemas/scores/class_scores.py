@@ -148,8 +148,8 @@ def _by_number(
     names: Mapping[int, str], predictions: Sequence[Predictions], zero_shot: Sequence[Predictions] = ()
 ) -> tuple[ClassScores, ...]:
     rankings = _rankings(predictions)
-    images, taken, right = _totals(predictions)
-    before, grouped = _totals(zero_shot), Counter[int]()
+    images, taken, right = class_totals(predictions)
+    before, grouped = class_totals(zero_shot), Counter[int]()
     unknown = _unknown(predictions)
     for one in predictions:
         grouped.update(one.grouped_pairs)
@@ -177,7 +177,7 @@ def macro(classes: Iterable[ClassScores]) -> Scores:
 
 def named_score(score: str, predictions: Sequence[Predictions]) -> float | None:
     """A value of `evaluate.score` other than `accuracy`, over the images of all these owners together."""
-    scores = macro(_by_number({c: str(c) for c in _totals(predictions)[0]}, predictions))
+    scores = macro(_by_number({c: str(c) for c in class_totals(predictions)[0]}, predictions))
     return {"balanced_accuracy": scores.recall, "f1": scores.f1, "auc": scores.auc}[score]
 
 
@@ -205,7 +205,7 @@ def weakest_first(classes: Iterable[ClassScores]) -> list[ClassScores]:
     return sorted((c for c in classes if c.images), key=lambda c: (c.recall or 0.0, -c.images, c.name))
 
 
-def _totals(predictions: Iterable[Predictions]) -> tuple[Counter[int], Counter[int], Counter[int]]:
+def class_totals(predictions: Iterable[Predictions]) -> tuple[Counter[int], Counter[int], Counter[int]]:
     """By class: how many images it has, how many were taken for it, and how many of these rightly."""
     images, taken, right = Counter[int](), Counter[int](), Counter[int]()
     for one in predictions:
@@ -243,7 +243,7 @@ def _ratio(part: int, whole: int) -> float | None:
 def _pooled(predictions: Sequence[Predictions]) -> dict[int, Histogram]:
     """The histogram of each class over all owners; none unless they count exactly the images of these owners."""
     pooled, total = Histogram.totals(one.histograms for one in predictions), sum(one.total for one in predictions)
-    images, unknown = _totals(predictions)[0], _unknown(predictions)
+    images, unknown = class_totals(predictions)[0], _unknown(predictions)
     is_whole = all(h.above() == (images[c], total - images[c] - unknown[c]) for c, h in pooled.items())
     return pooled if is_whole else {}
 
@@ -266,7 +266,7 @@ def _aucs(predictions: Iterable[Predictions]) -> Mapping[int, float]:
     """By class, the mean over owners, weighted by the number of pairs that an owner's value compares."""
     wins, pairs = defaultdict[int, float](float), Counter[int]()
     for one in predictions:
-        images, unknown, total = _totals([one])[0], _unknown([one]), one.total
+        images, unknown, total = class_totals([one])[0], _unknown([one]), one.total
         for c, auc in one.auc.items():
             compared = images[c] * (total - images[c] - unknown[c])
             wins[c] += auc * compared

@@ -5,6 +5,7 @@ import yaml
 
 from quorate.infra.terminal.formatting import dotted
 from quorate.orchestrator.experiment.loader import resolve_file
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from tests.support.experiment_matrix import edited, init_dict, init_text, matrix_folder, outcome, prepared, recorded
 
 __all__ = ["matrix_folder", "prepared"]
@@ -39,10 +40,10 @@ def test_each_recorded_experiment_is_unchanged_and_names_what_it_does_not_use(pa
 
 
 @pytest.mark.parametrize("part", FIRST_IS_FAST)
-def test_a_new_file_gives_the_run_and_the_approval_hash_of_the_old_one(part):
+def test_a_file_of_0_29_gives_the_run_and_the_approval_hash_of_the_old_one(part):
     unedited = [case for case in recorded()["cases"] if not (case[1] or case[2] or case[0].startswith("by hand"))]
     for name, _, _, expected in unedited[part::PARTS]:
-        file = edited(init_text(*name.split()))
+        file = edited(init_text(*name.split()).replace(f'"{NEWEST_DEFAULTS}"', '"0.29"'))
         if expected is None:
             assert outcome(file) is None, name
             continue

@@ -65,7 +65,7 @@ def test_python_gets_the_same_warning(file, capsys):
 def test_a_piped_check_says_that_masked_rounds_wait(quorate):
     Path("jan.yaml").write_text(MASKED_SITES)
     said = quorate("check", "jan.yaml").out
-    assert "# Each round waits for the slowest site, because masks hide each owner's model." in said
+    assert said.count("# All three sites wait for the slowest, because in a masked sum of two") == 1
     assert "# warning: rounds.keep_latest is true, but this run uses false" in said
     assert yaml.safe_load(said)["rounds"]["keep_latest"] is False
 

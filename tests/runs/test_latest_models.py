@@ -155,7 +155,7 @@ def said(experiment):
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
-        ({"secure_aggregation": True}, "masks hide each owner's model"),
+        ({"secure_aggregation": True, "sites": [*SITES, "west"]}, "masks hide each owner's model"),
         ({"privacy": {"epsilon": 8}}, "with privacy, each update may count only once"),
         ({"method": "licfl"}, "method licfl does not simply average the owners' models"),
         ({"aggregator": "ca2fl"}, "aggregator ca2fl uses earlier updates in its own way"),
@@ -165,7 +165,7 @@ def said(experiment):
 def test_a_run_that_cannot_keep_models_waits_as_without_the_key_and_says_why(changes, reason):
     experiment = joint(**changes)
     assert canonical(experiment) == canonical(joint({"versions": 8, "min_updates": 1}, **changes))
-    assert said(experiment) == f"Each round waits for the slowest site, because {reason}."
+    assert said(experiment).startswith(f"Each round waits for the slowest site, because {reason}.")
     forced = experiment.model_copy(update={"rounds": experiment.rounds.model_copy(update={"keep_latest": True})})
     with pytest.raises(ConfigError, match=reason):
         plan(forced)

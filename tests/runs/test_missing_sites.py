@@ -55,7 +55,7 @@ def cure() -> str:
     ("kind", "base", "sentence"),
     [
         ("describe", 0, "east counted in 0 of 3 versions, and was not scored"),
-        ("train", 1, "east counted in 1 of 3 versions, and was not scored"),
+        ("train", 1, "east counted in 1 of 3 versions, then left and was not scored"),
         ("evaluate", 3, "east counted in 3 of 3 versions, but was not scored"),
     ],
 )

@@ -275,3 +275,13 @@ def test_a_cancelled_run_keeps_its_newest_scores(sites) -> None:
     shown = f"{100 * fmean(Evaluations(outcome.events).at(3).clients.values()):.1f} %"
     assert f"v3: {shown}" in CliRunner().invoke(runs).output
     assert f"{shown} <small>in version 3" in page_of(Snapshots(settings()))
+
+
+def test_each_monitor_says_once_why_three_masked_sites_wait(sites) -> None:
+    made = federated({"versions": 2}, secure_aggregation=True)
+    display = ProgressDisplay(made, "r", Console(file=io.StringIO(), width=200), 2)
+    outcome = sites(Trouble("south", "train", 1, 200.0)).run(made, watch=display.watch)
+    page = page_of(Snapshots(settings()))
+    for text in (display.console.file.getvalue(), " ".join(short_report.worries(outcome.report)), page):
+        assert text.count("in a masked sum of two") == text.count("a fourth site lifts this") == 1
+    assert ">masks, floor 3<" in page

@@ -78,6 +78,7 @@ class Federation:
     seconds: dict[str, float] = field(default_factory=dict)
     busy_until: dict[str, float] = field(default_factory=dict)
     partition: dict[str, Any] | None = None
+    plugins: tuple[str, ...] = ()
 
     def run(
         self,
@@ -166,7 +167,7 @@ class Bus:
         if name not in self.workers:
             root = self.federation.root
             data = Data(params={"root": str(self.federation.images / name)}, partition=self.federation.partition)
-            site = Site(name, SiteData(data=data, private=root / name, plugins=PLUGINS))
+            site = Site(name, SiteData(data=data, private=root / name, plugins=(*PLUGINS, *self.federation.plugins)))
             self.workers[name] = Worker(
                 name=name, stream=self.stream, state=self.state, cache=root / "cache", site=site
             )

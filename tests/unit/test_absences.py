@@ -120,3 +120,61 @@ def test_a_second_evaluation_replaces_the_first_and_a_lost_one_does_not() -> Non
     twice = [*begun(), *ALL_COUNT, earlier, *scored(1), event("unevaluated", "b", 1, base=1)]
     assert report(twice) == report([*begun(), *ALL_COUNT, *scored(1)])
     assert Evaluations(twice).validation(1) is None
+
+
+def recalled(number: int, owner: str, **classes: tuple[int, int]) -> Event:
+    """classes: how many images of `boat` and `cup` are recognised, and how many are not."""
+    rows = [(["boat", "cup"].index(name), counts) for name, counts in classes.items()]
+    cells = [cell for c, (right, wrong) in rows for cell in ((c, c, right), (c, 1 - c, wrong)) if cell[2]]
+    return event("evaluated", owner, number, accuracy=0.75, predictions={"cells": cells})
+
+
+def without_b(*last: Event, stand_ins: str = "", **keys: Any) -> list[Event]:
+    """Site b has most boats, and goes offline after version 1 of 2."""
+    classes = event("described", clients={}, held_out=[], classes=["boat", "cup"])
+    first = [recalled(1, "a", boat=(2, 0), cup=(30, 10)), recalled(1, "b", boat=(30, 10), cup=(40, 0))]
+    closed = event("closed", None, 2, updates=[("a", 1)], stand_ins=list(stand_ins))
+    offline = event("offline", None, 1, site="b")
+    return [*begun("ab", "ab", **keys), classes, *version(1, "ab", "ab"), *first, offline, closed, *last]
+
+
+LEFT = "b counted in 1 of 2 versions, then left and was not scored; "
+FEARED = "boat may have suffered, because the others have few or no images of it"
+
+
+@pytest.mark.parametrize(
+    ("cups", "fall"), [(26, ""), (10, "since version 1, recall fell for cup (75.0 % to 25.0 %); ")]
+)
+def test_a_fall_is_measured_at_those_that_stayed_and_the_class_of_a_dead_site_is_at_risk(cups: int, fall: str) -> None:
+    assert said(without_b(recalled(2, "a", boat=(2, 0), cup=(cups, 40 - cups))))[0] == LEFT + fall + FEARED
+
+
+def test_without_counts_the_classes_of_the_sites_tell_what_is_at_risk() -> None:
+    events = [e for e in without_b() if e.event != "evaluated"] + scored(2, "a")
+    assert said(events)[0] == LEFT.removesuffix("; ")
+    tests = {"a": {"classes": ["cup"]}, "b": {"classes": ["boat", "cup"]}}
+    events.insert(2, event("described", clients={}, held_out=[], tests=tests))
+    assert said(events)[0] == LEFT + FEARED
+
+
+@pytest.mark.parametrize("keys", [{"method": {"name": "logistic"}}, {"stand_ins": "b"}])
+def test_no_class_is_named_while_the_model_holds_the_leavers_update(keys: dict[str, Any]) -> None:
+    assert said(without_b(*scored(2, "a"), **keys))[0] == LEFT + "the model keeps what was sent"
+
+
+def test_a_site_that_returns_after_the_run_has_stopped_has_not_left() -> None:
+    events = without_b(event("stopped", None, 2), event("online", None, 2, site="b"), *version(3, "ab", "ab"))
+    assert not report(events).missing and not summary.at_version(report(events), events, 2).missing
+
+
+@pytest.mark.parametrize(
+    ("goes_s", "boats", "fate"),
+    [(0, 19, "left; since version 1, recall fell for boat (76.2 % to 50.0 %)"), (0, 30, "left"), (9, 19, "")],
+)
+def test_a_simulated_owner_that_left_is_named_with_the_class_that_was_forgotten(
+    goes_s: int, boats: int, fate: str
+) -> None:
+    last = recalled(2, "a", boat=(2, 0), cup=(30, 10)), recalled(2, "b", boat=(boats, 40 - boats), cup=(40, 0))
+    started, _ = begun(sites="", simulate={"presence": {"name": "sessions", "params": {"goes": {"b": goes_s}}}})
+    events = [started, *(e for e in without_b(*last)[1:] if e.event != "offline")]
+    assert list(sentences(report(events).missing)) == ([f"b counted in 1 of 2 versions, then {fate}"] if fate else [])

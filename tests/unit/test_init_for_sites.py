@@ -139,3 +139,9 @@ def test_elsewhere_the_images_are_missing(tmp_path, monkeypatch):
 def test_only_siglip_gets_int8_because_its_accuracy_is_known(backbone, precision):
     _, experiment = joint_experiment("joint", ["north"], backbone, masks=False)
     assert experiment.model.backbone.params["precision"] == precision
+
+
+def test_three_masked_sites_learn_that_a_fourth_ends_the_waiting(keys):
+    join(keys, "south", "north", "east")
+    join(keys, "holder", role="key-holder")
+    assert "the other's update; a fourth site lifts this" in written("--method", "fedclip")[1]

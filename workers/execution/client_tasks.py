@@ -32,6 +32,7 @@ from quorate.learning.pipeline import (
     read_label,
     write_update,
 )
+from quorate.learning.privacy.share import REPLACES, Share
 from quorate.learning.privacy.units import training_groups, training_hash
 from quorate.learning.training import one_thread
 from quorate.learning.update_stack import Row, read_labels, write_stack
@@ -183,11 +184,16 @@ class ClientTask(TaskInputs):
         """Encode and upload a client's update."""
         update = replace(update, tensors=on_device(update.tensors, CPU), private=on_device(update.private, CPU))
         codec, transforms = self._encoding
-        if self.setting.experiment.is_protected:  # the weight would travel unprotected
-            update = replace(update, weight=1.0)
-            experiment, incremental = self.setting.experiment, self.method.traits.incremental
-            answers = self._answers(ready.slot)
-            protect = Protect(experiment, self.task, ready.slot.client, self._enrolment, incremental, answers)
+        experiment = self.setting.experiment
+        if experiment.is_protected:
+            # The weight is not protected. So it may only be the number of images, which the run knows already.
+            is_weighted = experiment.has_running_sum and update.weight == len(ready.client.train)
+            update = replace(update, weight=update.weight if is_weighted else 1.0)
+            share, answers = self._share(ready, update.weight), self._answers(ready.slot)
+            if share and share.replaces:
+                ready = replace(ready, metrics=ready.metrics | {REPLACES: 1.0})
+            incremental = self.method.traits.incremental
+            protect = Protect(experiment, self.task, ready.slot.client, self._enrolment, incremental, answers, share)
             transforms = [*transforms, protect]
         encoded = encode_update(ready.client, update, private=ready.private, codec=codec, transforms=transforms)
         private = self.private.write(self.task.run, ready.slot, encoded.private)
@@ -196,6 +202,14 @@ class ClientTask(TaskInputs):
         data = write_update(encoded.packed, label)
         ref, stored = self.blobs.upload(ready.slot.outputs["update"], data)
         return result_of(ready.slot.client, label if stored is data else read_label(stored), ref, ref.size)
+
+    def _share(self, ready: Ready, weight: float) -> Share | None:
+        """None without a running sum. An owner that has lost its private state sends a whole share."""
+        protection = self.task.protection
+        if not (self.setting.experiment.has_running_sum and protection and protection.weight_unit):
+            return None
+        replaces = ready.slot.client in protection.in_sum and bool(ready.private)
+        return Share(self.task.base, weight / protection.weight_unit, replaces)
 
     def _row(self, ready: Ready, update: Update) -> Row:
         return Row(ready.label(update, None), on_device(update.tensors, CPU))

@@ -10,6 +10,7 @@ import torch
 from quorate.compute.tensors import Tensors, flatten, is_finite, unflatten
 from quorate.learning.pipeline import Transform
 from quorate.learning.privacy import clipping, fixed_point, masks, noise
+from quorate.learning.privacy.share import Share
 from quorate.old_paths import keep_released_names
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import CodecError, ConfigError
@@ -35,7 +36,7 @@ class Protect(Transform):
     """The last transform of a client's update: clips it, adds the client's share of the noise, and masks it.
 
     enrolment: from site.yaml. incremental: the method's trait; its sums need more bits.
-    answers: the record of a site, for privacy per image or group.
+    answers: the record of a site, for privacy per image or group. share: in a run with a running sum.
     """
 
     experiment: Experiment
@@ -44,6 +45,7 @@ class Protect(Transform):
     enrolment: Enrolment | None = None
     incremental: bool = False
     answers: Answers | None = None
+    share: Share | None = None
 
     def on_client(self, tensors: Tensors, kept: Tensors, generator: torch.Generator) -> tuple[Tensors, Tensors]:
         """The tensors to send. The generator is not used, because its seed is public. Raises CodecError."""
@@ -51,13 +53,24 @@ class Protect(Transform):
             raise CodecError("the update is not finite", hint="lower the method's lr")
         if self.experiment.privacy and self.experiment.privacy.is_per_unit:
             return self._answer(tensors), {}
-        if self.incremental:
-            tensors = {name: fixed_point.split(t, max_value(self.experiment, 0)) for name, t in tensors.items()}
+        share: Tensors = {}
         if privacy := self.experiment.privacy:
             tensors = clipping.to_contribution(tensors, self._protection.clip, privacy.adaptive_clip)
+        else:
+            tensors, share = self._summand(tensors, kept)
         if self.experiment.secure_aggregation:
             tensors = self._masked(self._quantised(tensors), secrets.token_bytes(masks.SEED_BYTES))
-        return tensors, {}
+        return tensors, share
+
+    def _summand(self, update: Tensors, kept: Tensors) -> tuple[Tensors, Tensors]:
+        """Without privacy: what goes under the mask, and the share of a running sum. Raises CodecError."""
+        largest, share = max_value(self.experiment, 0), dict[str, torch.Tensor]()
+        wide = {name for name in update if fixed_point.has_digits(name, incremental=self.incremental)}
+        if any((t.abs() > largest * (fixed_point.LEVELS if name in wide else 1)).any() for name, t in update.items()):
+            raise CodecError(f"the update has a value above {largest:g}", hint="raise secure_aggregation.max_value")
+        if self.share:
+            update, share = self.share.change(update, kept, largest / fixed_point.LEVELS)
+        return update | {name: fixed_point.split(update[name], largest) for name in wide}, share
 
     def _answer(self, sums: Tensors) -> Tensors:
         """Sums that the method has clipped, with noise. A site that is asked the same again repeats its answer.
@@ -97,8 +110,6 @@ class Protect(Transform):
         vector, largest = flatten(tensors), max_value(self.experiment, multiplier)
         if self.experiment.privacy:
             vector = fixed_point.truncate(vector, largest)
-        elif (vector.abs() > largest).any():
-            raise CodecError(f"the update has a value above {largest:g}", hint="raise secure_aggregation.max_value")
         if std := client_noise(self.experiment, multiplier):
             vector += noise.gaussian(len(vector), std)
         return fixed_point.quantise(vector, largest)

@@ -42,7 +42,7 @@ from quorate.infra.terminal.formatting import MOST_NAMES, counted, listed
 from quorate.models._recommended import pinned
 from quorate.old_paths import keep_released_names
 from quorate.schemas.base import Choice
-from quorate.schemas.earlier_defaults import METHOD_DEFAULTS
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import HUB_NAME, Data, Model
 from quorate.schemas.validation_errors import shorten
@@ -70,7 +70,7 @@ model:
 {method}
 # secure_aggregation: true  # with masks the coordinator sees only sums over several owners
 {options}"""
-DEFAULTS = f'defaults: "{METHOD_DEFAULTS}"  # each key that you leave out gets the best value for the method'
+DEFAULTS = f'defaults: "{NEWEST_DEFAULTS}"  # each key that you leave out gets the best value for the method'
 PER_IMAGE = ("logistic", "clipped_logistic")
 """The methods that allow privacy per image."""
 PRIVACY = "# privacy: {epsilon: 3, unit: image}  # limits what the sums show of one image, at a cost in accuracy\n"

@@ -11,11 +11,14 @@ The tensors of a run with inner blocks are:
     members.*, mean, deviation                                           a gate on the embedding, for visitors
 
 Without inner blocks, the gate on the embedding serves everybody, and the members of the folds are `solver.folds.*`.
+
+Without masks, each update holds the owner's mean and deviation. With masks, two sums of different owners would reveal
+them. So they go only into `solver.once.*moments` of the first update, and the gates keep those of that round.
 """
 
 import math
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import torch
 from torch import nn
@@ -25,11 +28,12 @@ from quorate.compute.tensors import Tensors, below
 from quorate.learning.layers import random_linear
 from quorate.learning.linear.folds import FOLDS_BEGUN, NO_FOLD, learns, models_without, next_fold
 from quorate.learning.linear.model_tensors import ModelTensors
-from quorate.learning.method import INNER, SOLVER, Client, Examples
+from quorate.learning.method import INNER, ONCE, SOLVER, Client, Examples, State
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe, fit, one_thread
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.messages import ALL
 from quorate.schemas.splits import FOLDS
 
 MEMBERS = 2
@@ -40,6 +44,8 @@ GAIN = 320
 The first layer has thousands of inputs and the second only a few, so without a gain the second would hardly move."""
 DAMPING = 1e-3
 """The share of the mean deviation that is added to each, so that a constant number is not stretched without bound."""
+FIXED = "fixed/"
+"""The prefix of the server's copy of the means and deviations, in a run with masks."""
 
 
 class Member(nn.Module):
@@ -116,6 +122,8 @@ class NarrowGates:
         tensors: Tensors = {}
         for prefix in self._prefixes:
             tensors |= _named(prefix, self.gate(prefix, generator).state_dict())
+            if self.setting.constants_once:
+                tensors[_moments(prefix)] = torch.zeros(2, sum(self._widths(prefix)))
         if self.setting.experiment.use_all_labels:
             own = self._prefixes[-1]
             for fold in range(FOLDS):
@@ -134,9 +142,10 @@ class NarrowGates:
     def train(self, client: Client, recipe: Recipe) -> tuple[Tensors, float]:
         """Return the owner's model after its steps, and the loss of the last delivered member."""
         model, trained, loss = client.incoming, dict[str, torch.Tensor](), math.nan
+        is_once = self.setting.constants_once
         for prefix in self._prefixes:
             moments, examples = self._prepared(client, prefix)
-            trained |= _named(prefix, moments)
+            trained |= _first_moments(client, prefix, moments) if is_once else _named(prefix, moments)
             for name, start, chosen in self._members(client, prefix):
                 member = Member(self.setting, len(moments["mean"]), self.hidden, torch.Generator())
                 member.to(examples.x.device).load_state_dict(start)
@@ -181,6 +190,30 @@ class NarrowGates:
                 yield f"{SOLVER}{prefix}folds.{fold}.", start, chosen[:, 1 + fold]
 
 
+def _first_moments(client: Client, prefix: str, own: Tensors) -> Tensors:
+    """What an owner's model has in place of its mean and deviation. A gate of an earlier run keeps its own."""
+    names = (prefix + "mean", prefix + "deviation", _moments(prefix))
+    unchanged = {name: client.incoming[name] for name in names if name in client.incoming}
+    if _moments(prefix) not in unchanged or unchanged[prefix + "deviation"].any():
+        return unchanged
+    squares = own["mean"].square() + own["deviation"].square()
+    return unchanged | {_moments(prefix): torch.stack([own["mean"], squares])}
+
+
+def with_fixed_moments(state: State) -> State:
+    """Return a merged state whose gates have the moments of the first masked sum; without masks, the same state.
+
+    The server keeps a copy, because a slow owner's model of round 1 lacks them and would pull them towards 0.
+    """
+    model, fixed = dict(state.tensors[ALL]), below(FIXED, state.server)
+    for prefix in ("", INNER):
+        if (moments := model.pop(_moments(prefix), None)) is not None and moments.any():
+            mean, squares = moments
+            deviation = (squares - mean.square()).clamp(min=0).sqrt()
+            fixed |= _named(prefix, {"mean": mean.clone(), "deviation": deviation})
+    return replace(state, tensors=state.tensors | {ALL: model | fixed}, server=state.server | _named(FIXED, fixed))
+
+
 def without(model: Tensors, folds: Sequence[int]) -> Tensors:
     """The model whose gate for the owners has learned from none of these folds. Raises ConfigError."""
     if not ModelTensors(model).has_folds:
@@ -204,6 +237,11 @@ def _long_enough(recipe: Recipe, images: int) -> Recipe:
 def _member(prefix: str, number: int) -> str:
     """The prefix of a gate's member. Higher numbers go round the members."""
     return f"{prefix}members.{number % MEMBERS}."
+
+
+def _moments(prefix: str) -> str:
+    """The name of the tensor (2, inputs) with a gate's mean and mean square."""
+    return f"{ONCE}{prefix}moments"
 
 
 def _named(prefix: str, tensors: Tensors) -> Tensors:

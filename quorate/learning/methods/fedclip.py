@@ -1,8 +1,8 @@
 """FedCLIP: clients train and send only an attention gate on the image feature."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Literal, Self, cast
+from typing import Annotated, Literal, Self, cast
 
 import torch
 from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt, model_validator
@@ -12,13 +12,14 @@ from quorate.compute.tensors import Tensors, generator
 from quorate.learning.adapters.gate import AttentionGate, for_gate
 from quorate.learning.local import Fit, LocalMethod
 from quorate.learning.method import Client, State, Traits, Update
-from quorate.learning.methods import _narrow_gate
+from quorate.learning.methods import _narrow_gate, _training_error
 from quorate.learning.recipe_warnings import recipe_warnings
 from quorate.learning.setting import Setting
 from quorate.learning.training import AutoSteps, Recipe, accuracy, make_update
 from quorate.learning.unused_params import unused_auto_steps
 from quorate.schemas.messages import ALL
 from quorate.schemas.objective import OBJECTIVES
+from quorate.schemas.presets import HIDDEN_UNITS, NARROW_PARAMS
 
 PRESETS = {
     "paper": Recipe(
@@ -36,7 +37,7 @@ PRESETS = {
     "default": Recipe(optimiser="adamw", lr=3e-3, weight_decay=0.0, loss="cross_entropy", batch=32, weight="images"),
     "narrow": Recipe(optimiser="adamw", lr=1e-3, weight_decay=0.0, loss="cross_entropy", batch=32, weight="images"),
 }
-HIDDEN = 8
+HIDDEN, MOST_HIDDEN = 8, 64
 
 
 class FedClip(LocalMethod):
@@ -48,7 +49,7 @@ class FedClip(LocalMethod):
     `default` uses AdamW with cross-entropy over the classes, and weights owners by images. It trains on centred
     features, and lowers the learning rate in proportion for features of more than 256 numbers.
 
-    Preset `narrow` is the most accurate on photographs. With `defaults: "0.29"` and a published backbone, you get it
+    Preset `narrow` is the most accurate on photographs. With `defaults: "0.31"` and a published backbone, you get it
     unless you name another. Its gate has few hidden units, which read the standardised embedding and the statistics of
     `model.inner_blocks`. With `use_all_labels` it learns from all images, and cross-validation tests it. It takes one
     class per image. Its means and deviations must arrive exactly. So a run with privacy, transforms, a lossy codec or
@@ -64,7 +65,8 @@ class FedClip(LocalMethod):
     costs = "One local training per update, on cached features."
     sends = (
         "Up and down: the gate, two D x D layers for features of length D; many times a linear head of few classes. "
-        "With preset `narrow`: smaller gates, and the mean and the deviation of the owner's features. With "
+        "With preset `narrow`: smaller gates, and the mean and the deviation of the owner's features; with "
+        "masks, these two only once. With `track_error`, the error on its training images. With "
         "`use_all_labels` also five gates that each learn from three fifths of the images, test images included."
     )
     paper = (
@@ -75,10 +77,11 @@ class FedClip(LocalMethod):
         "features are rounded to half precision once; the released code encodes in half precision each time",
         "with a quorum below the number of owners, those that answered are averaged; the released code waits for all",
         "owners have no personal models; in the released code theirs is the global gate too",
-        "preset `narrow` has two gates of 8 hidden units in place of one of D, and takes the mean of their scores",
+        "preset `narrow` has two gates of 8 to 64 hidden units in place of one of D, and averages their scores",
         "its hidden layer reads the inner blocks too, and standardises its input by the moments of all owners' images",
         "its second layer starts at 0, so that version 0 is zero-shot, and takes longer steps than the first",
         "it takes at least ten steps of AdamW per round, with cross-entropy, and weights owners by their images",
+        "with `track_error`, its learning rate falls with the training error, and the run ends when that is low",
         "it trains one more gate on the embedding alone, for owners that took no part",
     )
     traits = Traits(objectives=OBJECTIVES)
@@ -88,7 +91,10 @@ class FedClip(LocalMethod):
 
         preset: `default`, `narrow`, or `paper` as in the released code. optimiser, lr, weight_decay, loss, batch,
         epochs, weight, class_weight: as in `fedavg`; null is the preset's value.
-        hidden: the hidden units of each of the two gates of preset `narrow`; null is 8.
+        hidden: the hidden units of each of the two gates of preset `narrow`; null is 8. `auto` is half the number of
+        classes, from 8 to 64.
+        track_error: with preset `narrow`, the owners also average the joint model's error on their training images.
+        The learning rate falls with it, and the run ends when it is below `rounds.tolerance`.
         """
 
         preset: Literal["default", "narrow", "paper"] = "default"
@@ -100,12 +106,14 @@ class FedClip(LocalMethod):
         epochs: PositiveInt | None = None
         weight: Literal["images", "uniform"] | None = None
         class_weight: Literal["none", "balanced"] | None = None
-        hidden: int | None = Field(default=None, ge=1, le=1024)
+        hidden: Annotated[int, Field(ge=1, le=1024)] | Literal["auto"] | None = None
+        track_error: bool | None = None
 
         @model_validator(mode="after")
         def _check_hidden(self) -> Self:
-            if self.hidden and self.preset != "narrow":
-                raise ValueError("hidden is only for preset narrow")
+            for name in NARROW_PARAMS:
+                if getattr(self, name) and self.preset != "narrow":
+                    raise ValueError(f"{name} is only for preset narrow")
             return self
 
         def names_steps(self) -> bool:
@@ -115,7 +123,7 @@ class FedClip(LocalMethod):
     def __init__(self, params: Params) -> None:
         super().__init__(params)
         self.params: FedClip.Params = params
-        changes = params.model_dump(exclude={"preset", "hidden"}, exclude_none=True)
+        changes = params.model_dump(exclude={"preset", *NARROW_PARAMS}, exclude_none=True)
         self.recipe = PRESETS[params.preset].model_copy(update=changes)
         if traits := self._gate_kind.traits:
             self.traits = traits
@@ -148,6 +156,21 @@ class FedClip(LocalMethod):
     def train(self, client: Client) -> Update:
         """Train one owner's gate, or all its narrow ones."""
         return self._gate_kind.train(client)
+
+    def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
+        """Take the mean. With masks, narrow gates keep the means and deviations of round 1."""
+        merged = super().merge(state, folded, server_lr)
+        return _narrow_gate.with_fixed_moments(merged) if self.params.preset == "narrow" else merged
+
+    def model_change(self, before: State, after: State) -> float | None:
+        """With `track_error`, how much is left to learn: the error on the training images."""
+        error = after.tensors[ALL].get(_training_error.ERROR)
+        return None if error is None else max(0.0, float(error))
+
+    @property
+    def settles(self) -> bool:
+        """Only with `track_error`, or by the measure of a subclass."""
+        return bool(self.params.track_error) or type(self).model_change is not FedClip.model_change
 
     @property
     def trains_together(self) -> bool:
@@ -199,7 +222,7 @@ class _Narrow:
 
     method: FedClip
 
-    traits = Traits(inner_blocks=True, cross_validates=True)
+    traits = Traits(inner_blocks=True, cross_validates=True, has_constants=True)
     trains_together = False
 
     def warnings(self, setting: Setting) -> Iterator[str]:
@@ -212,22 +235,32 @@ class _Narrow:
         return self._gates(setting).gate("", generator)
 
     def init(self, setting: Setting) -> State:
-        return State(tensors={ALL: self._gates(setting).first_tensors(generator(setting.experiment.seed, "init"))})
+        tensors = self._gates(setting).first_tensors(generator(setting.experiment.seed, "init"))
+        if self.method.params.track_error:
+            tensors[_training_error.ERROR] = torch.ones(1)
+        return State(tensors={ALL: tensors})
 
     def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
-        return self._gates(setting).restore(tensors)
+        return _narrow_gate.NarrowGates(setting, len(tensors[HIDDEN_UNITS])).restore(tensors)
 
     def without(self, model: Tensors, folds: Sequence[int]) -> Tensors:
         return _narrow_gate.without(model, folds)
 
     def train(self, client: Client) -> Update:
-        trained, loss = self._gates(client.setting).train(client, self.method.recipe)
-        changed = {name: tensor - client.incoming[name] for name, tensor in trained.items()}
-        validation = accuracy(self.method.restore(client.setting, client.group, client.incoming), client.val)
+        joint = self.method.restore(client.setting, client.group, client.incoming)
+        recipe, tracked = self.method.recipe, dict[str, torch.Tensor]()
+        if _training_error.ERROR in client.incoming:
+            recipe, tracked = _training_error.followed(client, recipe, 1 - accuracy(joint, client.train))
+        trained, loss = self._gates(client.setting).train(client, recipe)
+        changed = {name: tensor - client.incoming[name] for name, tensor in (trained | tracked).items()}
+        validation = accuracy(joint, client.val)
         return make_update(client, self.method.recipe, changed, loss=loss, validation=validation)
 
     def _gates(self, setting: Setting) -> _narrow_gate.NarrowGates:
-        return _narrow_gate.NarrowGates(setting, self.method.params.hidden or HIDDEN)
+        hidden = self.method.params.hidden or HIDDEN
+        if not isinstance(hidden, int):
+            hidden = min(max(HIDDEN, len(setting.classes) // 2), MOST_HIDDEN)
+        return _narrow_gate.NarrowGates(setting, hidden)
 
 
 def _local_recipe(method: FedClip, setting: Setting) -> Recipe:

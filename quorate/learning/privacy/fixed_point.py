@@ -5,6 +5,7 @@ import torch
 from numpy.typing import NDArray
 
 from quorate.compute.tensors import flatten, unflatten  # noqa: F401  earlier releases had them here
+from quorate.learning.method import ONCE
 
 Words = NDArray[np.int32]
 
@@ -28,6 +29,11 @@ def dequantise(words: Words, max_value: float) -> torch.Tensor:
 def truncate(vector: torch.Tensor, max_value: float) -> torch.Tensor:
     """The vector rounded towards 0 to numbers that `quantise` keeps, so that its norm cannot grow."""
     return (vector * (LEVELS / max_value)).trunc() * (max_value / LEVELS)
+
+
+def has_digits(name: str, *, incremental: bool) -> bool:
+    """Whether each number of this tensor takes several words under the mask (see `split`)."""
+    return incremental or name.startswith(ONCE)
 
 
 def split(tensor: torch.Tensor, max_value: float) -> torch.Tensor:

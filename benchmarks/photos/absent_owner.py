@@ -1,0 +1,68 @@
+"""How well the published versions of a masked run approximate one owner's update: docs/privacy.md.
+
+The attack gets the true update to choose its linear combination, so no real linear attack does better.
+"""
+
+import json
+from contextlib import chdir
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from unittest.mock import patch
+
+import click
+import torch
+
+import quorate
+from benchmarks import markdown
+from benchmarks.photos.experiments import Changes
+from quorate.compute.tensors import Tensors, flatten
+from quorate.infra import logs
+from quorate.learning.method import SOLVER
+from quorate.learning.pipeline import encode_update
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
+
+SLOW_S, GOES_AT_S = 6, 2.5
+"""In simulated seconds, of which the other owners need one for a task."""
+
+
+@click.command()
+@click.argument("images", type=click.Path(exists=True, resolve_path=True, path_type=Path))
+@click.argument("owner")
+@click.option("--method", "methods", multiple=True, default=("fedclip", "fedavg"), help="May be repeated.")
+def main(images: Path, owner: str, methods: tuple[str, ...]) -> None:
+    """IMAGES has the folders of four or more owners. OWNER is one of them, as a run names it."""
+    logs.set_up_library()
+    leaving = {"name": "sessions", "params": {"goes": {owner: GOES_AT_S}}}
+    troubles: dict[str, Changes] = {
+        "is in every sum": {"latency": {"name": "trace"}},
+        "is slow": {"latency": {"name": "trace", "params": {"file": "trace.json"}}},
+        "leaves": {"latency": {"name": "trace"}, "presence": leaving},
+    }
+    rows = []
+    with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
+        Path("trace.json").write_text(json.dumps({owner: SLOW_S}), encoding="utf-8")
+        for method in methods:
+            experiment = quorate.init(images, method=method, defaults=NEWEST_DEFAULTS, verbose=False)
+            cosines = [best_cosine(experiment | {"simulate": trouble}, owner) for trouble in troubles.values()]
+            rows.append([method, *(f"{cosine:.2f}" for cosine in cosines)])
+    click.echo(markdown.table(["the owner", *troubles], rows))
+
+
+def best_cosine(experiment: Changes, owner: str) -> float:
+    """The highest cosine between an update of the owner and any combination of the versions that owners train."""
+    changes: Changes = {"secure_aggregation": True, "use_all_labels": False, "evaluate": {"every": 0, "final": False}}
+    with patch("quorate.workers.execution.client_tasks.encode_update", wraps=encode_update) as encoding:
+        quorate.run(experiment | changes, verbose=False)
+    sent = [call.args for call in encoding.call_args_list]
+    versions = {client.base: _weights(client.incoming) for client, _ in sent}
+    updates = torch.stack([_weights(update.tensors) for client, update in sent if client.name == owner])
+    basis = torch.linalg.qr(torch.stack(list(versions.values()), dim=1)).Q
+    return float(((updates @ basis).norm(dim=1) / updates.norm(dim=1)).max())
+
+
+def _weights(tensors: Tensors) -> torch.Tensor:
+    return flatten({name: t for name, t in tensors.items() if name.endswith("weight") and not name.startswith(SOLVER)})
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,114 @@
+"""The weighted mean of the owners' latest models, in a run whose masks hide each of them (docs/privacy.md).
+
+An owner's model is a published version plus its update. So the server only needs the sum of the latest weighted
+updates, the *shares*. An owner masks the difference between its new share and its previous one. Each version adds at
+least `rounds.floor` such differences, and a slow owner's share stays where it is. `RunState.latest` lists the shares.
+
+Nobody can take a single share out of the sum. To drop one, the sum restarts, and the others send whole shares again.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from statistics import fmean
+
+import torch
+
+from quorate.compute.tensors import Tensors, below
+from quorate.learning.method import ONCE, added
+from quorate.learning.privacy.share import REPLACES, STAMP, stamp
+from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.schemas.errors import MaskRefused
+from quorate.schemas.messages import BlobRef, ClientResult, Description, Rejected
+from quorate.schemas.run_records import Accepted, OpenTask
+
+SUM, UNIT = "running_sum/", "weight_unit"
+"""Server tensors: the prefix of the sum, and the number by which owners divide their weights."""
+
+RESTARTED = Rejected(reason="sum restarted", detail="the running sum no longer holds the share that it replaces")
+
+
+def first_tensors(plan: Plan, descriptions: Iterable[Description]) -> Tensors:
+    """Return the server tensors of version 0. The unit is a typical weight, so that shares are as large as updates."""
+    if not plan.experiment.has_running_sum:
+        return {}
+    settings = (plan.method.params, getattr(plan.method, "recipe", None))
+    is_uniform = any(getattr(of, "weight", None) == "uniform" for of in settings)
+    images = [split.train for site in descriptions for split in site.clients.values() if split.train]
+    return {UNIT: torch.tensor(1.0 if is_uniform or not images else fmean(images))}
+
+
+def warnings(plan: Plan, descriptions: Iterable[Description]) -> Iterator[str]:
+    """Yield a warning if owners take turns at their sites, so that the sum restarts in every round."""
+    experiment, rounds = plan.experiment, plan.experiment.rounds
+    owners = sum(split.train > 0 for site in descriptions for split in site.clients.values())
+    if experiment.sites and experiment.has_running_sum and rounds.keep_latest and owners > rounds.in_flight:
+        yield f"masked rounds wait for slow sites, because owners take turns (set rounds.in_flight: {owners})"
+
+
+@dataclass(eq=False)
+class RunningSum:
+    """step: what a masked 1 stands for. facts: of the last version, for the journal and the audit."""
+
+    state: RunState
+    read_model: Callable[[BlobRef], Tensors]
+    step: float
+    facts: dict[str, object] = field(default_factory=dict)
+
+    @property
+    def unit(self) -> float:
+        """The weight that counts as 1."""
+        return float(self.state.model.server[UNIT])
+
+    def rejection(self, task: OpenTask, result: ClientResult) -> Rejected | None:
+        """Return why the update would put the sum out of step with its owner, or None."""
+        if self.state.private.get(result.client) != task.private.get(result.client):
+            return Rejected(reason="counted", detail=f"another update of {result.client} has replaced its share")
+        if result.private is None or result.weight < 1:
+            return Rejected(reason="weight", detail="a share needs a weight of at least 1, and a private state")
+        return RESTARTED if result.metrics.get(REPLACES) and result.client not in self.state.latest else None
+
+    def bound(self, counted: list[Accepted]) -> float:
+        """Return how many times `max_value` the sum of these updates can reach."""
+        return sum(max(1.0, 2 * update.weight / self.unit) for update in counted)
+
+    def add(self, changes: Tensors, counted: list[Accepted]) -> tuple[Tensors, Tensors]:
+        """Add the unmasked sum of these updates. Return the model's step, and the server tensors to keep.
+
+        An owner that has lost its previous share cannot replace it. Both shares then count in this one version.
+        Raises MaskRefused if the stamps are wrong.
+        """
+        state, replacing = self.state, {update.client for update in counted if update.replaces}
+        staying = [share for client, share in sorted(state.latest.items()) if client not in replacing]
+        shares, total = [*counted, *staying], added(below(SUM, state.model.server), changes)
+        stamps = round(float(total[STAMP]) / self.step)
+        if stamps != sum(stamp(share.base) for share in shares):
+            raise MaskRefused("one of the masked updates does not fit the running sum")
+        restarts = self._should_restart(counted, staying)
+        self.facts = {"stand_ins": [share.client for share in staying], "stamps": stamps, "restarts": restarts}
+        state.latest = {} if restarts else {share.client: share for share in shares}
+        kept = {} if restarts else {SUM + name: t for name, t in total.items() if not name.startswith(ONCE)}
+        return self._towards_mean(total, shares), kept
+
+    def give_up(self) -> None:
+        """Restart, because the owners have changed their shares by a sum that cannot be used."""
+        self.state.latest, self.facts = {}, {"restarts": True}
+
+    def _towards_mean(self, total: Tensors, shares: list[Accepted]) -> Tensors:
+        state, group = self.state, shares[0].group
+        weight, current = sum(share.weight for share in shares), state.model.tensors[group]
+        step = {name: t * (self.unit / weight) for name, t in total.items() if name != STAMP}
+        earlier = {share.base for share in shares} - {state.version} if state.spec.keep_latest else set()
+        for base in sorted(earlier):
+            part = sum(share.weight for share in shares if share.base == base) / weight
+            model = self.read_model(state.model_blobs[base][group])
+            step = {name: t + part * (model[name] - current[name]) for name, t in step.items()}
+        return step
+
+    def _should_restart(self, counted: list[Accepted], staying: list[Accepted]) -> bool:
+        """Whether to drop all shares after this version. That of an absent owner stays while a slow owner works."""
+        state, others = self.state, {share.client for share in staying}
+        takes_turns = len(state.willing_clients()) > state.spec.in_flight
+        if takes_turns or not state.spec.keep_latest or not others.isdisjoint(update.client for update in counted):
+            return True
+        return bool(others) and not state.stand_ins(counted)

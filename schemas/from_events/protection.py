@@ -1,0 +1,37 @@
+"""Says how a run is protected, and whether that makes its sites wait. Experiments are given as a journal has them."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.privacy import unit_word
+
+
+def protection_label(experiment: Mapping[str, Any]) -> str:
+    """Return e.g. `none` or `masks, floor 3; epsilon 8 per image`; empty if the experiment is unknown."""
+    parts = []
+    if experiment.get("secure_aggregation"):
+        parts.append(f"masks, floor {experiment.get('rounds', {}).get('floor', 'unknown')}")
+    if privacy := experiment.get("privacy"):
+        parts.append(f"epsilon {privacy['epsilon']:g} per {unit_word(privacy.get('unit', 'client'))}")
+    return "; ".join(parts) or ("none" if experiment else "")
+
+
+def why_all_wait(experiment: Mapping[str, Any], known: Evaluations | None = None) -> str:
+    """Return why three masked sites wait for each other, with the cure if a fourth site is one; empty for other runs.
+
+    known: the run so far. Before it has owners, a site counts as one, unless `in_flight` suggests more.
+    """
+    rounds, sites = experiment.get("rounds", {}), len(experiment.get("sites") or ())
+    owners = rounds.get("in_flight")
+    if known and known.clients:
+        sites, owners = len(known.sites), len(known.clients) + len(known.silent_sites())
+    if not (experiment.get("secure_aggregation") and sites == owners == rounds.get("floor") == 3):
+        return ""
+    reason = (
+        "all three sites wait for the slowest, because in a masked sum of two each could work out the other's update"
+    )
+    if experiment.get("privacy") or (rounds.get("min_updates") and not rounds.get("max_staleness")):
+        return reason  # four sites would wait too
+    needs_new_run = experiment.get("method", {}).get("name") == "logistic"
+    return f"{reason}; {'a new run with ' if needs_new_run else ''}a fourth site lifts this"

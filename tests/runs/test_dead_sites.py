@@ -1,0 +1,115 @@
+"""A dead site delays the model by seconds, and keeps its place for one deadline. In virtual time."""
+
+from math import inf
+
+import pytest
+
+from quorate.infra.state_store.state import FileState
+from quorate.orchestrator.engine.site_monitor import GONE_S, SiteMonitor
+from quorate.orchestrator.engine.task_state import TaskState
+from quorate.schemas.decisions import ON_HOLD, ON_REQUEST, SETTLED
+from quorate.schemas.rounds import Rounds
+from quorate.schemas.run_records import OpenTask
+from quorate.workers.execution.site import CLAIM_S
+from tests.support.four_sites import NARROW, four, images, joint, sites
+from tests.support.hospitals import Trouble, assert_sites_survive_crashes
+from tests.support.small_runs import events
+
+__all__ = ["images", "sites"]
+
+DEADLINE_S = 60
+FIXED = {"rounds": {"versions": 7, "min_updates": 3}}
+RUNS = {
+    "fixed versions": FIXED,
+    "logistic": {"method": "logistic"},
+    "masked logistic": {"method": "logistic", "secure_aggregation": True},
+    "masked fedclip": {"method": NARROW, "secure_aggregation": True, "rounds": {"tolerance": 0.1, "min_updates": 3}},
+}
+NAMES = [pytest.param(name, marks=[pytest.mark.slow] * ("masked" in name)) for name in RUNS]
+
+
+def away(sites, seconds, changes, kind="train", base=1):
+    """The outcome, and all events that a watcher gets."""
+    sites.troubles, seen = [Trouble("south", kind, base, seconds)], []
+    return sites.run(joint(**changes), watch=seen.append), seen
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_the_others_deliver_a_model_at_once_and_end_after_a_deadline(name, sites):
+    outcome, seen = away(sites, inf, RUNS[name])
+    delivered, (finished,) = events(seen, "delivered")[0], events(seen, "finished")
+    assert delivered.at < 15 and list(delivered.facts["left_out"]) == ["south"]
+    assert finished.at == pytest.approx(DEADLINE_S, abs=5)
+    ending = ("", 7) if name == "fixed versions" else (SETTLED, delivered.version)
+    assert (outcome.report.status, finished.facts["reason"], finished.version) == ("finished", *ending)
+    assert [(absent.name, absent.counted) for absent in outcome.report.missing] == [("south", 1)]
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_a_site_that_returns_within_the_deadline_trains_and_is_scored(name, sites):
+    outcome, seen = away(sites, DEADLINE_S - 5, RUNS[name])
+    report, delivered = outcome.report, events(seen, "delivered")[0]
+    assert delivered.at < 15 and delivered.version < report.version
+    assert report.ledger["south"].accepted + report.ledger["south"].late >= 3
+    assert "south" in events(seen, "closed")[-1].facts["weights"]
+    assert None not in report.accuracy.final.values()
+
+
+@pytest.mark.parametrize("seconds", [40, inf])
+def test_a_site_that_dies_at_the_scoring_holds_up_only_its_own_score(seconds, sites):
+    outcome, seen = away(sites, seconds, {"rounds": {"versions": 2}}, "evaluate", 2)
+    assert events(seen, "delivered")[0].at < 15
+    assert (outcome.report.accuracy.final["south"] is None) == (seconds == inf)
+
+
+def test_older_defaults_still_wait_a_deadline(sites):
+    _, seen = away(sites, inf, FIXED | {"defaults": "0.29"})
+    assert events(seen, "offline")[0].at >= DEADLINE_S and not events(seen, "stopped")
+
+
+def test_finish_ends_the_hold(sites):
+    def finish(event):
+        if event.facts.get("reason") == ON_HOLD:
+            FileState(sites.root / "state").flag("r", "finish")
+
+    sites.troubles = [Trouble("south", "train", 1, inf)]
+    (finished,) = events(sites.run(joint(**FIXED), watch=finish).events, "finished")
+    assert finished.facts["reason"] == ON_REQUEST and finished.at < 15
+
+
+@pytest.mark.slow
+def test_a_run_on_hold_survives_crashes(images, tmp_path, sweep):
+    def prepare(root):
+        return four(root, images, troubles=[Trouble("south", "train", 1, 50)])
+
+    assert_sites_survive_crashes(prepare, joint(**FIXED, secure_aggregation=True), tmp_path, sweep)
+
+
+@pytest.mark.parametrize(
+    ("age_s", "is_suspect", "offline_at"), [(GONE_S, False, GONE_S), (4, True, 0), (4, False, None)]
+)
+def test_a_missed_renewal_or_a_lost_worker_makes_a_site_offline(age_s, is_suspect, offline_at, tmp_path):
+    store, tasks = FileState(tmp_path), TaskState(Rounds())
+    store.owner = lambda _: ("a worker", CLAIM_S - age_s)
+    tasks.open["t"] = OpenTask(task_id="t", kind="train", base=0, clients=("south",), site="south", asked_at=0)
+    monitor = SiteMonitor(store, DEADLINE_S, is_quick=True)
+    monitor.suspect("south" if is_suspect else None)
+    assert next((now for now in range(20) if monitor.check(tasks, now)), None) == offline_at
+
+
+def test_a_site_that_has_its_updates_still_gets_versions_to_catch_up(sites):
+    _, seen = away(sites, 40, {"rounds": {"versions": 12, "min_updates": 4}}, base=4)
+    assert all("south" in closed.facts["weights"] for closed in events(seen, "closed")[-4:])
+
+
+def test_round_1_of_masked_logistic_waits_one_deadline_for_a_dead_site(sites):
+    outcome, seen = away(sites, inf, RUNS["masked logistic"], base=0)
+    assert events(seen, "closed")[0].at == DEADLINE_S
+    assert any(warning.startswith("south missed version 1") for warning in outcome.report.warnings)
+
+
+def test_beside_a_dead_site_a_slow_one_neither_holds_up_all_rounds_nor_loses_work(sites):
+    sites.seconds = {"west": 8}
+    outcome, seen = away(sites, inf, {"rounds": {"versions": 8, "min_updates": 3}})
+    assert 2 in [closed.facts["counted"] for closed in events(seen, "closed")]
+    assert outcome.report.ledger["west"].lost == 0 and events(seen, "stopped")

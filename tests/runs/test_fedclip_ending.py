@@ -1,0 +1,76 @@
+"""With the defaults of 0.31, FedCLIP's narrow gate ends when it has learned, and its width follows the classes."""
+
+import pytest
+import torch
+from safetensors.torch import load_file
+
+import quorate
+from quorate.learning.methods._training_error import ERROR, followed
+from quorate.learning.methods.fedclip import FedClip
+from quorate.learning.training import Recipe
+from quorate.schemas.decisions import SETTLED
+from quorate.schemas.presets import HIDDEN_UNITS
+from tests.support import toys
+from tests.support.four_sites import NARROW, images, joint, sites
+from tests.support.hospitals import BACKBONE, Trouble
+from tests.support.small_runs import events
+
+__all__ = ["images", "sites"]
+
+
+def test_a_run_without_errors_ends_after_seven_versions(sites):
+    outcome = sites.run(joint(method=NARROW, sites=["east"]))
+    assert [e.facts["change"] for e in events(outcome.events, "closed")] == [0.5**n for n in range(1, 8)]
+    assert outcome.report.reason == SETTLED
+
+
+def test_a_run_that_has_not_learned_goes_on(sites, tmp_path):
+    sites.images = toys.paint(tmp_path / "swapped", domains=["east"], per_class=5)
+    first, second, _ = sorted((sites.images / "east").iterdir())
+    first.rename(tmp_path / "aside")
+    second.rename(first)
+    (tmp_path / "aside").rename(second)
+    timid = NARROW | {"params": NARROW["params"] | {"lr": 1e-7}}
+    assert sites.run(joint(method=timid, sites=["east"], rounds={"versions": 9})).report.version == 9
+
+
+@pytest.mark.parametrize(("classes", "units"), [(2, 8), (17, 8), (81, 40), (200, 64)])
+def test_the_width_follows_the_classes(classes, units):
+    method = FedClip(FedClip.Params(**joint(method=NARROW).method.params))
+    assert len(method.init(toys.setting(classes=classes)).tensors["all"][HIDDEN_UNITS]) == units
+
+
+def test_a_continued_gate_keeps_its_width_with_more_classes(images, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    experiment = {"data": {"params": {"root": str(images / "east")}}, "method": NARROW, "defaults": "0.31"}
+    experiment |= {"model": {"backbone": BACKBONE}, "rounds": {"versions": 1}, "evaluate": {"final": False}}
+    quorate.run(experiment, name="first", verbose=False)
+    classes = [*toys.COLOURS, *(f"class {n}" for n in range(20))]
+    second = quorate.run(experiment, start_from="first", model={"classes": classes}, verbose=False)
+    assert len(load_file(second.folder / "adapter.safetensors")[HIDDEN_UNITS]) == 8
+
+
+def test_older_defaults_make_all_versions():
+    experiment = joint(method=NARROW, defaults="0.29")
+    assert experiment.method.params == NARROW["params"] and experiment.rounds.tolerance is None
+
+
+def test_with_an_older_site_the_run_makes_all_versions(sites):
+    def upgrade(event):
+        if event.event == "warned":
+            sites.troubles = []
+
+    older = {"code": "client", "message": "fedclip: unknown key 'track_error'"}
+    sites.troubles = [Trouble("east", "describe", failure=older)]
+    outcome = sites.run(joint(method=NARROW, sites=["east"], rounds={"versions": 8}), watch=upgrade)
+    assert outcome.report.version == 8 and "east must be upgraded" in outcome.report.warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("classes", "before", "own", "share", "after"),
+    [(3, 1, 0, 1, 1 / 2), (81, 1, 0, 1, 2 / 3), (3, 1 / 12, 0, 0.5, 1 / 24), (3, 0, 0.5, 1, 0.25), (3, 0, 0, 0.1, 0)],
+)
+def test_the_learning_rate_follows_the_joint_error_or_a_higher_own_one(classes, before, own, share, after):
+    client = toys.client(toys.setting(classes=classes), "east", {ERROR: torch.tensor([float(before)])})
+    recipe, tracked = followed(client, Recipe(lr=1), own)
+    assert (recipe.lr, float(tracked[ERROR])) == pytest.approx((share, after))

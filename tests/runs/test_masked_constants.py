@@ -1,0 +1,157 @@
+"""However the owners come and go, no linear combination of the unmasked sums gives a constant of one owner."""
+
+import json
+from collections import defaultdict
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+from quorate.api.functions import read
+from quorate.infra.plugins import load, names
+from quorate.learning.methods.fedclip import FedClip
+from quorate.orchestrator.experiment import constant_rules
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.schemas.base import Choice
+from quorate.schemas.errors import ConfigError
+from quorate.workers.execution.client_tasks import ClientTask
+from tests.support.embedded import run
+from tests.support.hospitals import BACKBONE
+from tests.support.small_runs import PARAMS, events
+from tests.support.toys import paint
+
+NARROW = {"name": "fedclip", "params": {"preset": "narrow", "epochs": 3}}
+"""A single step of Adam is only a pattern of signs, which can repeat by chance. The preset itself takes ten."""
+METHODS = {name: {"name": name, "params": PARAMS.get(name, {})} for name in names(FAMILIES["method"])}
+OWNERS = ("a", "b", "c", "dies", "late", "slow")
+
+
+@pytest.fixture(scope="module")
+def images(tmp_path_factory):
+    """Each class has two images of another colour, or else some methods would have nothing to learn."""
+    root = paint(tmp_path_factory.mktemp("images"), domains=OWNERS, per_class=4)
+    for owner in OWNERS:
+        classes = sorted((root / owner).iterdir())
+        for place, folder in enumerate(classes):
+            for file in sorted(folder.glob("0*.png"))[:2]:
+                file.rename(classes[place - 1] / f"odd-{file.name}")
+    return root
+
+
+def restless(images: Path, folder: Path, method, defaults):
+    """Each task takes a second. One owner misses every other round, one joins late, and one leaves for good."""
+    (folder / "trace.json").write_text(json.dumps({"slow-0": 1.9}))
+    simulate = {
+        "latency": {"name": "trace", "params": {"file": str(folder / "trace.json")}},
+        "presence": {"name": "sessions", "params": {"comes": {"late-0": 1.5}, "goes": {"dies-0": 3.5}}},
+    }
+    rounds = {"in_flight": 6, "quorum": 3, "floor": 3, "grace_s": 0.1, "min_updates": 0, "max_staleness": 2}
+    document = {
+        "data": {"params": {"root": str(images)}, "partition": "by_domain"}, "method": method, "defaults": defaults,
+        "model": "tiny" if method["name"] == "promptfl" else BACKBONE, "secure_aggregation": True,
+        "rounds": rounds | {"versions": 6, "tolerance": 0}, "simulate": simulate, "use_all_labels": False,
+        "evaluate": {"every": 0, "final": False},
+    }  # fmt: skip
+    return read(document, "r", {})
+
+
+class Observer:
+    """Sees each update before it is masked, and which updates the key holder lets into each sum."""
+
+    def __init__(self, monkeypatch):
+        self.updates, self.replacing, self.sums = {}, set(), []
+        upload, sum_masks = ClientTask._upload, KeyHolder.sum_masks
+
+        def uploading(task, ready, update):
+            result, key = upload(task, ready, update), (ready.slot.client, task.task.task_id)
+            self.updates[key] = update.tensors, ready.client.incoming
+            if result.metrics.get("replaces_share"):
+                self.replacing.add(key)
+            return result
+
+        def summing(holder, request):
+            self.sums.append([(seed.client, seed.task_id) for seed in request.seeds])
+            return sum_masks(holder, request)
+
+        monkeypatch.setattr(ClientTask, "_upload", uploading)
+        monkeypatch.setattr(KeyHolder, "sum_masks", summing)
+
+    def exposed(self):
+        """The tensors in which a combination of the sums leaves only the values of a single owner."""
+        tensors = {name for update, _ in self.updates.values() for name in update}
+        return {name for name in tensors if self._isolates_an_owner(name)}
+
+    def _isolates_an_owner(self, name):
+        unknowns, previous = self._unknowns(name), {}
+        columns = defaultdict(lambda: np.zeros(len(self.sums)))
+        for row, keys in enumerate(self.sums):
+            for key in keys:
+                columns[unknowns.get(key)][row] += 1
+                if key in self.replacing and name in self.updates[key][0]:
+                    columns[previous[key[0]]][row] -= 1
+                previous[key[0]] = unknowns.get(key)
+        columns.pop(None, None)
+
+        def rank(without):
+            others = [column for (owner, _), column in columns.items() if owner != without]
+            return np.linalg.matrix_rank(np.stack(others)) if others else 0
+
+        return any(rank(owner) < rank(None) for owner in previous)
+
+    def _unknowns(self, name):
+        """For each update, the first that has the same secret. Zeros are none, and the incoming model is public."""
+        forms = {
+            key: torch.stack([update[name], update[name] + incoming.get(name, 0)]).reshape(2, -1)
+            for key, (update, incoming) in self.updates.items()
+            if name in update and update[name].any()
+        }
+
+        def is_repeated(one, other):
+            return one[0] == other[0] and (forms[one] - forms[other]).abs().amax(dim=1).min() < 1e-7
+
+        return {key: next(first for first in forms if is_repeated(first, key)) for key in forms}
+
+
+@pytest.mark.parametrize("defaults", ["0.4", "0.31"])
+@pytest.mark.parametrize("name", ["narrow", *(pytest.param(name, marks=pytest.mark.slow) for name in METHODS)])
+def test_a_method_hides_each_owner_or_refuses_masks(name, defaults, images, tmp_path, monkeypatch):
+    method = METHODS.get(name, NARROW)
+    if not load(FAMILIES["method"], Choice(**method)).traits.trains:
+        return
+    try:
+        experiment = plan(restless(images, tmp_path, method, defaults)).experiment
+    except ConfigError as error:
+        assert "secure_aggregation reveals only a sum" in str(error)
+        return
+    observer = Observer(monkeypatch)
+    assert run(experiment, tmp_path).report.version == len(observer.sums) == 6
+    members = [{owner for owner, _ in keys} for keys in observer.sums]
+    assert {"dies-0", "slow-0"} <= set.union(*members) - set.intersection(*members)
+    assert "late-0" in members[-1] and ("late-0" in members[0]) == (name == "logistic")  # which waits for everybody
+    assert observer.exposed() == set()
+
+
+def test_the_observer_finds_the_leak_of_repeated_means(images, tmp_path, monkeypatch):
+    monkeypatch.setattr(Plan, "constants_once", False)
+    monkeypatch.setattr(constant_rules, "check_owners", lambda *_: None)
+    observer = Observer(monkeypatch)
+    run(restless(images, tmp_path, NARROW, "0.4"), tmp_path)
+    assert "mean" in observer.exposed()
+
+
+@pytest.mark.parametrize("defaults", ["0.4", "0.31"])
+def test_all_versions_have_the_moments_of_the_first_sum(defaults, images, tmp_path, monkeypatch):
+    clients, train = [], FedClip.train
+    monkeypatch.setattr(FedClip, "train", lambda self, client: clients.append(client) or train(self, client))
+    outcome = run(restless(images, tmp_path, NARROW, defaults), tmp_path)
+    first = [client.train.x for client in clients if not client.base and client.name != "slow-0"]
+    pooled = torch.nn.functional.normalize(torch.cat(first), dim=1)
+    for name, expected in {"mean": pooled.mean(dim=0), "deviation": pooled.std(dim=0, correction=0)}.items():
+        (downloaded,) = torch.stack([client.incoming[name] for client in clients if client.base]).unique(dim=0)
+        torch.testing.assert_close(downloaded, expected)
+    late = events(outcome.events, "rejected")[0]
+    assert (late.client, late.facts["reason"]) == ("slow-0", "first update")

@@ -1,0 +1,38 @@
+"""What the product says when masks make sites wait for each other."""
+
+import pytest
+
+from quorate.api.functions import read
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.experiment.preflight import floor_warnings
+from quorate.orchestrator.experiment.slow_site_rules import about_slow_sites
+from quorate.schemas.from_events.protection import protection_label
+from tests.support.hospitals import BACKBONE
+
+UPGRADE = 'In a new run with defaults: "0.31" and four or more sites, the others go on.'
+
+
+@pytest.mark.parametrize(
+    ("sites", "changes", "ending"),
+    [
+        ("abc", {}, "update; a fourth site lifts this."),
+        ("abcd", {}, "its model stays in the mean."),
+        ("abcd", {"rounds": {"floor": 4}}, "because rounds.floor is 4."),
+        ("abc", {"method": "logistic"}, "update; a new run with a fourth site lifts this."),
+        ("abc", {"defaults": "0.29"}, f"update. {UPGRADE}"),
+        ("abcd", {"defaults": "0.29"}, f"masks hide each owner's model. {UPGRADE}"),
+        ("abc", {"method": "zoopfl"}, "wait too, because method zoopfl does not simply average the owners' models."),
+    ],
+)
+def test_the_reason_and_the_cure_fit_the_run(sites, changes, ending):
+    masked = {"defaults": "0.31", "model": BACKBONE, "method": "fedclip", "secure_aggregation": True}
+    made = plan(read(masked | {"sites": list(sites)} | changes, "r", {}))
+    said = about_slow_sites(made.experiment, made.method, made.aggregator, made.transforms)
+    assert said.endswith(ending) and ("sum of two" in said) == (len(sites) == 3)
+    assert len(sites) > 3 or not list(floor_warnings(made))
+
+
+def test_the_protection_has_the_floor_the_epsilon_and_its_unit():
+    both = {"secure_aggregation": {"max_value": 8}, "rounds": {"floor": 3}, "privacy": {"epsilon": 8.0}}
+    labels = map(protection_label, (both, {"privacy": {"epsilon": 3, "unit": "image"}}, {"name": "r"}, {}))
+    assert list(labels) == ["masks, floor 3; epsilon 8 per owner", "epsilon 3 per image", "none", ""]
