@@ -1,4 +1,4 @@
-"""How well the published versions of a masked run approximate one owner's update: docs/privacy.md.
+"""How well the published versions of a masked run approximate one owner's update: docs/masked-rounds.md.
 
 The attack gets the true update to choose its linear combination, so no real linear attack does better.
 """

@@ -20,7 +20,7 @@ DOCS = Path(__file__).parents[2] / "docs"
         ("logistic", "privacy per image", "yes: as `clipped_logistic`, rounds wait, no folds"),
         ("logistic", "captions", "no"),
         ("fedclip", "cross-validation", "yes"),
-        ("fedclip", "secure aggregation", "yes: rounds wait"),  # nobody sees a slow site's latest model
+        ("fedclip", "secure aggregation", "yes"),  # a running sum keeps a slow site's latest model
         ("fedclip", "privacy per owner", "yes: preset `default`, rounds wait, no folds"),
         ("fedclip", "multi-label data", "yes: preset `default`, no folds"),
         ("fedavg", "privacy per image", "no"),  # it does not clip each image's gradient

@@ -42,8 +42,8 @@ def test_the_figures_beside_the_paper_are_those_of_its_table():
 
 def test_the_times_of_whole_runs_are_the_stored_ones():
     cases = ("healthy", "slow", "dies-in-training")
-    healthy, slow, dead = (WHOLE_RUNS[f"fedclip-{case}"].releases[0].typical for case in cases)
-    assert f") takes {healthy.seconds:.0f} s, and reaches {100 * healthy.accuracy:.1f} %" in WORDS
-    assert f"slower, it takes {slow.seconds:.0f} s, and reaches {100 * slow.accuracy:.1f} %" in WORDS
-    assert f"dies, it takes {dead.seconds:.0f} s, and the other two get {100 * dead.accuracy:.1f} %" in WORDS
+    healthy, slow, dead = (WHOLE_RUNS[f"masked4-fedclip-{case}"].releases[0].typical for case in cases)
+    assert f"their model in {healthy.model_seconds:.0f} s, at {100 * healthy.accuracy:.1f} %" in WORDS
+    assert f"slower, it takes {slow.model_seconds:.0f} s, and reaches {100 * slow.accuracy:.1f} %" in WORDS
+    assert f"dies, it takes {dead.model_seconds:.0f} s, and the other three get {100 * dead.accuracy:.1f} %" in WORDS
     assert summary(WHOLE_RUNS) in (ROOT / "docs" / "benchmarks.md").read_text(encoding="utf-8")

@@ -104,8 +104,9 @@ def test_another_method_asks_all_sites_or_is_refused(keys):
     assert command("init", "--method", "centralised").exception.exit_code == 2 and not Path("joint.yaml").exists()
     joint, _ = written("--method", "fedclip")
     assert (joint.method.name, joint.rounds.in_flight, joint.rounds.floor) == ("fedclip", 3, 3)
-    assert joint.secure_aggregation and not (joint.rounds.tolerance or joint.rounds.keep_latest)
-    assert joint.method.params == {"preset": "narrow"} and joint.model.inner_blocks
+    assert joint.has_running_sum and joint.rounds.tolerance and joint.rounds.keep_latest
+    assert joint.method.params == {"preset": "narrow", "hidden": "auto", "track_error": True}
+    assert joint.model.inner_blocks
 
 
 def test_the_line_for_privacy_works_as_it_stands(keys):

@@ -106,21 +106,27 @@ def test_a_value_is_used_or_refused_in_the_file_as_in_an_override_and_when_read_
     assert len(cases) / 2 < running < len(cases)
 
 
+NO_SUM = "secure_aggregation={running_sum: false}"
+
+
 @pytest.mark.parametrize(
     ("edits", "line"),
     [
-        ([MASKS, "rounds.keep_latest=true"], "rounds.keep_latest is true, but masks hide each owner's model; leave"),
+        ([NO_SUM, "rounds.keep_latest=true"], "rounds.keep_latest is true, but masks hide each owner's model; leave"),
         (["codec=int8", "method.params.preset=narrow"], "method.params.preset is narrow, but preset narrow needs"),
         (["codec=int8", "method.params.hidden=4"], "method.params.hidden is 4, but preset narrow needs"),
         (["method=fedavg", "use_all_labels=true"], "use_all_labels is true, but method fedavg cannot cross-validate"),
         (["method=fedavg", "model.inner_blocks=true"], "model.inner_blocks is true, but method fedavg reads only"),
-        (["rounds.tolerance=0.1"], "rounds.tolerance is 0.1, but method fedclip always makes all versions"),
+        (
+            ["defaults=0.29", "rounds.tolerance=0.1"],
+            "rounds.tolerance is 0.1, but method fedclip always makes all versions",
+        ),
         (["rounds.quorum=2", "rounds.floor=3"], "rounds: floor 3 must not be above quorum 2"),
         (["rounds.floor=4"], "rounds.floor is 4, but the experiment has only 3 owners"),
         (["aggregator=krum"], "aggregator krum needs 5 updates, but the experiment has only 3 owners"),
         (["method=centralised", "rounds.in_flight=3"], "rounds.in_flight is 3, but method centralised lets one"),
-        ([MASKS, "method.params.weight=images"], "method.params.weight has no effect, because all owners count alike"),
-        ([MASKS, "rounds.staleness=hinge"], "rounds.staleness is hinge, but no update may be late"),
+        ([NO_SUM, "method.params.weight=images"], "method.params.weight has no effect, because all owners count alike"),
+        ([NO_SUM, "rounds.staleness=hinge"], "rounds.staleness is hinge, but no update may be late"),
         ([MASKS, "rounds.quorum=2"], "in a masked sum of two, each owner can work out the other's update; let"),
         ([MASKS, "data=null", "sites=[a, b]", "rounds={in_flight: 6, quorum: 2}"], "in a masked sum of two"),
         ([MASKS, "rounds.in_flight=2"], "in a masked sum of two"),
