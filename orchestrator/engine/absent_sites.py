@@ -12,7 +12,7 @@ from quorate.orchestrator.experiment.plan import Plan
 def goes_on_at_once(plan: Plan) -> bool:
     """Whether the run works like this. If its rounds wait for a slow site, they wait a deadline for a dead one."""
     experiment, rounds = plan.experiment, plan.experiment.rounds
-    if not (experiment.sites and plan.versions and experiment.has_defaults_of("0.31")):
+    if not (experiment.sites and plan.versions > 1 and experiment.has_defaults_of("0.31")):
         return False
     tolerates_stragglers = rounds.waits_for_slow_sites and rounds.max_staleness > 0
     return tolerates_stragglers and not (experiment.may_end_anywhere or plan.method.traits.groups)

@@ -43,7 +43,8 @@ def warnings(plan: Plan, descriptions: Iterable[Description]) -> Iterator[str]:
     experiment, rounds = plan.experiment, plan.experiment.rounds
     owners = sum(split.train > 0 for site in descriptions for split in site.clients.values())
     if experiment.sites and experiment.has_running_sum and rounds.keep_latest and owners > rounds.in_flight:
-        yield f"masked rounds wait for slow sites, because owners take turns (set rounds.in_flight: {owners})"
+        cure = f"set rounds.in_flight: {owners}, and a quorum that can do without any one site"
+        yield f"masked rounds wait for slow sites, because owners take turns ({cure})"
 
 
 @dataclass(eq=False)

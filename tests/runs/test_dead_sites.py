@@ -67,6 +67,11 @@ def test_older_defaults_still_wait_a_deadline(sites):
     assert events(seen, "offline")[0].at >= DEADLINE_S and not events(seen, "stopped")
 
 
+def test_a_run_of_one_version_waits_for_the_site(sites):
+    outcome, _ = away(sites, 30, {"rounds": {"versions": 1}}, base=0)
+    assert outcome.report.ledger["south"].accepted == 1
+
+
 def test_finish_ends_the_hold(sites):
     def finish(event):
         if event.facts.get("reason") == ON_HOLD:
