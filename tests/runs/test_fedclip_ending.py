@@ -55,6 +55,11 @@ def test_older_defaults_make_all_versions():
     assert experiment.method.params == NARROW["params"] and experiment.rounds.tolerance is None
 
 
+def test_a_written_false_turns_the_ending_off():
+    experiment = joint(method=NARROW | {"params": NARROW["params"] | {"track_error": False}})
+    assert not experiment.method.params["track_error"] and experiment.rounds.tolerance is None
+
+
 def test_with_an_older_site_the_run_makes_all_versions(sites):
     def upgrade(event):
         if event.event == "warned":

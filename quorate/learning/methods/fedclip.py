@@ -107,7 +107,7 @@ class FedClip(LocalMethod):
         weight: Literal["images", "uniform"] | None = None
         class_weight: Literal["none", "balanced"] | None = None
         hidden: Annotated[int, Field(ge=1, le=1024)] | Literal["auto"] | None = None
-        track_error: bool | None = None
+        track_error: bool = False
 
         @model_validator(mode="after")
         def _check_hidden(self) -> Self:
@@ -170,7 +170,7 @@ class FedClip(LocalMethod):
     @property
     def settles(self) -> bool:
         """Only with `track_error`, or by the measure of a subclass."""
-        return bool(self.params.track_error) or type(self).model_change is not FedClip.model_change
+        return self.params.track_error or type(self).model_change is not FedClip.model_change
 
     @property
     def trains_together(self) -> bool:
