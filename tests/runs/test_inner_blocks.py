@@ -17,6 +17,8 @@ from quorate.api.functions import read
 from quorate.cli.run import print_result
 from quorate.data.encoding.features import Features
 from quorate.learning.inference.adapter_file import Adapter, of_group, read_adapter
+from quorate.learning.methods._narrow_gate import unit_parts
+from quorate.learning.methods.fedclip import FedClip
 from quorate.learning.methods.logistic import Logistic
 from quorate.models._inner_blocks import InnerBlocks, WithStatistics, inner_blocks
 from quorate.models.open_clip import OpenClip
@@ -270,10 +272,14 @@ def test_a_narrow_gate_learns_the_textures_from_all_labels_and_is_exported(gate)
 
 
 @pytest.mark.slow
-def test_masks_cover_the_moments_of_a_narrow_gate(gate):
+def test_masks_cover_the_moments_of_a_narrow_gate(gate, monkeypatch):
+    clients, train = [], FedClip.train
+    monkeypatch.setattr(FedClip, "train", lambda self, client: clients.append(client) or train(self, client))
     plain, masked = (read_adapter(run.adapter_file).tensors for run in (gate, gate_run(secure_aggregation=True)))
-    for name in ("inner_blocks.mean", "inner_blocks.deviation"):
-        torch.testing.assert_close(masked[name], plain[name], atol=2e-5, rtol=0)
+    features, setting = torch.cat([client.train.x for client in clients if not client.base]), clients[0].setting
+    pooled = unit_parts(features, [setting.dim, *setting.statistics]).std(dim=0, correction=0)
+    torch.testing.assert_close(masked["inner_blocks.mean"], plain["inner_blocks.mean"], atol=2e-5, rtol=0)
+    torch.testing.assert_close(masked["inner_blocks.deviation"], pooled, atol=2e-5, rtol=0)
 
 
 @pytest.mark.slow
