@@ -257,10 +257,10 @@ class _Narrow:
         return make_update(client, self.method.recipe, changed, loss=loss, validation=validation)
 
     def _gates(self, setting: Setting) -> _narrow_gate.NarrowGates:
-        hidden = self.method.params.hidden or HIDDEN
-        if not isinstance(hidden, int):
-            hidden = min(max(HIDDEN, len(setting.classes) // 2), MOST_HIDDEN)
-        return _narrow_gate.NarrowGates(setting, hidden)
+        hidden, by_classes = self.method.params.hidden, min(max(HIDDEN, len(setting.classes) // 2), MOST_HIDDEN)
+        if isinstance(hidden, str):
+            return _narrow_gate.NarrowGates(setting, by_classes)
+        return _narrow_gate.NarrowGates(setting, hidden or HIDDEN)
 
 
 def _local_recipe(method: FedClip, setting: Setting) -> Recipe:
