@@ -9,6 +9,7 @@ from quorate.learning.methods._training_error import ERROR, followed
 from quorate.learning.methods.fedclip import FedClip
 from quorate.learning.training import Recipe
 from quorate.schemas.decisions import SETTLED
+from quorate.schemas.errors import QuorateError
 from quorate.schemas.presets import HIDDEN_UNITS
 from tests.support import toys
 from tests.support.four_sites import NARROW, images, joint, sites
@@ -79,3 +80,9 @@ def test_the_learning_rate_follows_the_joint_error_or_a_higher_own_one(classes, 
     client = toys.client(toys.setting(classes=classes), "east", {ERROR: torch.tensor([float(before)])})
     recipe, tracked = followed(client, Recipe(lr=1), own)
     assert (recipe.lr, float(tracked[ERROR])) == pytest.approx((share, after))
+
+
+@pytest.mark.parametrize("hidden", ["wide", 0, 99_999])
+def test_a_wrong_width_is_refused_with_both_forms(hidden):
+    with pytest.raises(QuorateError, match="hidden: write a whole number from 1 to 1024, or auto"):
+        joint(method=NARROW | {"params": NARROW["params"] | {"hidden": hidden}})

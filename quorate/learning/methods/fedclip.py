@@ -1,11 +1,11 @@
 """FedCLIP: clients train and send only an attention gate on the image feature."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Literal, Self, cast
 
 import torch
-from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt, model_validator
+from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt, field_validator, model_validator
 from torch import nn
 
 from quorate.compute.tensors import Tensors, generator
@@ -108,6 +108,14 @@ class FedClip(LocalMethod):
         class_weight: Literal["none", "balanced"] | None = None
         hidden: Annotated[int, Field(ge=1, le=1024)] | Literal["auto"] | None = None
         track_error: bool = False
+
+        @field_validator("hidden", mode="wrap")
+        @classmethod
+        def _name_both_forms(cls, value: object, validate: Callable[[object], object]) -> object:
+            try:
+                return validate(value)
+            except ValueError:
+                raise ValueError("write a whole number from 1 to 1024, or auto") from None
 
         @model_validator(mode="after")
         def _check_hidden(self) -> Self:
