@@ -114,16 +114,19 @@ class Children(AsynPool):  # type: ignore[misc]
         super().join()
 
     def _join_exited_workers(self, shutdown: bool = False) -> Any:
+        """Look at the children that Celery has removed, because one may end at any moment during this call."""
+        deadlines = {child: self._deadline_at(child) for child in self._pool}
         for child in self._pool:
             if child.exitcode in (AFTER_TASK, BEFORE_TASKS, STOPPED):
                 child._controlled_termination = True  # not an error that Celery should log
-            if child.exitcode in (AFTER_TASK, BEFORE_TASKS):
-                self._note_failure(child)
-        return super()._join_exited_workers(shutdown)
+        exitcodes = super()._join_exited_workers(shutdown)
+        for child, deadline_s in deadlines.items():
+            if child not in self._pool and child.exitcode in (AFTER_TASK, BEFORE_TASKS):
+                self._note_failure(child, deadline_s if child.exitcode == AFTER_TASK else None)
+        return exitcodes
 
-    def _note_failure(self, child: Any) -> None:
+    def _note_failure(self, child: Any, deadline_s: float | None) -> None:
         handler = self._initargs[0].handler
-        deadline_s = self._deadline_at(child) if child.exitcode == AFTER_TASK else None
         if not handler.child_failed(child.index, deadline_s):
             state.should_stop = EX_FAILURE
         elif deadline_s is None and handler.has_child_per_gpu:
