@@ -176,6 +176,8 @@ MOVED = {
     "quorate.orchestrator.experiment.plugins": "orchestrator.experiment.plugin_list",
     "quorate.orchestrator.export.result_lookup": "orchestrator.use.result_lookup orchestrator.storage.kept_versions",
     "quorate.orchestrator.use.labelled_for_model": "orchestrator.use.labelled.for_model",
+    "quorate.learning.adapters._activation_cache": "data.encoding.tensor_cache",
+    "quorate.workers.adapters._activation_cache": "data.encoding.tensor_cache",
     "quorate.workers.black_box": "workers.methods._black_box",
     "quorate.workers.data._group_rules": "workers.data.reading.group_rules workers.data.reading.old_keys",
     "quorate.workers.data.fast_decoding": "compat.decoders",

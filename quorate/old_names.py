@@ -6,6 +6,7 @@ def _now_in(module: str, names: str) -> dict[str, str]:
 
 
 RENAMED = {
+    "quorate.data.encoding.tensor_cache": {"ActivationCache": "TensorCache"},
     "infra.blobs": {"outlet": "upload_target"},
     "infra.celery_app": {"celery_id": "infra.bus.celery_id"},
     "infra.celery_bus": {"reach": "check_broker"},

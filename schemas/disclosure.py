@@ -83,10 +83,10 @@ PRIVATE_STATE = Disclosure(
     {"ClientResult": "private metrics", "Label": "private metrics", "metrics": "private_lost replaces_share"},
 )
 COMPARISONS = Disclosure(
-    "how the model compares with an owner's own, those of others and an earlier one",
+    "how the model compares with an owner's own, those of others, an earlier one and a frozen probe",
     {
         "ClientResult": "baselines comparisons",
-        "comparisons": "own_images other_owners personal earlier",
+        "comparisons": "own_images other_owners personal earlier probe",
         "Paired": "before after variance cubes images models",
         "Baselines": "zero_shot alone joint personal variance",
     },

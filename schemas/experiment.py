@@ -49,6 +49,7 @@ _TURNED_ON_BY_METHODS = {
     "evaluate": ("personal", "tuning_images"),
     "secure_aggregation": ("running_sum",),
 }
+_TURNED_ON_BY_LORA = {"": ("augment",), "rounds": ("task_s",), "evaluate": ("test_share",)}
 
 
 class Data(Frozen):
@@ -81,6 +82,9 @@ class Data(Frozen):
 
 Fit = Literal["crop", "pad", "squash"]
 """How an image is brought into the square that a backbone takes."""
+
+
+Augment = Literal["crop", "flip", "turn"]
 
 
 def with_fit(backbone: Choice, fit: Fit | None) -> Choice:
@@ -149,6 +153,8 @@ class Evaluate(Frozen):
     tuning_images: the sample size for tuning an owner's own model. An owner with over twice as many training images
     tries all settings on the sample, and then the best four (two without inner blocks) on all images. That is several
     times as fast. Null tries all settings on all images.
+    test_share: test on this share of each owner's images, and train on all others. The test images then also calibrate
+    the probabilities. A test split that comes with the data stays. Null splits 60/20/20.
     all_images: train nothing, and let each site score the model of `start_from` on all images that it has not learned
     from. `quorate evaluate --at SITE` sets it.
     error_rate: the share of wrong answers to keep, such as 0.05. The model says *unsure* where it cannot. Half of the
@@ -168,6 +174,7 @@ class Evaluate(Frozen):
     error_rate: float | None = Field(default=None, gt=0, lt=1, exclude_if=operator.not_)
     all_images: bool = Field(default=False, exclude_if=operator.not_)
     tuning_images: int | None = Field(default=None, ge=100, exclude_if=operator.not_)
+    test_share: float | None = Field(default=None, ge=0.01, le=0.5, exclude_if=operator.not_)
 
     @property
     def counts_validation(self) -> bool:
@@ -203,6 +210,9 @@ class Experiment(Frozen):
     Other methods cannot use the key, nor can runs with `evaluate.patience` or `evaluate.thresholds: true`, which need
     validation images. `auto` is `true`, unless the run finds at its start that there are too many images, classes or
     owners for folds.
+    augment: random changes of the training images, for a method that trains the image tower. `crop` keeps 70 % or more
+    of an image, `flip` swaps left and right, and `turn` rotates by quarters. Name only those that keep an image's
+    class. The method `lora` takes `[crop]` by default.
     rounds: when a round closes. selector: whom to ask. aggregator: how many updates become one step.
     codec: how an update is compressed. transforms: steps applied to an update before compression, such as clipping.
     privacy: differential privacy per owner, image or patient. secure_aggregation: hides each update from the
@@ -227,6 +237,7 @@ class Experiment(Frozen):
     start_from: str | None = Field(default=None, exclude_if=lambda start: start is None)
     method: Choice
     use_all_labels: BoolOrAuto = Field(default=False, exclude_if=operator.not_)
+    augment: tuple[Augment, ...] = Field(default=(), exclude_if=operator.not_)
     rounds: Rounds = Rounds()
     selector: Choice = Choice(name="uniform")
     aggregator: Choice = Choice(name="mean")
@@ -327,6 +338,11 @@ class Experiment(Frozen):
         return bool(self.evaluate.patience or self.privacy)
 
     @property
+    def may_lack_validation(self) -> bool:
+        """Whether its split may have no validation images on purpose. `lora` can inherit one with `start_from`."""
+        return bool(self.evaluate.test_share or (self.method.name == "lora" and self.start_from))
+
+    @property
     def chooses_folds(self) -> bool:
         """Whether `use_all_labels` is `auto`."""
         return isinstance(self.use_all_labels, str)
@@ -351,7 +367,8 @@ class Experiment(Frozen):
         values = serialise(self)
         if not self.has_method_defaults or info.include or info.exclude:
             return values
-        for name, keys in _TURNED_ON_BY_METHODS.items():
+        of_lora = _TURNED_ON_BY_LORA.items() if self.method.name == "lora" else ()
+        for name, keys in (*_TURNED_ON_BY_METHODS.items(), *of_lora):
             section, dumped = (getattr(self, name), values.get(name, {})) if name else (self, values)
             if section is None:
                 continue

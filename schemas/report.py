@@ -13,7 +13,7 @@ from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.run_records import LedgerEntry
 from quorate.schemas.scores._doubt import Reliability
 from quorate.schemas.scores._trust import Trust
-from quorate.schemas.scores.benefit import Benefit, Change
+from quorate.schemas.scores.benefit import Benefit, Change, Question
 from quorate.schemas.scores.class_scores import Cell, ClassScores, Scores
 from quorate.schemas.scores.ranking import Ranking
 from quorate.schemas.scores.review import Review
@@ -152,6 +152,7 @@ class Report(Frozen):
     benefit: Benefit | None = Field(None, exclude_if=operator.not_, description="against each owner alone")
     not_compared: str = Field("", exclude_if=operator.not_, description="why there is no `benefit`")
     change: Change | None = Field(None, exclude_if=operator.not_, description="against the model of `start_from`")
+    tuning: Question | None = Field(None, exclude_if=operator.not_, description="with `lora`: against a frozen probe")
     trust: Trust | None = Field(None, exclude_if=operator.not_, description="near copies, contradicting labels")
     review: Review | None = Field(None, exclude_if=operator.not_, description="if one has or may have shaped the test")
     untested: Untested | None = Field(None, exclude_if=operator.not_, description="owners and classes without a test")

@@ -57,6 +57,8 @@ class Rounds(Frozen):
     deadline. grace_s: how long to wait for more updates after the quorum.
     deadline_s: how long a round waits for its quorum. It is also how long a task may take, unless `min_updates` extends
     that, and how long a site may be silent before the run gives it up.
+    task_s: how long a task may take while its worker keeps computing, at a site or in the pool. `deadline_s` then only
+    limits how long a worker may hang or be silent. It needs `min_updates`.
     refill: whether owners are asked when a round closes or when an update arrives.
     max_staleness: by how many versions an update may be late and still be aggregated. Unset, it is 20 for `logistic`, 3
     with `keep_latest`, 0 for other runs with `min_updates` and `at_close`, and otherwise 2.
@@ -101,6 +103,7 @@ class Rounds(Frozen):
     min_updates: int = Field(default=0, ge=0, le=1_000_000, exclude_if=operator.not_)
     keep_latest: bool = Field(default=False, exclude_if=operator.not_)
     grace_factor: float = Field(default=0.0, ge=0, le=1000, exclude_if=operator.not_)
+    task_s: float | None = Field(default=None, gt=0, le=LONGEST_TASK_S, exclude_if=operator.not_)
 
     @model_validator(mode="before")
     @classmethod
@@ -147,7 +150,14 @@ class Rounds(Frozen):
     @property
     def slow_task_s(self) -> float:
         """How long a task may take if its owner is known to be working on it."""
+        if self.task_s:
+            return self.task_s
         return stretched(self.deadline_s) if self.waits_for_slow_sites else self.deadline_s
+
+    @property
+    def unattended_s(self) -> float:
+        """`task_ttl_s` for a queue whose workers show no progress, which `task_s` does not extend."""
+        return self.model_copy(update={"task_s": None}).task_ttl_s
 
     def grace_after(self, quorum_s: float) -> float:
         """The grace period of a round whose quorum took so long."""
@@ -155,11 +165,12 @@ class Rounds(Frozen):
 
     def for_workers(self) -> Self:
         """Without the keys on how the run waits and ends. No worker needs them, and older ones do not know them."""
-        return self.model_copy(update={"tolerance": None, "min_updates": 0, "keep_latest": False, "grace_factor": 0.0})
+        unset = {"tolerance": None, "min_updates": 0, "keep_latest": False, "grace_factor": 0.0, "task_s": None}
+        return self.model_copy(update=unset)
 
     def working_s(self, images: int) -> float:
         """`slow_task_s` for a task that goes through so many images."""
-        return max(self.slow_task_s, stretched(self.deadline_s, images / IMAGES_PER_DEADLINE))
+        return self.task_s or max(self.slow_task_s, stretched(self.deadline_s, images / IMAGES_PER_DEADLINE))
 
     def queued_s(self, images: int) -> float:
         """`task_ttl_s` for such a task, which may wait behind two like it."""

@@ -18,7 +18,7 @@ from quorate.orchestrator.experiment.best_settings import (
 from quorate.schemas.base import Choice
 from scripts.plugin_pages import GENERATED
 
-METHODS = ("logistic", "fedclip", "fedavg", "gda")
+METHODS = ("logistic", "fedclip", "lora", "fedavg", "gda")
 NEXT_HEADING = "## Keys of the file"
 
 SECTION = """\

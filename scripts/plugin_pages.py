@@ -20,6 +20,7 @@ CHOICES = {
     "logistic": "pooled accuracy without tuning",
     "clipped_logistic": "privacy per image or patient",
     "fedclip": "a CLIP adapter, few images per class",
+    "lora": "tuning the image tower on GPUs",
     "fedavg": "any adapter, including LoRA",
     "fedprox": "many local epochs",
     "fedlalr": "non-IID classes",
@@ -49,6 +50,7 @@ WITHOUT_STUDY = {
     "logistic": "Quorate's own method; [measured](photos.md)",
     "clipped_logistic": "[measured](photos.md#the-price-of-privacy)",
     "fedclip": "[reproduced](data-sets.md#the-papers-table-with-its-backbone) on PACS",
+    "lora": "[measured](lora.md#measurements)",
     "promptfl": "no study; [weak on photographs](photos.md#all-methods)",
 }
 """The last cell of methods that were measured elsewhere."""
@@ -81,8 +83,7 @@ A method decides what the owners train, and how the orchestrator aggregates thei
   `method: fedclip` in the file from `init`. Each method brings its [best settings](experiment.md#defaults).
 - **For [differential privacy](privacy.md),** add `privacy: {{epsilon: 3, unit: image}}`. That turns `logistic` into
   `clipped_logistic`.
-- **To fine-tune the image tower,** use `fedavg` with [LoRA](plugins/adapter.md#lora). It cannot use cached features, so
-  it is much slower.
+- **To fine-tune the image tower,** use [`lora`](lora.md). It cannot train on cached features, so it needs GPUs.
 
 [One table](combinations.md) shows which methods work with slow sites, secure aggregation, privacy, multi-label data and
 cross-validation.
@@ -205,6 +206,7 @@ def pages() -> dict[str, str]:
 
 def _index() -> str:
     plugins = {p.name: (family, p) for family, package in FAMILIES.items() for p in about(package)}
+    plugins |= {p.name: ("method", p) for p in about(FAMILIES["method"])}  # an adapter is called lora too
     methods = [name for name, (family, _) in plugins.items() if family == "method"]
     rows = [_row(*plugins[name]) for name in dict.fromkeys([*CHOICES, *methods])]
     overview = table(["name", "choose it for", "paper's claim confirmed?"], rows)
@@ -247,8 +249,9 @@ def _method(plugin: About) -> str:
 
 def _command(plugin: About) -> str:
     """A block with a command that runs the method: its own example, or the demo with this method."""
-    if plugin.name in shipped_files():
-        return f"<!-- run by tests/runs/test_shipped_examples.py -->\n```sh\nquorate run {plugin.name}\n```"
+    example = "tuning" if plugin.name == "lora" else plugin.name  # the example `lora` shows the adapter
+    if example in shipped_files():
+        return f"<!-- run by tests/runs/test_shipped_examples.py -->\n```sh\nquorate run {example}\n```"
     named = TRY.search(plugin.facts.get("when", ""))
     command = named[1] if named else COMMANDS.get(plugin.name, f"quorate run demo --set method={plugin.name}")
     return f"```sh\n{command.replace('experiments/demo.yaml', 'demo')}\n```"

@@ -142,7 +142,8 @@ def conditions(sets: Sequence[Path]) -> Iterator[Cell]:
 
 def methods(sets: Sequence[Path]) -> Iterator[Cell]:
     """A method that needs public images gets those of the set before, so that it sees no test image."""
-    others = [name for name in plugins.names(FAMILIES["method"]) if not name.endswith("logistic")]  # in other tables
+    in_other_tables = ("logistic", "lora")
+    others = [name for name in plugins.names(FAMILIES["method"]) if not name.endswith(in_other_tables)]
     for name, (i, folder) in product(others, enumerate(sets)):
         changes: Changes = {"method": name, "evaluate": LAST_ONLY}
         method = plugins.load(FAMILIES["method"], Choice(name=name))

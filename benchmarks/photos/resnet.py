@@ -8,7 +8,7 @@ import torch
 from PIL import Image
 from torch import nn
 from torch.nn import functional
-from torchvision.transforms import v2  # type: ignore[import-untyped]
+from torchvision.transforms import v2
 
 from quorate.data.splitting.owners import Owner
 from quorate.learning.method import Examples

@@ -74,6 +74,7 @@ class Admission:
                 state.garbage.mark(keys.upload(manifest.run, kind, *sent, c) for c in clients for kind in keys.UPLOADS)
                 state.garbage.mark([keys.upload(manifest.run, "updates", *sent, keys.STACK)] if clients[1:] else [])
             return
+        state.answered_at[task.site] = at
         if task.task_id in state.open and task.started_at is None:
             state.mark_started(task.task_id, task.asked_at)  # a worker has begun it, so its deadline counts
         due = self.simulator.due(task, at)
@@ -146,9 +147,9 @@ class Admission:
             self._take_evaluation(task, result, at)
 
     def _take_evaluation(self, task: OpenTask, result: ClientResult, at: float) -> None:
-        run = self.commits.run
+        run, by_test = self.commits.run, self.plan.experiment.may_lack_validation
         problem = unusable_personal_model(result, task, run) or unusable_own_model(result, task, run)
-        problem = problem or _impossible_doubt(result, task, self.state.commit.descriptions)
+        problem = problem or _impossible_doubt(result, task, self.state.commit.descriptions, by_test=by_test)
         if problem := implausible(result) or problem:
             self._record_loss(task, result.client, at, problem)
             return
@@ -188,6 +189,8 @@ class Admission:
             return Rejected(reason="counted", detail=f"{result.client} has counted for version {task.base}")
         if state.has_moved(task, result.client):
             return Rejected(reason="moved", detail=f"{result.client} is not in {task.group} any more")
+        if state.begins_with_moments and state.version and not task.base:
+            return increments.HEAD_IS_FITTED
         if state.lag(task) > spec.max_staleness:
             return Rejected(reason="too stale", detail=f"lags more than {spec.max_staleness} versions")
         return self._read(task, result, form)
@@ -202,7 +205,8 @@ class Admission:
             return self.protected.admit(result, task, form)
         if task.stacked:
             return self._read_row(task, result, form)
-        return admit(result, task, run, form=form, blobs=blobs, codec=codec, max_norm=spec.max_norm)
+        max_norm = None if state.begins_with_moments and not task.base else spec.max_norm
+        return admit(result, task, run, form=form, blobs=blobs, codec=codec, max_norm=max_norm)
 
     def _read_row(self, task: OpenTask, result: ClientResult, form: Tensors) -> Tensors | Rejected:
         if (refused := mismatch_with_task(result, task, self.commits.run)) or result.update is None:

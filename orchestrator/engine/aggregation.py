@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 from quorate.compute.tensors import Tensors, is_finite, keep_freed_memory
 from quorate.infra.plugins import with_defaults
-from quorate.learning.method import State
+from quorate.learning.method import ONCE, State
 from quorate.learning.orchestrator_plugins import KEPT, Fold
 from quorate.learning.training import one_thread
 from quorate.orchestrator.engine.admission import Admission
@@ -98,6 +98,8 @@ class Aggregation:
         The latter also holds with `keep_latest`, and for the tensors that are means by the method's traits.
         """
         delta, means = self.admission.tensors(accepted), self.plan.method.traits.means
+        if self.state.begins_with_moments and self.state.version:  # a stand-in may be a first update
+            delta = {k: t for k, t in delta.items() if not k.startswith(ONCE)}
         mixed = [k for k in delta if self.spec.apply == "mix" or self.spec.keep_latest or k.startswith(means)]
         if not mixed or not lag:
             return delta

@@ -13,6 +13,7 @@ from math import inf
 from quorate.orchestrator.engine.awaited_clients import pause_reason
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.liveness import WORKER_GONE
+from quorate.orchestrator.engine.lost_tasks import NOT_BEGUN
 from quorate.orchestrator.engine.registration import postponed
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.site_monitor import SiteMonitor, silence_s
@@ -76,6 +77,7 @@ class Attendance:
     def check(self, now: float) -> None:
         """Note which sites are offline. Pause if the run needs absent sites; else do without their last scores."""
         if not self.sites:
+            self._check_pool(now)
             return
         state, offline = self.state, self.monitor.check(self.state, now)
         if state.awaited_sites(now) and state.offline - offline:  # the outage may be over for the others too
@@ -93,6 +95,14 @@ class Attendance:
     def awaited_until(self, site: str | None) -> float:
         """Until when the run waits for a site if it stays silent."""
         return self.monitor.given_up_at(site) if site and site in self.state.expected else self.monitor.offline_at(site)
+
+    def _check_pool(self, now: float) -> None:
+        """With `task_s`, a task may wait for hours. But the last scores are given up sooner if the pool is idle."""
+        state = self.state
+        if self.spec.task_s and state.has_last_version() and not state.working_sites(state.open.values(), now):
+            for task in state.unanswered():
+                if task.kind == "evaluate" and now >= task.asked_at + self.spec.unattended_s:
+                    self.decisions.give_up(task, NOT_BEGUN)
 
     def _set_offline(self, sites: frozenset[str]) -> None:
         if sites != self.state.offline:
@@ -118,7 +128,7 @@ class Attendance:
     def _absent_sites(self, now: float) -> set[str]:
         """Sites that work on nothing, although a task has waited for them until a deadline."""
         tasks = [task for task in self.state.open.values() if task.kind != "describe"]
-        working = {task.site for task in tasks if task.started_at is not None}
+        working = self.state.working_sites(tasks, now)
         late = (task for task in tasks if now >= self._waits_since(task) + self.spec.deadline_s)
         return {task.site for task in late if task.site and task.site not in working}
 

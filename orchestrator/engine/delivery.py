@@ -37,6 +37,7 @@ class Delivery:
     commits: Commits
     early: dict[str, tuple[OpenTask, list[ClientResult]]] = field(default_factory=dict)
     delivered: int | None = None
+    calibrates_by_test: bool = False
 
     def hear(self, manifest: Manifest) -> None:
         """Keep the scores of an early manifest, or forget them if this is the answer."""
@@ -71,9 +72,8 @@ class Delivery:
             self.state.journal.record(event.event, now, event.version, event.client, **event.facts)
 
     def _is_usable(self, result: ClientResult, task: OpenTask) -> bool:
-        return not (
-            result.failed or implausible(result) or _impossible_doubt(result, task, self.state.commit.descriptions)
-        )
+        impossible = _impossible_doubt(result, task, self.state.commit.descriptions, by_test=self.calibrates_by_test)
+        return not (result.failed or implausible(result) or impossible)
 
     def _waits_only_for_verdict(self) -> bool:
         state = self.state

@@ -19,7 +19,7 @@ def checked_estimate(plan: Plan, state: State, descriptions: Iterable[Descriptio
     shapes = Shapes.of(plan.method, state)
     if problem := too_large_to_unmask(plan, shapes, key_holder):
         raise problem
-    if not (plan.experiment.sites and works_on_features(plan.method)):
+    if not (plan.experiment.sites and (works_on_features(plan.method) or plan.method.traits.probes)):
         return ""
     machines = [list((found.clients | found.held_out).values()) for found in descriptions]
     try:

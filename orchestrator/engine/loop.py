@@ -68,6 +68,7 @@ class Loop:
             ledger=Ledger(plan.privacy_budget.participations if plan.privacy_budget else None),
             once_per_version=plan.experiment.is_protected, joint_start=needs_all_sites(plan),
             is_masked=bool(plan.experiment.secure_aggregation), goes_on_at_once=absent_sites.goes_on_at_once(plan),
+            begins_with_moments=plan.method.traits.probes,
         )  # fmt: skip
         self.protected = ProtectedRounds(plan, state, runtime, lease) if plan.experiment.is_protected else None
         self.admission = Admission(plan, commits, state, simulator, self.protected)
@@ -82,7 +83,7 @@ class Loop:
         self.scheduler = Scheduler(plan, state, self.decisions, self.clock, simulator)
         self.attendance = Attendance(plan, state, self.decisions)
         registration = Registration(state, self.decisions, runtime.blobs)
-        self.delivery = Delivery(state, commits)
+        self.delivery = Delivery(state, commits, calibrates_by_test=plan.experiment.may_lack_validation)
         self.dispatcher = Dispatcher(
             state, self.admission, self.decisions, registration, self.refinement,
             attendance=self.attendance, delivery=self.delivery,

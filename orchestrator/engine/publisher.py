@@ -103,7 +103,7 @@ class Publisher:
         """
         rounds, images = self.experiment.rounds, self.images_of(task)
         begun = WEEK_S if is_last and task.site and task.kind == "evaluate" else self._ttl(task.kind, images)
-        deadline_s = rounds.working_s(images) if task.site else rounds.deadline_s
+        deadline_s = rounds.working_s(images) if task.site or rounds.task_s else rounds.deadline_s
         ttl = begun + deadline_s
         if task.kind in STARTING:
             deadline_s = self.experiment.start_s

@@ -34,6 +34,7 @@ class RunState(TaskState):
     once_per_version: a client has at most one update in each version. trains: the method makes versions after 0.
     joint_start: version 1 waits for all clients, as long as it has retries, and only its clients go on (`increments`).
     is_masked: the run has secure aggregation. goes_on_at_once: see `absent_sites`.
+    begins_with_moments: the method `probes`, so version 1 waits for all live clients, and later ones take no moments.
     expected: the offline sites that may still return in time. Only a living loop knows them.
     commit: the last one; its descriptions also name the sites that have joined since.
     model: the tensors of the open version. model_blobs: where the models lie that tasks may start from, by version and
@@ -57,6 +58,7 @@ class RunState(TaskState):
     joint_start: bool = False
     is_masked: bool = field(default=False, kw_only=True)
     goes_on_at_once: bool = field(default=False, kw_only=True)
+    begins_with_moments: bool = field(default=False, kw_only=True)
     expected: frozenset[str] = field(default=frozenset(), compare=False, kw_only=True)
     commit: Commit = field(init=False, repr=False, compare=False)
     model: State = field(default_factory=lambda: State({}), repr=False, compare=False)

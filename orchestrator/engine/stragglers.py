@@ -25,16 +25,18 @@ def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
     A live client is awaited if its update cannot wait: one more version would make it too stale, or the client needs
     all remaining versions for its `min_updates`. It is also awaited if a version without it would gain nothing: the
     round is below its floor, the others are done, or its site is large and has most of the images. The first
-    round of a running sum waits too, because a slow client has no share yet that could stand in for it. So does
-    the last round before a hold (`absent_sites`).
+    round of a running sum waits too, because a slow client has no share yet that could stand in for it. So do
+    a round of moments, and the last round before a hold (`absent_sites`). With `task_s`, a round waits for the pool,
+    whose owners are not slow but stand in a queue.
     """
     if not state.spec.waits_for_slow_sites:
         return []
-    live = [task for task in _live_tasks(state) if task.group == group]
+    live = [task for task in _live_tasks(state, now) if task.group == group]
     progress, joining = state.progress(group), joining_tasks(state, now)
     if progress.accepted < min(state.round_numbers(group).floor, progress.asked) or progress.clients_needed:
         return live
-    if (state.is_masked and state.spec.keep_latest and not state.latest) or needs_other_versions(state):
+    begins_sum = state.is_masked and state.spec.keep_latest and not state.latest
+    if begins_sum or (state.begins_with_moments and not state.version) or needs_other_versions(state):
         return live + joining
     if all(_is_done(state, client) for client in state.accepted_clients()):  # more versions would not help these
         return joining + [task for task in live if not all(_is_done(state, client) for client in task.clients)]
@@ -44,7 +46,8 @@ def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
     counts_late = state.spec.max_staleness and not state.spec.keep_latest  # a new site has no model to stand in
     may_join_later = counts_late and state.spec.min_updates + 1 < versions_left
     dominant = [task for task in live if _is_dominant(state, task)]
-    return nearly_stale + last_chance + dominant + ([] if may_join_later else joining)
+    pooled = [task for task in live if state.spec.task_s and not task.site and task.task_id not in state.held]
+    return nearly_stale + last_chance + dominant + pooled + ([] if may_join_later else joining)
 
 
 def awaited_until(state: RunState, group: str, now: float) -> float | None:
@@ -112,12 +115,12 @@ def given_up_at(state: RunState, task: OpenTask) -> float:
         return -inf
     began = task.started_at or task.asked_at
     since = min(max(began, state.advanced_at(task)), began + LONGEST_TASK_S)
-    return since + max(state.spec.task_ttl_s, START_S)
+    return since + max(state.spec.unattended_s, START_S)
 
 
-def _live_tasks(state: RunState) -> list[OpenTask]:
+def _live_tasks(state: RunState, now: float) -> list[OpenTask]:
     """The training tasks of live clients. The pool has no claim, so it is live only while it works on something."""
-    is_pool_working = any(task.site is None and task.started_at is not None for task in state.open.values())
+    is_pool_working = None in state.working_sites(state.open.values(), now)
     # If no late update counts, a failing client can only recover in a round that waits for it.
     is_left_behind = state.ledger.is_failing if state.spec.max_staleness else state.ledger.has_timed_out
     tasks = (task for task in state.training_tasks() if not all(map(is_left_behind, task.clients)))
@@ -133,7 +136,7 @@ def _live_clients(state: RunState, away: Collection[str]) -> set[str]:
 def _is_dominant(state: RunState, task: OpenTask) -> bool:
     """Whether the task is of a large site with most of the images. Rounds without it would use up the versions."""
     images = state.images_of(task)
-    if state.spec.working_s(images) <= state.spec.slow_task_s:
+    if state.spec.working_s(images) <= state.spec.slow_task_s and not state.spec.task_s:
         return False
     return 2 * images > sum(split.images for d in state.commit.descriptions for split in d.clients.values())
 

@@ -48,6 +48,7 @@ class TaskState:
     troubles: by site, what its last answer has shown that its owner must do. They are only displayed.
     has_newcomers: a site has just joined, and is asked in the open round.
     activities: by task, what its worker has last said that it does, and since when. Only a living loop knows them.
+    answered_at: when each site, or the pool, has last answered a task. Only a living loop knows that too.
     cursor: the last entry of the stream that was taken in.
     """
 
@@ -70,6 +71,7 @@ class TaskState:
     busy: frozenset[str] = field(default=frozenset(), compare=False, kw_only=True)
     has_newcomers: bool = field(default=False, kw_only=True)
     activities: dict[str, tuple[Activity, float]] = field(default_factory=dict, compare=False, kw_only=True)
+    answered_at: dict[str | None, float] = field(default_factory=dict, compare=False, kw_only=True)
 
     def __post_init__(self) -> None:
         self.open, self.held = TimerQueue(self.expires_at), TimerQueue(self.admissible_at)
@@ -157,8 +159,16 @@ class TaskState:
 
     def _time_limit(self, task: OpenTask) -> float:
         """The seconds that a started task has. A simulated client is working while its answer is held back."""
-        is_working = task.site or task.task_id in self.held
+        is_working = task.site or self.spec.task_s or task.task_id in self.held
         return self.spec.working_s(self.images_of(task)) if is_working else self.spec.deadline_s
+
+    def working_sites(self, tasks: Iterable[OpenTask], now: float) -> set[str | None]:
+        """Those that have begun one of these tasks; None is the pool.
+
+        With `task_s`, a round outlasts its deadline. So the moment between two tasks of a worker counts as work too.
+        """
+        between = (site for site, at in self.answered_at.items() if now < at + self.spec.deadline_s)
+        return {task.site for task in tasks if task.started_at is not None}.union(between if self.spec.task_s else ())
 
     def images_of(self, task: OpenTask) -> int:
         """The images for which a task gets more time. Before version 0 none do."""

@@ -82,8 +82,10 @@ def implausible(result: ClientResult) -> str:
     return "the predictions are not one for each test image" if images - {result.metrics.get("examples")} else ""
 
 
-def _impossible_doubt(result: ClientResult, task: OpenTask, descriptions: Iterable[Description]) -> str:
-    """Why the sums that calibrate and certify a model cannot be true; empty if they can."""
+def _impossible_doubt(
+    result: ClientResult, task: OpenTask, descriptions: Iterable[Description], *, by_test: bool = False
+) -> str:
+    """Why the sums that calibrate and certify a model cannot be true, if so. by_test: test images may calibrate."""
     if result.margins and result.margins.answered() != result.metrics.get("examples"):
         return "the margins are not one for each test image"
     if (sums := result.doubt) is None:
@@ -91,18 +93,18 @@ def _impossible_doubt(result: ClientResult, task: OpenTask, descriptions: Iterab
     of_site = [d.clients for d in descriptions if d.site == task.site]
     described = [clients[c] for clients in of_site for c in task.clients if c in clients]
     counted = max(sums.validation.images, sums.certifying.answered(), sum(sums.distances.values()))
-    most = 2 * sum(map(_calibrating, described))  # a site that cannot record its split may find new images
+    most = 2 * _calibrating(described, by_test)  # a site that cannot record its split may find new images
     if counted > most:
         return "the sums are of more validation images than the owners have"
     pairs = sums.validation.grouped_pairs
-    if pairs and pairs > 2 * counted * sum(_calibrating(split) for clients in of_site for split in clients.values()):
+    if pairs and pairs > 2 * counted * sum(_calibrating(clients.values(), by_test) for clients in of_site):
         return "the sums are of more pairs of validation images than the owners have"
     return ""
 
 
-def _calibrating(split: Split) -> int:
-    """The most images of a client that can calibrate the model."""
-    return split.val + split.cross_validated
+def _calibrating(splits: Iterable[Split], by_test: bool) -> int:
+    """The most images of some clients that can calibrate the model."""
+    return sum(split.val + split.cross_validated + (split.test if by_test else 0) for split in splits)
 
 
 def unusable_personal_model(result: ClientResult, task: OpenTask, run: str) -> str:

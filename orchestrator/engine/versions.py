@@ -83,6 +83,8 @@ class Versions:
         self._open_round(closed, stored, changed, at)
         if state.joint_start and state.version == 1:
             increments.end_joint_start(state, at)
+        if state.begins_with_moments and state.version == 1:
+            increments.void_updates(state, state.roster.sites, increments.HEAD_IS_FITTED, at)
         if self.plan.method.traits.incremental and not state.joint_start and state.version == self.plan.versions:
             increments.warn_of_unheard(state, at)
         self._expire_stale_tasks(at)

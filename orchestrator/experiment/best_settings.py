@@ -11,7 +11,7 @@ from quorate.models._recommended import SIGLIP
 from quorate.orchestrator.experiment.fold_rules import too_large_for_folds
 from quorate.schemas.base import Choice
 from quorate.schemas.presets import NARROW_PARAMS, has_narrow_preset
-from quorate.schemas.rounds import FLOOR, counts_for
+from quorate.schemas.rounds import FLOOR, LONGEST_TASK_S, counts_for
 
 TOLERANCE, MIN_UPDATES = 0.05, 3
 """When `logistic` has converged."""
@@ -19,6 +19,14 @@ TOLERANCE, MIN_UPDATES = 0.05, 3
 NARROW_GATE = {f"method.params.{name}": value for name, value in NARROW_PARAMS.items()}
 NARROW_ENDING = {"rounds.tolerance": 0.015, "rounds.min_updates": 6}
 """What FedCLIP's preset `narrow` adds since the defaults of 0.31: it ends when it has learned its training images."""
+
+LORA = {
+    "augment": ("crop",),
+    "rounds.versions": 15,
+    "rounds.task_s": LONGEST_TASK_S,
+    "evaluate.test_share": 0.125,
+}
+"""See docs/lora.md."""
 
 ONE_SHOT = ("gda", "ridge")
 VERSIONS = {"zero_shot": 0} | dict.fromkeys(ONE_SHOT, 2)
@@ -66,6 +74,8 @@ def best_settings(setup: Setup) -> dict[str, Any]:
         settings |= _logistic(setup)
     if setup.method.name == "fedclip":
         settings |= _fedclip(setup)
+    if setup.method.name == "lora":
+        settings |= LORA | {"model.inner_blocks": setup.is_published}
     if setup.method.name in ZERO_SHOT_SHARES and setup.is_published and setup.objective == "single_label":
         settings["model.zero_shot_for_visitors"] = ZERO_SHOT_SHARES[setup.method.name]
     return settings

@@ -16,7 +16,7 @@ from quorate.learning.footprint import (
     works_on_features,
 )
 from quorate.orchestrator.experiment import fold_rules, starting_model
-from quorate.orchestrator.experiment.estimate import Estimate, Shapes, Tower, estimate, sent_bytes
+from quorate.orchestrator.experiment.estimate import Estimate, Shapes, Tower, estimate
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
@@ -41,7 +41,7 @@ class Fit:
 
 def of_simulation(plan: Plan, owners: Owners, environment: Settings) -> Fit:
     """How a run with simulated owners fits, whose backbone is on this machine. Raises ConfigError."""
-    if not works_on_features(plan.method):
+    if not (works_on_features(plan.method) or plan.method.traits.probes):
         return Fit()
     splits = [split_of(owner) for owner in (owners.clients | owners.held_out).values()]
     classes, tower = len(starting_model.classes_of(plan.experiment, owners.classes)), Tower.of(plan)
@@ -66,7 +66,7 @@ def too_large_to_unmask(plan: Plan, shapes: Shapes, key_holder: str) -> ConfigEr
         return None
     from quorate.infra.sites.calls import MAX_BYTES  # noqa: PLC0415  it imports the Redis client
 
-    if (size := sent_bytes(plan, shapes.first)) <= MAX_BYTES:
+    if (size := shapes.first_sent(plan)) <= MAX_BYTES:
         return None
     smaller = _cheaper(plan.experiment) or ("name fewer candidates" if shapes.targets else "train a smaller adapter")
     return ConfigError(

@@ -102,6 +102,8 @@ def _aggregation(plan: Plan) -> Iterator[str]:
             f"rounds.floor is {e.rounds.floor}, but {aggregator} with these params needs at least {least} updates; "
             f"use rounds.floor: {least}"
         )
+    if plan.method.traits.probes and e.aggregator.name != "mean":
+        yield f"method {name} fits its head from the mean of the owners' moments; leave out aggregator"
     if groups and least > 1:
         yield (
             f"{aggregator} needs at least {least} updates, but a variant of method {name} may have fewer; "

@@ -1,8 +1,9 @@
 """Estimates the memory, the disk space and the traffic of a run from the shapes of its tensors. All sizes are bytes.
 
-It loads no weights, and encodes nothing. docs/scale.md explains how to read the estimate.
+It encodes nothing, and loads weights only for the method `lora`. docs/scale.md explains how to read the estimate.
 """
 
+import copy
 from collections.abc import Sequence
 from dataclasses import astuple, dataclass, replace
 from typing import Self
@@ -11,10 +12,12 @@ import torch
 
 from quorate.compute.lasting_threads import threads_for
 from quorate.compute.tensors import generator, size
+from quorate.data.encoding.tensor_cache import MAX_BYTES
 from quorate.learning.footprint import (
     CACHE_OVERHEAD,
     PROGRAM,
     WEIGHT_COPIES,
+    activation_bytes,
     copied_bytes,
     feature_bytes,
     held_bytes,
@@ -28,9 +31,11 @@ from quorate.learning.footprint import works_on_features as works_on_features  #
 from quorate.learning.inference._familiar import BLANK, MOST_DIRECTIONS
 from quorate.learning.linear.admm import PRODUCTS
 from quorate.learning.linear.model_tensors import ModelTensors
-from quorate.learning.method import Method, State
+from quorate.learning.method import ONCE, Method, State
+from quorate.learning.methods.lora import FederatedLora
 from quorate.learning.privacy.fixed_point import PLACES
 from quorate.learning.setting import Setting
+from quorate.models._clip import Clip
 from quorate.models._inner_blocks import inner_blocks
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage.commits import KEEP_EVERY
@@ -39,6 +44,8 @@ from quorate.workers.execution.private_state import KEPT_VERSIONS
 
 PER_THREAD = 100e6
 """What a further thread takes besides its working copies of features."""
+STEP_COPIES = 2
+"""The memory for a step of LoRA, as a multiple of the activations of the plain tower."""
 TARGET_COPIES = 3
 """How often an owner's targets are in memory during its step."""
 OWNER_COPIES, SERVER_COPIES = 8, 20
@@ -55,20 +62,28 @@ AVERAGING_ROUNDS = 10
 
 @dataclass(frozen=True)
 class Tower:
-    """A backbone. dim, statistics: the lengths of the parts of a feature. weights: the size of their file."""
+    """A backbone. dim, statistics: the lengths of the parts of a feature. weights: the size of their file.
+
+    For the method `lora`: clip is the backbone itself, and activations are as in `activation_bytes`.
+    """
 
     dim: int
     statistics: tuple[int, ...] = ()
     weights: int = 0
+    activations: int = 0
+    clip: Clip | None = None
 
     @classmethod
     def of(cls, plan: Plan) -> Self:
         """That of a plan, whose weights are on this machine. Raises ConfigError."""
         backbone = plan.backbone
         weights = weights_bytes(backbone)
-        return cls(
-            backbone.dim, inner_blocks(backbone).statistics if plan.experiment.model.inner_blocks else (), weights
-        )
+        statistics = inner_blocks(backbone).statistics if plan.experiment.model.inner_blocks else ()
+        if not (plan.method.traits.probes and isinstance(backbone, Clip)):
+            return cls(backbone.dim, statistics, weights)
+        clip = copy.copy(backbone)  # so that the plan does not keep the weights
+        clip.stay_on_cpu()
+        return cls(backbone.dim, statistics, weights, activation_bytes(clip), clip)
 
     @property
     def width(self) -> int:
@@ -80,18 +95,22 @@ class Tower:
         return self if plan.experiment.model.inner_blocks else replace(self, statistics=())
 
 
-SIGLIP_TOWER = Tower(768, (768,) * 6, 813_000_000)
+SIGLIP_TOWER = Tower(768, (768,) * 6, 813_000_000, 73_000_000)
 """The recommended backbone. It stands in for one that only the sites have."""
 
 
 @dataclass(frozen=True)
 class Shapes:
-    """The sizes in float32 of a model, of an owner's first and later updates, and of its targets for one image."""
+    """The sizes in float32 of a model, of an owner's first and later updates, and of its targets for one image.
+
+    once: of the moments in the first update and in version 0, which `model` leaves out.
+    """
 
     model: int
     first: int
     later: int
     targets: int
+    once: int = 0
 
     @classmethod
     def of(cls, method: Method, state: State) -> Self:
@@ -100,7 +119,13 @@ class Shapes:
         form = method.form(model) if model else model
         later = {name: t for name, t in form.items() if name not in method.traits.once}
         targets = sum(4 * t.shape[:-1].numel() for name, t in form.items() if name.endswith(PRODUCTS))
-        return cls(size(model), size(form), size(later), targets)
+        once = size({name: t for name, t in form.items() if name.startswith(ONCE)})
+        return cls(size(model) - once, size(form), size(later) - once, targets, once)
+
+    def first_sent(self, plan: Plan) -> int:
+        """The size of the first update as it travels. Under a mask, each moment takes several words."""
+        more = (len(PLACES) - 1) * self.once if plan.experiment.secure_aggregation else 0
+        return sent_bytes(plan, self.first) + more
 
     @classmethod
     def for_classes(cls, plan: Plan, classes: int, tower: Tower) -> Self:
@@ -160,7 +185,7 @@ def estimate(plan: Plan, shapes: Shapes, tower: Tower, machines: Sequence[Sequen
     owners = sum(split.train > 0 for machine in machines for split in machine)
     asked = min(owners, experiment.rounds.in_flight) if plan.versions else 0
     each_round = min(asked, experiment.rounds.quorum) if experiment.rounds.refill == "at_arrival" else asked
-    rounds, first, later = _rounds(plan), sent_bytes(plan, shapes.first), sent_bytes(plan, shapes.later)
+    rounds, first, later = _rounds(plan), shapes.first_sent(plan), sent_bytes(plan, shapes.later)
     updates = max(asked, each_round * rounds)
     here = max(machines, key=lambda machine: sum(split.images for split in machine))
     images, backbone = sum(split.images for split in here), WEIGHT_COPIES * tower.weights
@@ -168,14 +193,15 @@ def estimate(plan: Plan, shapes: Shapes, tower: Tower, machines: Sequence[Sequen
     versions = min(KEPT_VERSIONS if experiment.sites else 2, rounds)
     models = 3 + rounds // KEEP_EVERY + min(rounds, experiment.rounds.max_staleness, 2)
     sums = 2 * 2 * shapes.first if plan.method.traits.incremental else 0  # of two versions, in float64
+    tuning, decoded = _inside_tower(plan, tower, here)
     return Estimate(
-        memory=PROGRAM + backbone + held_bytes(images, width) + _step(plan, shapes, width, here) + merging,
+        memory=PROGRAM + backbone + held_bytes(images, width) + _step(plan, shapes, width, here) + merging + tuning,
         backbone=backbone,
-        cache=CACHE_OVERHEAD * feature_bytes(images, width),
+        cache=CACHE_OVERHEAD * feature_bytes(images, width) + decoded,
         private=versions * shapes.targets * sum(split.train for split in here),
         store=models * shapes.model + sums + asked * first,
         up=updates * later + min(owners, updates) * (first - later),
-        down=updates * shapes.model,
+        down=updates * shapes.model + asked * shapes.once,
         per_round=each_round * (later + shapes.model),
         rounds=rounds,
     )
@@ -207,11 +233,20 @@ def _step(plan: Plan, shapes: Shapes, width: int, owners: Sequence[Split]) -> fl
     return features + own_models + TARGET_COPIES * shapes.targets * largest + OWNER_COPIES * shapes.first
 
 
+def _inside_tower(plan: Plan, tower: Tower, owners: Sequence[Split]) -> tuple[float, float]:
+    """With the method `lora`, the memory for a step, and the disk space for decoded images."""
+    if not isinstance(plan.method, FederatedLora):
+        return 0, 0
+    batch = plan.method.recipe_of(max((split.train for split in owners), default=0)).batch
+    side = tower.clip.transform.size if tower.clip and tower.clip.transform else 224
+    return STEP_COPIES * batch * tower.activations, min(MAX_BYTES, 3 * side**2 * sum(split.images for split in owners))
+
+
 def _blank(plan: Plan, classes: int, tower: Tower) -> Setting:
     """A setting with the shapes of a real one."""
     rows = {"multi_label": classes + 1, "captions": tower.dim}.get(plan.experiment.objective, classes)
     statistics = tower.used_by(plan).statistics if plan.method.traits.inner_blocks else ()
     return Setting(
         experiment=plan.experiment, classes=tuple(map(str, range(rows))), texts=torch.eye(rows, tower.dim), scale=1.0,
-        dim=tower.dim, fingerprint="", statistics=statistics,
+        dim=tower.dim, fingerprint="", statistics=statistics, vision=tower.clip,
     )  # fmt: skip

@@ -143,6 +143,31 @@ def against_all_labels(experiment: Experiment, traits: Traits) -> tuple[str, str
     return None if privacy or traits.cross_validates else presets.lacking(experiment, "cannot cross-validate")
 
 
+def keep_validation_images(draft: Draft) -> Iterator[Change]:
+    """Turn `evaluate.test_share` off if the run needs another split."""
+    e, spec = draft.experiment, draft.experiment.evaluate
+    needs_val = {f"evaluate.{key}": getattr(spec, key) for key in ("patience", "thresholds", "error_rate", "personal")}
+    reasons = {
+        "use_all_labels tests by cross-validation": e.use_all_labels,
+        "evaluate.all_images trains nothing": spec.all_images,
+        "privacy per image or group has its own split": e.privacy and e.privacy.is_per_unit,
+        "data.split: permutation keeps the split of FedCLIP's code": e.data and e.data.split == "permutation",
+        "method logistic chooses its penalty on validation images": e.method.name == "logistic",
+        **{f"{key} needs validation images": value for key, value in needs_val.items()},
+    }
+    if spec.test_share and (reason := next((reason for reason, holds in reasons.items() if holds), "")):
+        yield Change(e.model_copy(update={"evaluate": spec.model_copy(update={"test_share": None})}), reason)
+
+
+def drop_long_tasks(draft: Draft) -> Iterator[Change]:
+    """Turn `rounds.task_s` off if the run must not wait that long."""
+    e = draft.experiment
+    if e.rounds.task_s and not e.rounds.waits_for_slow_sites:
+        yield Change(with_rounds(e, task_s=None), "without rounds.min_updates, each round ends at its deadline")
+    elif e.rounds.task_s and e.simulate and (e.simulate.dropout or e.simulate.presence.name != "always"):
+        yield Change(with_rounds(e, task_s=None), "a simulated owner that drops out would hold its round up for hours")
+
+
 def drop_zero_shot(draft: Draft) -> Iterator[Change]:
     """Leave zero-shot out of the model for visitors if the method has no such model."""
     e = draft.experiment

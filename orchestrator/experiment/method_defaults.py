@@ -22,6 +22,7 @@ from quorate.orchestrator.experiment.older_files import named_owners
 from quorate.orchestrator.experiment.presets import is_narrow
 from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
 from quorate.schemas.base import Choice
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.rounds import COUNTS, Rounds
@@ -31,6 +32,9 @@ def fill_in(draft: Draft) -> Iterator[Change | Conflict | Note]:
     """Take the values of `best_settings`. For a simulation, this lists the images and counts their owners."""
     e = draft.experiment
     if not e.has_method_defaults:
+        if e.method.name == "lora" and not e.rounds.task_s:
+            lacks = "method lora lacks its augmentation, its split and its long deadlines"
+            yield Note(f'{lacks} (add `defaults: "{NEWEST_DEFAULTS}"`)')
         return
     is_private_logistic = e.method.name == "clipped_logistic" and e.privacy  # either name gives the same run
     method = Choice(name="logistic") if is_private_logistic else e.method

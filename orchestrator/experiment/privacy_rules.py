@@ -103,7 +103,7 @@ def _per_unit(plan: Plan, unit: str) -> Iterator[str]:
 
 def _only_sums(plan: Plan, premise: str) -> Iterator[str]:
     e, selector, traits = plan.experiment, plan.selector, plan.method.traits
-    needs_only_sums = e.privacy.is_per_unit if e.privacy else traits.incremental
+    needs_only_sums = e.privacy.is_per_unit if e.privacy else traits.incremental or traits.probes
     needs = "" if needs_only_sums else _beyond_the_sum(plan.method)
     if needs and e.privacy and (traits.clips or plan.method.per_unit):
         per_image = "privacy.unit: image, or " if e.objective == "single_label" else ""

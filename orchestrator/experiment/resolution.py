@@ -40,6 +40,8 @@ STEPS: tuple[Callable[[Draft], Iterable[Outcome]], ...] = (
     following.clip_each_unit,
     following.drop_latest_models,
     following.drop_folds,
+    following.keep_validation_images,
+    following.drop_long_tasks,
     following.drop_zero_shot,
     following.keep_exact_numbers,
     unused_keys.find,

@@ -62,6 +62,7 @@ class Differences:
             yield f"version 0 may not answer as the model of run {run} did: {changes} (undo that to keep its answers)"
         yield from starting_model.warnings(adapter, experiment.seed, self.method, experiment.model.prompts)
         yield from starting_model.lost_inner_blocks(adapter, experiment, self.method)
+        yield from starting_model.lost_validation(adapter, experiment)
         if adapter.facts.zero_shot_share and not experiment.evaluate.all_images:
             yield f"the model for visitors of run {run} is mixed with zero-shot, and version 0 is not"
         if changes := "; ".join(self._of_features()):

@@ -30,7 +30,7 @@ from quorate.schemas.splits import FOLDS, EarlierRun, SplitChanges, SplitRecord
 
 NO_RENAMES: Mapping[str, str] = MappingProxyType({})
 
-HEAD = ("weight", "bias", INNER + "weight", INNER + "bias")
+HEAD = ("weight", "bias", INNER + "weight", INNER + "bias", "readout.weight", "readout.bias")
 """The tensors of a linear head, which have a row for each class."""
 
 
@@ -245,6 +245,16 @@ def lost_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method) 
         )
 
 
+def lost_validation(adapter: Adapter, experiment: Experiment) -> Iterator[str]:
+    """A warning if the run needs validation images, and follows one that usually has none."""
+    spec = experiment.evaluate
+    if adapter.facts.method.name == "lora" and (spec.patience or spec.thresholds or spec.personal):
+        yield (
+            f"if run {adapter.facts.run} had evaluate.test_share, only new images can validate: without them, "
+            "evaluate.patience, thresholds and personal have no effect"
+        )
+
+
 def lost_gate(state: State, adapter: Adapter, method: Method) -> Iterator[str]:
     """A warning if `state`, which is version 0, has a gate on inner blocks that the earlier model lacks."""
     has_blocks = any(ModelTensors(tensors).has_inner_blocks for tensors in state.tensors.values())
@@ -273,6 +283,8 @@ def _mismatch(adapter: Adapter, agreed: Setting, method: Method) -> str:
         fits = [b.params.get("fit") or "unset" for b in (facts.backbone, agreed.experiment.model.backbone)]
         cause = " (its model.fit is {}, and this run's is {})".format(*fits) if fits[0] != fits[1] else ""
         return f"belongs to another backbone: {facts.backbone.name} {there}, but this run has {here}{cause}"
+    if (facts.method.name == "lora") != (agreed.experiment.method.name == "lora"):
+        return f"has method {facts.method.name}, and lora shares no model with other methods; leave out start_from"
     if facts.objective != agreed.experiment.objective:
         return f"has the objective {facts.objective}, but this run has {agreed.experiment.objective}"
     names, earlier = list(map(reading, classes)), list(map(reading, facts.classes))

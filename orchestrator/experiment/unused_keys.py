@@ -64,6 +64,8 @@ def _for_method(draft: Draft) -> Iterator[_Unused]:
     if not method.traits.trains:
         for key in ("versions", "server_lr", "max_norm"):
             yield _Unused(f"rounds.{key}", f"method {name} trains nothing")
+    if method.traits.cached and not method.traits.mixed:
+        yield _Unused("augment", f"method {name} trains on features, which are encoded only once")
     if not method.traits.needs_public:
         yield _Unused("public.name", f"method {name} uses no public images here")
 

@@ -20,6 +20,7 @@ from quorate.infra.terminal.formatting import counted, duration, plain, print_li
 from quorate.infra.terminal.status_line import LiveDisplay
 from quorate.orchestrator.monitoring.encoding_line import TASK, EncodingLine
 from quorate.orchestrator.monitoring.score_lines import ScoreLines
+from quorate.orchestrator.monitoring.time_left import TimeLeft
 from quorate.schemas import events
 from quorate.schemas._site_classes import overview
 from quorate.schemas.decisions import ON_HOLD
@@ -80,7 +81,7 @@ class ProgressDisplay(LiveDisplay):
         self.waiting, self.waiting_since = "", float("-inf")
         self.waiting_until: float | None = None
         self.lock = threading.RLock()  # the panel and the reminder run in threads of their own
-        self.panel = Group()
+        self.panel, self.time_left = Group(), TimeLeft()
         self.short_names: dict[str, str] = {}
         self.passing: list[str] = []
         self.is_brief = _SUMMARY_FOLLOWS.get() and not verbose
@@ -153,6 +154,7 @@ class ProgressDisplay(LiveDisplay):
                 self._print(f"{self._label(event.version)} waiting for a store: {facts.reason[:200]}", always=True)
                 self.is_store_away = True
             case events.ClosedEvent():
+                self.time_left.note_version(event.wall)
                 self._closed(facts)
             case events.EvaluatedEvent():
                 for line in self.scores.complete(event.version):
@@ -256,7 +258,7 @@ class ProgressDisplay(LiveDisplay):
         if self.version > 0 or self.totals.counts["loaded"] > 1:  # a new run has nothing to resume
             back = "the stores are back: " if self.is_store_away else ""
             self._print(f"{self._label(self.version)} {back}resuming from this version", always=self.is_store_away)
-        self.is_store_away = False
+        self.is_store_away, self.time_left = False, TimeLeft()
 
     def _closed(self, facts: events.ClosedEvent) -> None:
         self.arrived, self.spent = 0, f"  epsilon {facts.privacy.rounded:g}" if facts.privacy else ""
@@ -355,9 +357,11 @@ class ProgressDisplay(LiveDisplay):
         return f"updates: {said}" if self.verbose or any(counts.values()) else ""
 
     def _used(self, passed: float = 0.0) -> str:
-        """The time of the run, unless it is simulated as none, and the spent privacy budget."""
+        """The time of the run, unless it is simulated as none, the spent privacy budget, and the time left."""
         seconds = self.at - self.totals.started_at + passed
-        return (f"  t={seconds:.1f} s" if seconds > 0 else "") + self.spent
+        is_unknown = self.totals.finished or self.experiment.rounds.tolerance  # nobody knows when a model will settle
+        left = "" if is_unknown else self.time_left.text(self.versions - self.version, time.time())
+        return (f"  t={seconds:.1f} s" if seconds > 0 else "") + self.spent + (left and f"  {left}")
 
     def _activity(self) -> str:
         """Whom the run waits for and how much longer at most, or what this process has been busy with for a while."""
@@ -367,6 +371,8 @@ class ProgressDisplay(LiveDisplay):
             return self.encoding if not busy or busy.work == "encoding images" else f"working: {busy}"
         if self.waiting_until is None:
             return f"paused: waiting for {self.waiting}"
+        if self.experiment.rounds.task_s:  # hours, which say nothing about the wait
+            return f"waiting for {self.waiting}"
         return f"waiting for {self.waiting}, at most {max(0.0, self.waiting_until - now):.0f} s more"
 
     def _names(self, names: Sequence[str], kind: str = "owners") -> str:

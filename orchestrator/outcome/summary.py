@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from quorate.orchestrator.outcome import absences, new_owners, pace
+from quorate.orchestrator.outcome import absences, new_owners, pace, tuning
 from quorate.orchestrator.outcome._trust import trust_at
 from quorate.orchestrator.outcome.ranking import ranking_at
 from quorate.orchestrator.outcome.reviews import review_at
@@ -86,6 +86,7 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
         "benefit": answers.benefit(),
         "not_compared": answers.why_not_compared(),
         "change": answers.change(),
+        "tuning": answers.tuning(),
         "trust": trust_at(evaluations, version),
         "review": review_at(evaluations, version),
         "untested": untested_in(evaluations),
@@ -141,6 +142,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
     started, finished, lagged = totals.started, totals.finished, totals.lags
     if not totals.counts["started"] or finished is None:
         raise RunFailed(f"run {run} has not ended", hint=f"quorate run --resume {run}")
+    of_scores = (*tuning.warnings(events, totals), *new_owners.warnings(totals.evaluations, totals.version))
     return Report(
         run=run,
         status=finished.status,
@@ -154,11 +156,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         virtual_seconds=events[-1].at - totals.started_at if started.virtual else None,
         best=_best(finished.best, totals.evaluations) if finished.best else None,
         privacy=privacy(events).get(totals.version),
-        warnings=(
-            *_warnings(events),
-            *totals.final_warnings(),
-            *new_owners.warnings(totals.evaluations, totals.version),
-        ),
+        warnings=(*_warnings(events), *totals.final_warnings(), *of_scores),
         bytes_up=totals.bytes_up,
         bytes_down=totals.bytes_down,
         wasted_share=totals.wasted_share,

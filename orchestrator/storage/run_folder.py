@@ -205,7 +205,8 @@ def is_of_run_folder(file: Path) -> bool:
 def best_in(folder: Path) -> Path:
     """The adapter file of the best version in the folder of a run. Raises ConfigError."""
     if not is_file(folder / BEST):
-        raise ConfigError(f"{folder} has no best version", hint="that needs validation images, and no `privacy`")
+        hint = "that needs validation images, and no `privacy` or `evaluate.test_share`"
+        raise ConfigError(f"{folder} has no best version", hint=hint)
     return folder / BEST
 
 

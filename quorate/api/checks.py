@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from quorate.api import untested_warnings
+from quorate.api import training_time, untested_warnings
 from quorate.api._site_weights import check_copies
 from quorate.api.earlier_run_check import after_earlier_run
 from quorate.api.encoding_time import encoding_time
@@ -84,11 +84,27 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
         _check_shapes(paths, plan.backbone if is_loaded else None, findings)
     if is_loaded and owners and not findings.problems:
         _check_size(plan, owners, environment, findings)
-    if is_loaded and plan.backbone.is_slow and not findings.problems:
+    if not findings.problems:
+        _check_time(plan, owners if is_loaded else None, paths, environment, findings)
+
+
+def _check_time(
+    plan: Plan, owners: Owners | None, paths: Sequence[Path], environment: Settings, findings: Findings
+) -> None:
+    """Note how long encoding and tuning the tower take. owners: None if other machines do that work."""
+    experiment, tunes = plan.experiment, plan.method.traits.probes and plan.versions > 1
+    if owners and plan.backbone.is_slow:
         with findings.step("timing the backbone", LOADING_S):
             features, wider = Features(plan.backbone, environment.cache), experiment.model.inner_blocks
             for fact in encoding_time(image_features(features, with_statistics=wider), paths):
                 findings.add_fact(fact, is_main=True)
+    if tunes and not {"flip", "turn"} & set(experiment.augment):
+        findings.add_fact(training_time.NO_TURNS, is_main=True)
+    if tunes and owners:
+        with findings.step("timing a step of the training", LOADING_S):
+            training_time.check_training_time(plan, owners, findings)
+    elif tunes:
+        findings.add_fact(training_time.ELSEWHERE, is_main=True)
 
 
 def add_adjustments(resolved: Resolved, findings: Findings) -> None:

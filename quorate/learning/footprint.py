@@ -6,6 +6,9 @@ The estimate of a run and a site's check of its own machine both count with thes
 import os
 from pathlib import Path
 
+import torch
+from PIL import Image
+
 from quorate.infra import memory
 from quorate.learning.method import Method
 from quorate.models._base import Backbone
@@ -29,6 +32,21 @@ CACHE_OVERHEAD = 1.2
 def works_on_features(method: Method) -> bool:
     """Whether there is an estimate for a method. The memory for training inside a tower does not follow from shapes."""
     return method.traits.cached and not (method.learns_words or method.traits.mixed)
+
+
+def activation_bytes(clip: Clip) -> int:
+    """What the image tower keeps of one image for the backward pass. It loads the weights, and passes an image."""
+    tower, kept = clip.image_tower(), dict[int, int]()
+
+    def count(tensor: torch.Tensor) -> torch.Tensor:
+        if tensor.requires_grad:  # the frozen weights are there anyway
+            kept[tensor.data_ptr()] = tensor.nbytes
+        return tensor.detach()
+
+    blank = clip.preprocess(Image.new("RGB", (64, 64)))[None].to(clip.device)
+    with torch.enable_grad(), torch.autograd.graph.saved_tensors_hooks(count, lambda tensor: tensor):
+        tower(blank.requires_grad_())
+    return sum(kept.values())
 
 
 def weights_bytes(backbone: Backbone) -> int:

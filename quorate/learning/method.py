@@ -82,6 +82,8 @@ class Traits:
     names one takes `server_lr` even if it combines the updates itself.
     has_constants: its updates hold something that is the same in every round. Two masked sums of different owners
     would reveal it, so with `Setting.constants_once` it must go into tensors whose names begin with `solver.once.`.
+    probes: round 1 only averages moments of `Client.frozen` in such tensors, also without masks. They give a linear
+    probe (see `learning.linear.frozen_probe`), with which the run compares its result.
     """
 
     sums: bool = True
@@ -106,6 +108,7 @@ class Traits:
     cross_validates: bool = False
     fast_server_lr: float | None = None
     has_constants: bool = False
+    probes: bool = False
 
 
 @dataclass(frozen=True)
@@ -136,6 +139,7 @@ class Client:
     private: the tensors that the owner kept as `Update.private`; empty at first. group: the name of the variant.
     groups: with `privacy.unit: group`, a number for the patient or other group of each training example, int64 (N,).
     folds: with cross-validation, the fold of each training example, int64 (N,); 5 if it is in none.
+    frozen: in round 1 of a method that `probes`, the training examples as frozen features, on the CPU.
     """
 
     name: str
@@ -148,6 +152,7 @@ class Client:
     group: str = ALL
     groups: torch.Tensor | None = None
     folds: torch.Tensor | None = None
+    frozen: Examples | None = None
 
     def generator(self, purpose: str) -> torch.Generator:
         """A generator for one purpose. It gives this owner the same numbers on every worker and in every attempt."""

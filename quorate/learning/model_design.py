@@ -21,6 +21,7 @@ BUILT_IN = {"logistic": LINEAR, "clipped_logistic": LINEAR, "ridge": LINEAR, "fe
 OWN_MODELS = {
     "fedins": ("slots", "chosen", "inside"),
     "gda": (),
+    "lora": ("rank", "alpha", "targets", "blocks"),
     "tripleplay": ("adapter", "rank", "alpha"),
     "zoopfl": ("latent", "embedding", "keep_detail", "black_box"),
 }

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import nullcontext
 from functools import cached_property, lru_cache
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 import structlog
 import torch
@@ -175,6 +175,20 @@ class Clip(Backbone):
             tower.output_tokens = False
         found: nn.Module = tower
         return found
+
+    def with_tower(self, tuned: nn.Module) -> Self:
+        """Return a copy that encodes images with the weights of this tower, as fast as with its own.
+
+        The copy has the same fingerprint, so its features must not be cached.
+        """
+        visual, weights = self._model.visual, tuned.state_dict()
+        others: dict[int, Any] = {
+            id(own): nn.Parameter(weights[name].to(own.device), requires_grad=False)
+            for name, own in visual.named_parameters()
+        }
+        changed = copy.copy(self)
+        changed._model = replaced(self._model, {"visual": copy.deepcopy(visual, others)})
+        return changed
 
     def embed(self, text: str) -> torch.Tensor:
         """The token embeddings of a text, without its start and end: float32 (M, W) on CPU. Raises ConfigError."""

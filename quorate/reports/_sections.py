@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from quorate.infra.terminal.formatting import duration, listed
-from quorate.orchestrator.outcome import _sentences, _trust, absences, pace, reviews, untested
+from quorate.orchestrator.outcome import _sentences, _trust, absences, pace, reviews, tuning, untested
 from quorate.reports import _doubt, _labels, _tables
 from quorate.reports._tables import Rows
 from quorate.schemas.from_events.measure import measure_of
@@ -55,7 +55,7 @@ CROSS_VALIDATION = (
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
     of_scores = (_review, _missing, _untested, _folds, _distrust, _failures, _each_label, _joining, _earlier)
-    made = (make(report, room) for make in (*of_scores, _reliability, _pace))
+    made = (make(report, room) for make in (*of_scores, _tuning, _reliability, _pace))
     return [section for section in made if section.sentences or section.table or section.details]
 
 
@@ -153,3 +153,7 @@ def _earlier(report: Report, room: Room) -> Section:
     if report.change and report.change.added:
         note += " The rows of owners leave out the new classes, which the earlier model never names."
     return Section("earlier", "The earlier model", sentences, details=details, note=note if details else "")
+
+
+def _tuning(report: Report, room: Room) -> Section:
+    return Section("tuning", "Did tuning the tower pay?", list(tuning.sentences(report)), note=tuning.MEANING)

@@ -19,6 +19,7 @@ ACCURACIES = {
 PER_CLASS = ("predictions", "zero_shot_predictions", "personal_predictions", "validation_predictions")
 _COMPARED = {
     "equal_classes": "balanced alone", "other_owners": "other owners' models", "earlier": "earlier model",
+    "probe": "frozen probe",
     "auc_own_images": "AUC alone", "auc_other_owners": "AUC of other owners' models",
     "auc_earlier": "AUC of earlier model",
 }  # fmt: skip

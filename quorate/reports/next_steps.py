@@ -86,7 +86,7 @@ def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sam
     yield Step("try it in a browser", f"quorate serve {run}{scored}")
     if ":" not in backbone:  # only open_clip's models can be exported
         yield Step("export the model", f"quorate export {run} --to {_free(f'{run}-model')}{options}")
-        if report.objective == "single_label" and not is_sample:
+        if report.objective == "single_label" and not is_sample and method_name(experiment) != "lora":
             yield Step("adapt to a new owner", f"quorate adapt {run} NEW_IMAGES --to {_free('adapted')}{options}")
     if report.objective != "captions":
         yield Step("classify images", f"quorate predict {run} NEW_IMAGES{scored}")

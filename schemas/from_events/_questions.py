@@ -84,6 +84,10 @@ class Answers:
         differs = self.evaluations.start_differs
         return Question(not_asked=differs) if differs else self.question("earlier")
 
+    def tuning(self) -> Question | None:
+        """This version against the frozen probe; None unless an owner has compared them."""
+        return self.question("probe") if "probe" in self._pairs else None
+
     def change(self) -> Change | None:
         """As `earlier`, with the classes."""
         if (earlier := self.earlier()) is None:

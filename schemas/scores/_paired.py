@@ -16,10 +16,11 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.scores.class_scores import ImageCount, Share
 
 Asked = Literal[
-    "own_images", "equal_classes", "other_owners", "personal", "earlier",
+    "own_images", "equal_classes", "other_owners", "personal", "earlier", "probe",
     "auc_own_images", "auc_other_owners", "auc_personal", "auc_earlier",
 ]  # fmt: skip
-"""What an owner can be asked: the three questions, the gain of its personal model, and the gain since `start_from`."""
+"""What an owner can be asked: the three questions, and the gains of its personal model, since `start_from`, and over
+a frozen probe."""
 
 BY_AUC: dict[Asked, Asked] = {
     "own_images": "auc_own_images",

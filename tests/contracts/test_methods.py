@@ -1,6 +1,7 @@
 """What every method keeps to: those found in the folder, and one that lies elsewhere and is named by dotted path."""
 
 import math
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,7 @@ from quorate.learning.training import accuracy
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import PluginError
 from quorate.schemas.messages import ALL
-from tests.support.toys import client, examples, experiment, setting
+from tests.support.toys import client, examples, experiment, pictured, setting
 
 PACKAGE = "quorate.learning.methods"
 OUTSIDE = "outside_method:Nudge"
@@ -75,9 +76,14 @@ def of() -> Setting:
     return setting(experiment(seed=3))
 
 
+def client_of(method: Method, of: Setting, name: str, incoming: dict, **changes: object):
+    made = client(of, name, incoming, **changes)
+    return made if method.traits.cached else replace(made, train=pictured(made.train), frozen=made.train)
+
+
 def _round(method: Method, of: Setting, state: State, base: int) -> tuple[State, dict[str, Update]]:
     incoming = state.tensors[ALL]
-    updates = {name: method.train(client(of, name, incoming, base=base)) for name in ("a", "b", "c")}
+    updates = {name: method.train(client_of(method, of, name, incoming, base=base)) for name in ("a", "b", "c")}
     fold = method.fold(load("quorate.orchestrator.aggregators", Choice(name="mean")), state, ALL)
     for name, update in updates.items():
         fold.add(name, update.tensors, update.weight, 1.0)
@@ -97,7 +103,7 @@ def test_three_clients_train_for_two_versions(method: Method, of: Setting) -> No
 
 def test_an_update_fits_the_model_it_was_trained_from(method: Method, of: Setting) -> None:
     incoming = method.init(of).tensors[ALL]
-    update = method.train(client(of, "a", incoming))
+    update = method.train(client_of(method, of, "a", incoming))
     named = {k: (t.shape, t.dtype) for k, t in update.tensors.items()}
     assert named == {k: (t.shape, t.dtype) for k, t in method.form(incoming).items()}
     assert not method.implausible(update.tensors, incoming)
@@ -110,8 +116,8 @@ def test_the_same_client_at_the_same_base_gives_the_same_bytes(choice: Choice, o
         incoming = method.init(of).tensors[ALL]
         if private_state_first:  # other work before, and other global random numbers, leave no trace
             torch.rand(7)
-            method.train(client(of, "z", incoming))
-        update = method.train(client(of, "a", incoming, base=5))
+            method.train(client_of(method, of, "z", incoming))
+        update = method.train(client_of(method, of, "a", incoming, base=5))
         return fingerprint(update.tensors | update.private)
 
     assert bytes_of(False) == bytes_of(True)
@@ -121,7 +127,7 @@ def test_the_clients_of_one_task_end_where_each_would_alone(
     method: Method, of: Setting, capsys: pytest.CaptureFixture[str]
 ) -> None:
     incoming = method.init(of).tensors[ALL]
-    clients = [client(of, name, incoming, train=examples(of, size, size)) for name, size in SIZES.items()]
+    clients = [client_of(method, of, name, incoming, train=examples(of, size, size)) for name, size in SIZES.items()]
     for one, found in zip(clients, method.train_many(clients), strict=True):
         alone = method.train(one)
         assert isinstance(found, Update), found
@@ -135,12 +141,12 @@ def test_the_clients_of_one_task_end_where_each_would_alone(
 def test_training_leaves_the_incoming_model_alone(method: Method, of: Setting) -> None:
     incoming = method.init(of).tensors[ALL]
     before = fingerprint(incoming)
-    method.train(client(of, "a", incoming))
+    method.train(client_of(method, of, "a", incoming))
     assert fingerprint(incoming) == before
 
 
 def test_private_state_keeps_off_the_names_of_error_feedback(method: Method, of: Setting) -> None:
-    update = method.train(client(of, "a", method.init(of).tensors[ALL]))
+    update = method.train(client_of(method, of, "a", method.init(of).tensors[ALL]))
     assert of_method(update.private) == update.private
 
 
@@ -156,7 +162,9 @@ def test_updates_that_sum_merge_like_their_mean(method: Method, of: Setting) -> 
     if not (method.traits.sums and method.traits.aggregates) or method.traits.sees_each:
         return
     state = method.init(of)
-    merged, updates = _round(method, of, state, 0)
+    if base := int(method.traits.probes):  # its first round only fits the head
+        state, _ = _round(method, of, state, 0)
+    merged, updates = _round(method, of, state, base)
     total = sum(u.weight for u in updates.values())
     for name, t in method.form(merged.tensors[ALL]).items():
         mean = sum(u.tensors[name].double() * u.weight for u in updates.values()) / total
@@ -165,9 +173,9 @@ def test_updates_that_sum_merge_like_their_mean(method: Method, of: Setting) -> 
 
 def test_version_0_answers_almost_like_zero_shot(method: Method, of: Setting) -> None:
     # All shipped methods start from zero-shot; the untrained gate turns a feature by about 8 degrees at most.
-    data = client(of, "a", {}).train
+    data, features = client_of(method, of, "a", {}).train, client(of, "a", {}).train
     model = method.personal(of, ALL, method.init(of).tensors[ALL], {})
-    assert accuracy(model, data) == pytest.approx(accuracy(Cosine(of.texts, of.scale), data), abs=0.1)
+    assert accuracy(model, data) == pytest.approx(accuracy(Cosine(of.texts, of.scale), features), abs=0.1)
 
 
 def test_the_initial_state_depends_on_the_seed_only(choice: Choice, of: Setting) -> None:

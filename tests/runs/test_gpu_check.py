@@ -55,7 +55,7 @@ def test_the_command_reports_on_a_healthy_gpu_and_writes_no_file(tmp_path: Path,
     done = CliRunner().invoke(check, ["--gpu", "demo"], env=env, catch_exceptions=False)
     assert done.exit_code == 0 and "simulated, sm_75" in done.stdout and "The GPU works" in done.stdout
     rows = re.findall(r"(?m)^(.+?) +[\d,.]+ \w+/s +\d+ MB +[\d.]+% +ok$", done.stdout)
-    assert rows == ["images in fp32", "texts in fp32", "fedclip", "fedclip, narrow", "logistic", "LoRA"]
+    assert rows == ["images in fp32", "texts in fp32", "fedclip", "fedclip, narrow", "logistic", "LoRA", "method lora"]
     assert list(home.iterdir()) == []
 
 
@@ -82,8 +82,10 @@ def test_a_small_gpu_that_rounds_differently_passes(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_the_other_trials_go_on_after_an_error(tmp_path: Path) -> None:
     report, end = checked(tmp_path, failing("conv2d", torch.OutOfMemoryError("CUDA out of memory")))
-    assert end == Note(kind="failed", text="the GPU fails at images in fp32; LoRA", cure=worker.MORE_MEMORY)
-    assert report.count("CUDA out of memory") == 2 and report.count("  ok") == 4
+    assert end == Note(
+        kind="failed", text="the GPU fails at images in fp32; LoRA; method lora", cure=worker.MORE_MEMORY
+    )
+    assert report.count("CUDA out of memory") == 3 and report.count("  ok") == 4
 
 
 @pytest.mark.gpu
@@ -138,4 +140,4 @@ def test_each_trial_reports_its_own_peak_memory_with_the_weights(tmp_path: Path)
     peaks = {name: int(size) for name, size in re.findall(r"(?m)^(\w+) .*/s +(\d+) MB", report)}
     weights = sum(p.nbytes for p in load("quorate.models", Choice(name="tiny"))._model.parameters()) // 10**6
     assert 500 + weights <= peaks.pop("texts") < 600
-    assert len(peaks) == 4 and all(0 < weights <= peak < 500 for peak in peaks.values()), report
+    assert len(peaks) == 5 and all(0 < weights <= peak < 500 for peak in peaks.values()), report

@@ -27,7 +27,7 @@ Cell = tuple[str, str, str, str, str]
 """Method, codec, selector, aggregator, mode."""
 
 WHOLE = bool(os.environ.get("QUORATE_MATRIX"))
-INSIDE = ("lora", "tower")
+INSIDE = ("adapter lora", "adapter tower")
 """Adapters of fedavg that stand for methods here: clients train on images, inside the image tower."""
 
 TWO = {**SYNC, "versions": 2, "floor": 4}
@@ -54,7 +54,7 @@ def experiment(images: Path, cell: Cell) -> Experiment:
     chosen = {"method": method, "codec": codec, "selector": selector, "aggregator": aggregator}
     parts = {family: {"name": name, "params": PARAMS.get(name, {})} for family, name in chosen.items()}
     if method in INSIDE:
-        parts["method"] = {"name": "fedavg", "params": {"adapter": method}}
+        parts["method"] = {"name": "fedavg", "params": {"adapter": method.removeprefix("adapter ")}}
     rounds = dict(MODES[mode]["rounds"])
     if mode == "k of n" and aggregator in ("krum", "geometric_median"):
         rounds["floor"] = 3
@@ -102,7 +102,10 @@ def test_every_cell_is_allowed_or_refused_in_a_sentence_per_conflict_and_most_ar
     found = {cell: refusal(images, cell) for cell in cells()}
     assert all("; " in line and len(line) < 300 for why in found.values() for line in why.splitlines())
     # The method of privacy per image allows only the plain sum of raw updates, as `privacy` does for every method.
-    found = {cell: why for cell, why in found.items() if cell[0] != "clipped_logistic"}
+    # The moments of `lora` need the mean and a lossless codec too.
+    of_lora = {(cell[1], cell[3]) for cell, why in found.items() if cell[0] == "lora" and not why}
+    assert of_lora == {("raw", "mean"), ("sparse", "mean")}
+    found = {cell: why for cell, why in found.items() if cell[0] not in ("clipped_logistic", "lora")}
     refused = [why for why in found.values() if why]
     reasons = Counter(why.split()[0] + " " + " ".join(w for w in why.split() if w.isalpha())[:60] for why in refused)
     assert len(refused) / len(found) <= 0.4, reasons.most_common()
@@ -118,7 +121,9 @@ def test_every_pair_that_is_allowed_runs(images: Path, tmp_path: Path, third: in
 
 
 @pytest.mark.parametrize(
-    "cell", [("lora", "int8", "adafl", "mean", "k of n"), ("tower", "cvlc", "uniform", "median", "buffered")], ids=str
+    "cell",
+    [("adapter lora", "int8", "adafl", "mean", "k of n"), ("adapter tower", "cvlc", "uniform", "median", "buffered")],
+    ids=str,
 )
 def test_two_cells_inside_the_image_tower_run(images: Path, tmp_path: Path, cell: Cell) -> None:
     report = run(experiment(images, cell), tmp_path).report

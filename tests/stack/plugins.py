@@ -205,3 +205,15 @@ class Moody(Logistic):
                 torch.ones(1, device="cuda").item()
             time.sleep(FORGOTTEN_S if experiment.name == "hangs" else 0)
         return super().train(client)
+
+
+class Lengthy(Logistic):
+    """Each update computes for two deadlines."""
+
+    def train(self, client: Client) -> Update:
+        """As `logistic`."""
+        until = time.monotonic() + 2 * client.setting.experiment.rounds.deadline_s
+        while time.monotonic() < until:
+            sum(range(100_000))
+            time.sleep(0.05)
+        return super().train(client)

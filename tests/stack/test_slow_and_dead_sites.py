@@ -117,3 +117,18 @@ def test_a_run_that_needs_a_dead_site_names_the_command_that_ends_it(sites):
     assert (commits.final().status, commits.final().reason) == ("finished", ON_REQUEST)
     last = events(commits.journal(), "evaluated")[-1]
     assert (last.client, last.version) == ("north", commits.final().version) and "baselines" in last.facts
+
+
+def test_with_task_s_a_round_waits_for_a_pool_whose_tasks_outlast_the_deadline(redis_server, s3_server, tmp_path):
+    pool = Sites(redis_server, s3_server, tmp_path)
+    data = {"params": {"root": str(pool.images)}, "partition": {"name": "iid", "params": {"clients": 2}}}
+    rounds = {"versions": 1, "min_updates": 1, "deadline_s": 4, "task_s": 200, "retries": 30}
+    made = {"name": "long", "data": data, "model": BACKBONE, "method": "tests.stack.plugins:Lengthy"}
+    (tmp_path / "run.yaml").write_text(yaml.safe_dump(made | {"defaults": "0.31", "rounds": rounds}))
+    try:
+        pool.command("worker", "--pool")
+        pool.command("run", "run.yaml")
+        assert [entry.accepted for entry in pool.ended("long").last().ledger.values()] == [1, 1]
+    finally:
+        for child in reversed(pool.children):
+            child.stop()

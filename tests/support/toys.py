@@ -197,6 +197,7 @@ def client(
     """A client with 40 training and 10 validation examples of its own; as images if not `cached`."""
     seed, form = derive(0, name), (lambda e: e) if cached else pictured
     given = {"base": 0, "train": form(examples(of, 40, seed)), "val": form(examples(of, 10, seed + 1)), **changes}
+    given.setdefault("frozen", None if cached else examples(of, 40, seed))
     return Client(name=name, setting=of, incoming=incoming, **given)  # type: ignore[arg-type]
 
 

@@ -46,7 +46,9 @@ def sums_of(val, test):
     """What a worker sends for one owner."""
     found = Evaluation(SimpleNamespace(name="a", parts=None), val.y, val, test, None)
     owners = SimpleNamespace(_overlaps={"val": {}, "test": {}})
-    return _pooled([found], owners, SimpleNamespace(evaluate=SimpleNamespace(error_rate=None)))
+    return _pooled(
+        [found], owners, SimpleNamespace(evaluate=SimpleNamespace(error_rate=None), may_lack_validation=False)
+    )
 
 
 def sent(sums, loop=None):

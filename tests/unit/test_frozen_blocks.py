@@ -19,9 +19,9 @@ from torch import nn
 
 import quorate
 from quorate.compute.tensors import generator
+from quorate.data.encoding import tensor_cache
 from quorate.data.encoding.features import Features
-from quorate.learning.adapters import _activation_cache
-from quorate.learning.adapters._activation_cache import ActivationCache
+from quorate.data.encoding.tensor_cache import TensorCache
 from quorate.learning.adapters._frozen_blocks import block_names
 from quorate.learning.adapters.lora import Lora
 from quorate.learning.method import Examples
@@ -88,7 +88,7 @@ def test_a_full_cache_changes_no_bit(tower: nn.Module, tmp_path: Path, monkeypat
     roomy = model(tower, tmp_path / "roomy", blocks=1)
     roomy(PIXELS[3:].flip(0))
     expected = roomy(PIXELS)
-    monkeypatch.setattr(_activation_cache, "MAX_BYTES", 0)
+    monkeypatch.setattr(tensor_cache, "MAX_BYTES", 0)
     assert torch.equal(model(tower, tmp_path / "full", blocks=1)(PIXELS), expected)
 
 
@@ -111,7 +111,7 @@ def test_blocks_that_the_tower_lacks_are_refused(tmp_path: Path) -> None:
         model(nn.Linear(2, 2), tmp_path, blocks=1)
 
 
-def computed(cache: ActivationCache, keys: list[int]) -> list[int]:
+def computed(cache: TensorCache, keys: list[int]) -> list[int]:
     """The keys whose values, 40 bytes each, had to be computed."""
     missing: list[int] = []
 
@@ -125,18 +125,18 @@ def computed(cache: ActivationCache, keys: list[int]) -> list[int]:
 
 
 def test_the_cache_keeps_what_fits_and_warns_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(_activation_cache, "MAX_BYTES", 100)
-    monkeypatch.setattr(_activation_cache, "MIN_FREE", 0)
+    monkeypatch.setattr(tensor_cache, "MAX_BYTES", 100)
+    monkeypatch.setattr(tensor_cache, "MIN_FREE", 0)
     with structlog.testing.capture_logs() as said:
-        assert computed(ActivationCache(tmp_path), [0, 0, 1, 2, 0, 1, 2]) == [0, 1, 2, 2]
+        assert computed(TensorCache(tmp_path), [0, 0, 1, 2, 0, 1, 2]) == [0, 1, 2, 2]
     assert [line["kept"] for line in said] == [2]
 
 
 def test_the_cache_needs_no_disk_and_does_not_fill_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "file").touch()
-    assert computed(ActivationCache(tmp_path / "file" / "folder"), [0, 0]) == [0, 0]
-    monkeypatch.setattr(_activation_cache, "MIN_FREE", 2**70)
-    assert computed(ActivationCache(tmp_path), [0, 0]) == [0, 0]
+    assert computed(TensorCache(tmp_path / "file" / "folder"), [0, 0]) == [0, 0]
+    monkeypatch.setattr(tensor_cache, "MIN_FREE", 2**70)
+    assert computed(TensorCache(tmp_path), [0, 0]) == [0, 0]
 
 
 def test_a_gpu_computes_the_whole_tower(tmp_path: Path) -> None:

@@ -42,7 +42,8 @@ def test_a_warning_that_a_role_can_cure_lists_the_fields():
 def test_each_method_gets_a_file_that_passes_the_check(method):
     e = found("data", "--method", method).experiment
     assert e.method.name == method and bool(e.rounds.tolerance) == (method in ("logistic", "fedclip"))
-    assert e.model.inner_blocks == e.use_all_labels == (method in ("logistic", "fedclip"))
+    assert e.use_all_labels == (method in ("logistic", "fedclip"))
+    assert e.model.inner_blocks == (method in ("logistic", "fedclip", "lora"))
     assert not quorate.check(quorate.init("data", method=method, backbone="tiny")).problems
 
 

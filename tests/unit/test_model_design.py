@@ -12,7 +12,7 @@ from quorate.orchestrator.experiment.inherited_params import inheriting
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import PluginError
 from quorate.schemas.messages import ALL
-from tests.support.toys import examples, experiment, setting
+from tests.support.toys import examples, experiment, pictured, setting
 
 
 def method(name, **params):
@@ -41,12 +41,12 @@ def choices(name):
 
 def test_models_of_one_design_give_the_same_answers_with_the_same_tensors():
     of, answers = setting(), {}
-    x = examples(of, 8, 0).x
+    data = examples(of, 8, 0)
     for choice in (choice for name in names(METHODS) if name != "local_only" for choice in choices(name)):
         loaded, draw = load(METHODS, choice), torch.Generator()
         initial = loaded.init(of).tensors[ALL]
         tensors = {key: torch.rand(t.shape, generator=draw.manual_seed(len(key))) for key, t in initial.items()}
-        logits = loaded.personal(of, ALL, tensors, {}).eval()(x)
+        logits = loaded.personal(of, ALL, tensors, {}).eval()(data.x if loaded.traits.cached else pictured(data).x)
         design = repr(designs(choice)), choice.name == "fedmd"  # that shares predictions in place of its adapter
         torch.testing.assert_close(logits, answers.setdefault(design, logits), msg=repr(choice))
 

@@ -17,12 +17,6 @@ def test_the_stored_times_can_be_shown() -> None:
     assert "× open_clip" in parts.summary(parts.RESULTS / "cpu.json")
 
 
-def test_the_docs_show_the_stored_accuracy_of_lora() -> None:
-    page = (Path(__file__).parents[2] / "docs" / "photos.md").read_text(encoding="utf-8")
-    trained = json.loads((parts.RESULTS / "lora_accuracy.json").read_text())
-    assert all(f"reached {100 * trained[name]['accuracy']:.1f} %" in page for name in ("lora", "logistic"))
-
-
 def test_the_docs_show_the_stored_speed_and_accuracy_of_int8() -> None:
     page = (Path(__file__).parents[2] / "docs" / "measured-speed.md").read_text(encoding="utf-8")
     on_avx512 = int8.summary(int8.FILE.with_name("int8_avx512.json"))

@@ -137,7 +137,11 @@ def clients(method: Method, of: Setting) -> list[Client]:
     incoming = method.init(here).tensors[ALL]
     made = [client(here, name, incoming, cached=method.traits.cached) for name in "abc"]
     moved = on_device(incoming, where)
-    return [replace(c, setting=of, incoming=moved, train=c.train.to(where), val=c.val.to(where)) for c in made]
+    base = int(method.traits.probes)  # its moments are summed on the CPU
+    return [
+        replace(c, base=base or c.base, setting=of, incoming=moved, train=c.train.to(where), val=c.val.to(where))
+        for c in made
+    ]
 
 
 ADAPTERS: list[tuple[str, dict[str, object]]] = [

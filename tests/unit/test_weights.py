@@ -28,7 +28,7 @@ def with_image_size(size: int) -> dict[str, Any]:
     return SIZES | {"vision_cfg": SIZES["vision_cfg"] | {"image_size": size}}
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="module", autouse=True)
 def tensors(tmp_path_factory: pytest.TempPathFactory) -> Tensors:
     """The state dict of `narrow`, beside which open_clip knows `narrow-64` for images of 64 pixels."""
     folder = tmp_path_factory.mktemp("narrow")

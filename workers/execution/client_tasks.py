@@ -15,7 +15,9 @@ import structlog
 
 from quorate.compute.device import CPU
 from quorate.compute.tensors import generator, on_device
+from quorate.data.encoding.augmentation import Augmentation
 from quorate.data.encoding.half_features import dense
+from quorate.data.encoding.lazy_images import augmented
 from quorate.data.images import Indices
 from quorate.data.splitting.owners import Owner
 from quorate.data.train_test_split import Parts
@@ -157,6 +159,12 @@ class ClientTask(TaskInputs):
             groups=None if groups is None else groups.to(self.device),
             folds=fold_numbers(owners[0].parts).to(self.device) if owners[0].parts.folds else None,
         )  # fmt: skip
+        if kinds := self.setting.experiment.augment:
+            x = augmented(client.train.x, Augmentation(kinds, client.generator("augment")))
+            client = replace(client, train=Examples(x, client.train.y))
+        if self.method.traits.probes and not self.task.base:
+            features, _ = self.resources.examples_in_chunks(self.setting, owners[0])
+            client = replace(client, frozen=select(features, owners[0].parts.train))
         return Ready(slot, client, private, metrics, sum(encodes for *_, encodes in owned))
 
     def _selected(self, examples: Examples, part: Indices) -> Examples:

@@ -21,6 +21,7 @@ from quorate.data.encoding import lazy_images
 from quorate.data.encoding._statistics import image_features
 from quorate.data.encoding.features import Encoded, Features
 from quorate.data.encoding.half_features import CHUNK, HalfFeatures, dense
+from quorate.data.encoding.tensor_cache import cache_of
 from quorate.data.image_contents import ImageTracker
 from quorate.data.image_list_cache import FileId
 from quorate.data.images import Images, Indices
@@ -239,7 +240,8 @@ class Resources:
     def image_examples(self, setting: Setting, owner: Owner) -> Examples:
         """All images of an owner as pixels, for a method that is not `cached`. Raises DataError."""
         backbone = self.features(setting.experiment.model.backbone).backbone
-        images = lazy_images.LazyImages(owner.images.paths, backbone)
+        decoded = cache_of(self.cache, setting.experiment.name)
+        images = lazy_images.LazyImages(owner.images.paths, backbone, decoded=decoded)
         return Examples(cast(torch.Tensor, images), self._labels_of(setting, owner))
 
     def public(self, setting: Setting, run: str = "") -> tuple[tuple[Path, ...], torch.Tensor, int]:

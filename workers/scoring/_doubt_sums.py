@@ -36,6 +36,9 @@ def _pooled(clients: Sequence[Evaluation], owners: Owners, experiment: Experimen
         [shared[c.owner.name] for c in clients if c.owner.name in shared]
         for shared in (owners._overlaps["val"], owners._overlaps["test"])
     )
+    if experiment.may_lack_validation and not any(len(part.y) for part in val):
+        # The test images calibrate, so none are left to check that.
+        val, val_overlaps, test, test_overlaps = test, test_overlaps, [], []
     return PooledDoubt(
         validation=confidence(*_joined(val), _pairs(val, val_overlaps)),
         test=confidence(*_joined(test), _pairs(test, test_overlaps)),

@@ -18,7 +18,7 @@ from quorate.schemas.scores._paired import Asked, Paired
 from quorate.schemas.scores.benefit import Baselines
 from quorate.schemas.scores.class_scores import Predictions
 from quorate.workers.execution.resources import select
-from quorate.workers.scoring._pairing import grouped_pairs
+from quorate.workers.scoring._pairing import grouped_pairs, units_in
 from quorate.workers.scoring.owner_scores import Evaluation, Scored, Turn
 from quorate.workers.scoring.ranking import mean_auc
 
@@ -37,7 +37,10 @@ class Alone:
 
     def fit(self, turn: Turn, *, balanced: bool) -> OwnModel:
         """The own model of a turn. Without training images it has only those for validation, or is zero-shot."""
-        train, val = select(self.features, turn.parts.train), select(self.features, turn.parts.val)
+        parts = turn.parts
+        if self.setting.experiment.may_lack_validation and not len(parts.val):  # an untuned baseline would be weak
+            parts = parts.with_turn(parts.train[units_in(self.joint.owner, parts.train).numpy() % 5 == 4], parts.test)
+        train, val = select(self.features, parts.train), select(self.features, parts.val)
         zero_shot = _scores(self.setting.scale * self.setting.texts.cpu().T, train.y).T
         if len(train):
             sample = self.setting.experiment.evaluate.tuning_images

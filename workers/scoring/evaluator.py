@@ -17,6 +17,7 @@ from quorate.compute.tensors import on_device
 from quorate.data.encoding.lazy_images import images_used
 from quorate.data.splitting.owners import Owner
 from quorate.infra import activity
+from quorate.learning.linear.frozen_probe import Probe
 from quorate.learning.linear.visitors import OnEmbedding, is_scored_as_visitor
 from quorate.learning.pipeline import (
     of_method,
@@ -27,6 +28,7 @@ from quorate.schemas.disclosure import DOUBT
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ClientResult, ClientSlot
+from quorate.schemas.scores._paired import Asked, Paired
 from quorate.workers.execution._ready import finite
 from quorate.workers.execution.failures import failure_code, public_message, redact_urls
 from quorate.workers.execution.task_inputs import TaskInputs
@@ -108,10 +110,20 @@ class Evaluator:
     def _result(self, slot: ClientSlot, found: Evaluation, metrics: dict[str, float], encodes: int) -> ClientResult:
         per_class = self._experiment.evaluate.per_class
         return ClientResult(
-            client=slot.client, metrics=finite(found.metrics()) | metrics, encodes=encodes, comparisons=found.change(),
+            client=slot.client, metrics=finite(found.metrics()) | metrics, encodes=encodes,
+            comparisons=found.change() | self._against_probe(found),
             predictions=found.test.predictions if per_class else None,
             zero_shot_predictions=found.zero_shot.predictions if per_class and found.zero_shot else None,
         )  # fmt: skip
+
+    def _against_probe(self, found: Evaluation) -> dict[Asked, Paired]:
+        """The comparison with the frozen probe, if the tower was tuned since and the owner trains."""
+        inputs, owner = self.inputs, found.owner
+        if not (inputs.method.traits.probes and inputs.task.base > 1 and len(found.train) and len(found.test.y)):
+            return {}
+        features, _ = inputs.resources.examples_in_chunks(inputs.setting, owner)
+        probe = self._scorer.logits(Probe(inputs.incoming, inputs.setting.dim), features, owner.parts.test)
+        return {"probe": found.paired(probe.right, found.test.right)}
 
     def _unreadable(self, slot: ClientSlot, error: DataError) -> ClientResult:
         log.warning("evaluation failed", who=slot.client, error=redact_urls(str(error)))

@@ -1,5 +1,6 @@
 """The work that the check tries, with the code that runs use. Images and features are made up, so it needs no data."""
 
+import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
@@ -9,7 +10,7 @@ from PIL import Image
 from torch.nn import functional
 
 from quorate.compute.device import CPU
-from quorate.compute.tensors import Tensors, generator, on_device
+from quorate.compute.tensors import Tensors, generator, norm, on_device
 from quorate.data.encoding._statistics import UnitParts
 from quorate.infra.plugins import load, with_defaults
 from quorate.learning.method import Client, Examples, Method
@@ -85,11 +86,12 @@ def trials(gpu: Side) -> Iterator[Trial]:
     for unit, prepare, precision in ("images", _images, clip.image_variant or weights), ("texts", _texts, weights):
         tolerance = TOLERANCE if precision == "fp32" else HALF_TOLERANCE
         yield Trial(f"{unit} in {precision}", prepare, 2, 2 * clip.image_batch, no_towers, unit, tolerance)
-    yield Trial("fedclip", partial(_updates, Choice(name="fedclip"), owners=2), 128, 1024, no_training)
+    yield Trial("fedclip", partial(updates, Choice(name="fedclip"), owners=2), 128, 1024, no_training)
     narrow = Choice(name="fedclip", params={"preset": "narrow"})
-    yield Trial("fedclip, narrow", partial(_updates, narrow), 128, 1024, no_training)
-    yield Trial("logistic", partial(_updates, Choice(name="logistic")), 128, 1024, no_training)
-    yield Trial("LoRA", partial(_updates, Choice(name="fedavg", params=LORA)), 2, 32, no_lora)
+    yield Trial("fedclip, narrow", partial(updates, narrow), 128, 1024, no_training)
+    yield Trial("logistic", partial(updates, Choice(name="logistic")), 128, 1024, no_training)
+    yield Trial("LoRA", partial(updates, Choice(name="fedavg", params=LORA)), 2, 8, no_lora)
+    yield Trial("method lora", _tuning, 2, 32, no_lora, tolerance=HALF_TOLERANCE)
 
 
 def difference(found: Tensors, expected: Tensors) -> float:
@@ -118,18 +120,34 @@ def _texts(side: Side, count: int) -> Work:
     return lambda: {"embedding": side.backbone.encode_texts(texts)}
 
 
-def _updates(choice: Choice, side: Side, count: int, owners: int = 1) -> Work:
-    """The first task of owners who have `count` images together."""
+def updates(choice: Choice, side: Side, count: int, owners: int = 1) -> Work:
+    """The first task that trains, of owners who have `count` images together."""
     method: Method = load("quorate.learning.methods", choice)
     setting, size = _setting(side, choice, method), count // owners
     x, numbers = _features(setting, size) if method.traits.cached else _pixels(side, size), torch.arange(size)
     train = Examples(x, numbers % len(CLASSES)).to(side.device)
     client = Client(
-        name="", base=0, setting=setting.to(side.device), train=train, val=Examples(train.x[:1], train.y[:1]),
+        name="", base=int(method.traits.probes), setting=setting.to(side.device),
+        train=train, val=Examples(train.x[:1], train.y[:1]),
         incoming=on_device(method.init(setting).tensors[ALL], side.device),
         folds=(numbers % FOLDS).to(side.device) if method.traits.cross_validates else None,
     )  # fmt: skip
     return partial(_train, method, [replace(client, name=f"owner-{number}") for number in range(owners)])
+
+
+def _tuning(side: Side, count: int) -> Work:
+    """A task of the method `lora`, in bf16 where a run has it.
+
+    Adam turns a gradient near zero into a whole step of either sign. So only the loss and the step's length count.
+    """
+    own = side.experiment.method
+    task = updates(own if own.name == "lora" else Choice(name="lora"), side, count)
+
+    def summary() -> Tensors:
+        sent = task()
+        return {"loss": sent.pop("loss"), "length": torch.tensor(norm(sent))}
+
+    return summary
 
 
 def _train(method: Method, clients: list[Client]) -> Tensors:
@@ -138,6 +156,8 @@ def _train(method: Method, clients: list[Client]) -> Tensors:
         if isinstance(update, Exception):
             raise update
         sent |= {f"{client.name}/{name}": tensor.cpu() for name, tensor in update.tensors.items()}
+        if method.traits.probes:
+            sent["loss"] = torch.tensor(update.metrics.get("loss", math.nan))
     return sent
 
 

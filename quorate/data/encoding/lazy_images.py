@@ -1,8 +1,8 @@
 """Images for training inside the image tower: read and decoded when they are used, so memory holds only one batch."""
 
-from collections.abc import Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain, islice
@@ -16,9 +16,10 @@ from quorate.data.encoding.backbone_input import read_input
 from quorate.data.encoding.features import counted, fastest_reader, or_error
 from quorate.data.encoding.half_features import HalfFeatures, in_chunks
 from quorate.data.encoding.prefetch import decoder_count, decoders, prefetch
+from quorate.data.encoding.tensor_cache import TensorCache
 from quorate.infra import activity
 from quorate.models._base import Backbone
-from quorate.pixels.decoding_processes import DecodingProcesses
+from quorate.pixels.decoding_processes import DecodingProcesses, read_resized
 from quorate.schemas.errors import DataError
 
 BATCH = 32
@@ -37,12 +38,16 @@ class LazyImages:
     """N image files. Indexed with a tensor of numbers they are pixels, float32 (B, 3, H, W), preprocessed.
 
     used: counts the images of this and of all selections from it. device: of the pixels.
+    decoded: keeps each image in the size of the model, so that it is decoded only once.
+    augmentation: changes the images of each index. `in_batches` leaves it out, because that serves scores.
     """
 
     paths: Sequence[Path]
     backbone: Backbone
     used: UseCount = field(default_factory=UseCount, compare=False)
     device: torch.device = CPU
+    decoded: TensorCache | None = None
+    augmentation: Callable[[torch.Tensor], torch.Tensor] | None = None
 
     def __len__(self) -> int:
         return len(self.paths)
@@ -53,7 +58,8 @@ class LazyImages:
         with ThreadPoolExecutor(decoder_count()) as pool:
             rows = list(pool.map(self._pixels, [self.paths[i] for i in chosen.tolist()]))
         self.used.images += len(rows)
-        return (torch.stack(rows) if rows else torch.zeros(0)).to(self.device)
+        images = (torch.stack(rows) if rows else torch.zeros(0)).to(self.device)
+        return self.augmentation(images) if self.augmentation else images
 
     def take(self, indices: torch.Tensor) -> "LazyImages":
         """Only these images, not decoded yet. indices: int64 (N,)."""
@@ -64,6 +70,12 @@ class LazyImages:
         return replace(self, device=device)
 
     def _pixels(self, path: Path) -> torch.Tensor:
+        if self.decoded and (transform := self.backbone.transform):
+            with suppress(OSError):  # `read_input` then names the cause
+                file = path.stat()
+                key = ascii((path, file.st_size, file.st_mtime_ns, file.st_ctime_ns, transform)).encode()
+                pixels = self.decoded.get(key, lambda: torch.tensor(read_resized(path, transform)[1]))
+                return torch.from_numpy(transform.scaled(pixels.numpy()))
         return read_input(path, self.backbone)[1]
 
 
@@ -99,6 +111,11 @@ def concatenate(parts: Sequence[torch.Tensor]) -> torch.Tensor:
     return torch.cat(list(parts))
 
 
+def augmented(x: torch.Tensor, augmentation: Callable[[torch.Tensor], torch.Tensor]) -> torch.Tensor:
+    """Lazy images with an augmentation. Features stay as they are."""
+    return cast(torch.Tensor, replace(x, augmentation=augmentation)) if isinstance(x, LazyImages) else x
+
+
 def images_used(x: torch.Tensor) -> int:
     """How many images were decoded for the image tower, each as often as it was used; 0 for features."""
     return x.used.images if isinstance(x, LazyImages) else 0
@@ -109,5 +126,6 @@ def in_batches(x: torch.Tensor) -> Iterator[torch.Tensor]:
     if not isinstance(x, LazyImages):
         yield from in_chunks(x) if isinstance(x, HalfFeatures) else [x]
         return
+    plain = replace(x, augmentation=None)
     for start in range(0, len(x), BATCH):
-        yield x[torch.arange(start, min(start + BATCH, len(x)))]
+        yield plain[torch.arange(start, min(start + BATCH, len(x)))]

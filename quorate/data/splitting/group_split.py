@@ -37,14 +37,18 @@ def units_of(images: Images) -> list[str]:
 
 
 def kept_together(
-    images: Images, clients: Mapping[str, tuple[Indices, Parts]], generator: np.random.Generator
-) -> dict[str, Parts]:
+    images: Images, clients: Mapping[str, tuple[Indices, Parts]], generator: np.random.Generator,
+    test_share: float | None = None,
+) -> dict[str, Parts]:  # fmt: skip
     """The parts of each client, with each unit in one part. clients: their images, and the split of these.
 
     Without groups, only units that lie in several parts move. Of a split that the data give, only the validation images
-    that Quorate has added change.
+    that Quorate has added change. test_share: deal all units out again, to a test part of this size and to training.
     """
     shares = SHARES if not images.parts else SHARES_WITHOUT_TEST if images.is_val_added else {}
+    if test_share:
+        clients = {name: (mine, parts.without_val()) for name, (mine, parts) in clients.items()}
+        shares = {} if images.parts else {"train": 1 - test_share, "test": test_share}
     units, labels = units_of(images), images.labels.tolist()
     sizes, places = defaultdict[str, Sizes](Counter), defaultdict[str, set[Part]](set)
     for name, (mine, parts) in clients.items():
@@ -52,7 +56,8 @@ def kept_together(
             for i in mine[getattr(parts, part)].tolist():
                 sizes[units[i]].update(((name, labels[i]), (name, None)))
                 places[units[i]].add(part)
-    fixed = {} if images.groups else {unit: min(found) for unit, found in places.items() if len(found) == 1}
+    whole = {unit: min(found) for unit, found in places.items() if len(found) == 1}
+    fixed = {} if images.groups or test_share else whole
     dealt = deal(sizes, fixed, shares, generator) if len(fixed) < len(sizes) else {}
     return {name: _moved(parts, [dealt.get(units[i]) for i in mine], shares) for name, (mine, parts) in clients.items()}
 

@@ -160,8 +160,9 @@ def read_images(data: Data, cache: Path) -> Images:
 
 
 def owners_of(
-    images: Images, data: Data, *, seed: int, site: str | None = None, independent: bool = False, secret: int = 0
-) -> Owners:
+    images: Images, data: Data, *, seed: int, site: str | None = None, independent: bool = False, secret: int = 0,
+    test_share: float | None = None,
+) -> Owners:  # fmt: skip
     """Set held-out domains aside, divide the other images among clients, and split what each client has.
 
     Clients and a split that the data set itself gives are kept. In the pool, clients are named by the data set or by
@@ -169,7 +170,7 @@ def owners_of(
     if there is only one, and owners of held-out domains `<site>.<domain>`. A domain such as `Real World` becomes
     `Real_World` in names. A group stays with one client of a partition, and groups and copies stay in one part.
     Depends only on the images and the seed. independent: see `with_independent_parts`.
-    secret: takes the place of the seed there. Raises DataError, PluginError.
+    secret: takes the place of the seed there. test_share: as in `evaluate`. Raises DataError, PluginError.
     """
     hold_out = _held_out_domains(data.hold_out, images)
     images = _with_split_or_domains(images, hold_out)
@@ -182,10 +183,8 @@ def owners_of(
     clients = _partition(data.partition, images.take(kept), seed)
     names = owner_names(filter(None, clients), site) | {"": site or "client-0"}
     mine = {names[k]: kept[v] for k, v in clients.items()}
-    held = {
-        name: np.flatnonzero([d == domain for d in images.domains])
-        for domain, name in owner_names(hold_out, site, taken=mine).items()
-    }
+    visitors = owner_names(hold_out, site, taken=mine)
+    held = {name: np.flatnonzero([d == domain for d in images.domains]) for domain, name in visitors.items()}
     owners = Owners(
         clients={k: Owner(k, own := images.take(v), _split(data, k, own, seed)) for k, v in sorted(mine.items())},
         held_out={k: Owner(k, images.take(v), all_for_testing(len(v))) for k, v in sorted(held.items())},
@@ -197,7 +196,8 @@ def owners_of(
         warnings=images.warnings,
         has_given_split=has_given_split,
     )
-    return _with_whole_units(owners, images, mine | held, seed) if _has_units(images, data) else owners
+    deals_units = test_share or _has_units(images, data)
+    return _with_whole_units(owners, images, mine | held, seed, test_share) if deals_units else owners
 
 
 def _has_units(images: Images, data: Data) -> bool:
@@ -206,13 +206,15 @@ def _has_units(images: Images, data: Data) -> bool:
     return not images.is_pinned and (bool(images.groups) or (has_copies and data.split != "permutation"))
 
 
-def _with_whole_units(owners: Owners, images: Images, owned: Mapping[str, Indices], seed: int) -> Owners:
+def _with_whole_units(
+    owners: Owners, images: Images, owned: Mapping[str, Indices], seed: int, test_share: float | None
+) -> Owners:
     """The owners with groups and copies in one part. Held-out images of units that clients learn from are not tested.
 
     owned: the images of each owner.
     """
     before = {name: (owned[name], owner.parts) for name, owner in owners.clients.items()}
-    parts = kept_together(images, before, np.random.default_rng(derive(seed, "units")))
+    parts = kept_together(images, before, np.random.default_rng(derive(seed, "units")), test_share)
     units = units_of(images)
     learned = {units[i] for name, own in parts.items() for i in owned[name][np.concatenate([own.train, own.val])]}
     held_out = {}

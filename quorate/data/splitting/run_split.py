@@ -39,6 +39,7 @@ class Splitter:
     secret: a site's seed for such parts. With seeds of its choice, the orchestrator could solve the counts for names.
     uses_all_labels: the run cross-validates, or with independent parts trains on the validation images too.
     keeps_val: cross-validation leaves the validation images alone, because they certify an error rate.
+    test_share: as in `evaluate`.
     """
 
     data: Data
@@ -48,13 +49,16 @@ class Splitter:
     secret: int = field(default=0, repr=False)
     uses_all_labels: bool = False
     keeps_val: bool = False
+    test_share: float | None = None
 
     @classmethod
     def of(cls, experiment: Experiment, data: Data, site: str | None = None) -> Self:
         """The one that an experiment asks for."""
         independent = bool(experiment.privacy and experiment.privacy.is_per_unit)
-        uses_all, keeps_val = experiment.use_all_labels, bool(experiment.evaluate.error_rate)
-        return cls(data, experiment.seed, site, independent, uses_all_labels=uses_all, keeps_val=keeps_val)
+        return cls(
+            data, experiment.seed, site, independent, uses_all_labels=experiment.use_all_labels,
+            keeps_val=bool(experiment.evaluate.error_rate), test_share=experiment.evaluate.test_share,
+        )  # fmt: skip
 
     @property
     def cross_validates(self) -> bool:
@@ -106,8 +110,9 @@ class Splitter:
 
     def _drawn(self, images: Images) -> Owners:
         owners = owners_of(
-            images, self.data, seed=self.seed, site=self.site, independent=self.independent, secret=self.secret
-        )
+            images, self.data, seed=self.seed, site=self.site, independent=self.independent, secret=self.secret,
+            test_share=None if self.independent else self.test_share,
+        )  # fmt: skip
         if not (self.independent and self.uses_all_labels):
             return owners
         clients = {name: replace(owner, parts=owner.parts.without_val()) for name, owner in owners.clients.items()}

@@ -52,4 +52,4 @@ def _put(values: dict[str, Any], path: str, value: object) -> None:
     *sections, key = path.split(".")
     for section in sections:
         values = values.setdefault(section, {})
-    values[key] = value
+    values[key] = list(value) if isinstance(value, tuple) else value

@@ -74,6 +74,7 @@ DEFAULTS = f'defaults: "{NEWEST_DEFAULTS}"  # each key that you leave out gets t
 PER_IMAGE = ("logistic", "clipped_logistic")
 """The methods that allow privacy per image."""
 PRIVACY = "# privacy: {epsilon: 3, unit: image}  # limits what the sums show of one image, at a cost in accuracy\n"
+AUGMENT = "# augment: [crop, flip, turn]  # if orientation is irrelevant (cells, not digits); default: [crop]\n"
 ROUNDS = "# rounds: {versions: 20}  # the most rounds of training; other keys: quorate list rounds\n"
 SCORES = {
     "single_label": "# evaluate: {score: balanced_accuracy}  # if rare classes matter as much as common ones\n",
@@ -278,7 +279,7 @@ def common_texts(method: str, backbone: str, objective: str) -> dict[str, str]:
         "defaults": DEFAULTS,
         "backbone": backbone_text(backbone),
         "method": f"{objective_line}method: {method}  # others: quorate list method",
-        "options": privacy + ROUNDS + SCORES.get(objective, ""),
+        "options": (AUGMENT if method == "lora" else "") + privacy + ROUNDS + SCORES.get(objective, ""),
     }
 
 

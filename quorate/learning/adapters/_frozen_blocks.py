@@ -12,7 +12,7 @@ from torch import nn
 from torch.func import functional_call
 
 from quorate.compute.tensors import Tensors
-from quorate.learning.adapters._activation_cache import cache_of
+from quorate.data.encoding.tensor_cache import cache_of
 from quorate.learning.setting import Setting
 from quorate.learning.training import one_thread
 from quorate.models._module_copies import replaced

@@ -3,14 +3,14 @@
 The tower is shared: it is neither copied nor sent, and stays in evaluation mode on the backbone's device. The model
 itself may be elsewhere: its parameters and images are then copied to the tower in each step.
 
-Every epoch and evaluation reads the images again, and counts them as encoded, so a second run is no faster. If an image
+Every epoch and evaluation counts its images as encoded, and a second run is no faster than the first. If an image
 can no longer be read, its owner is left out of that version. The owners of one task train one after the other.
 """
 
 import copy
 from abc import abstractmethod
 from collections.abc import Callable, Iterator
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from typing import Literal
 
 import torch
@@ -23,7 +23,7 @@ from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
 from quorate.schemas.errors import ConfigError
 
-Precision = Literal["fp32", "bf16"]
+Precision = Literal["fp32", "bf16", "auto"]
 
 
 def image_tower(setting: Setting) -> nn.Module:
@@ -31,6 +31,11 @@ def image_tower(setting: Setting) -> nn.Module:
     if setting.vision is None:
         raise ConfigError("the image tower of this backbone cannot be trained")
     return setting.vision.image_tower()
+
+
+def precision_for(asked: Precision, setting: Setting) -> Precision:
+    """Return the precision of a TowerModel. `auto` stays only if the backbone has chosen bf16 for its device."""
+    return "bf16" if asked == "auto" and getattr(setting.vision, "image_variant", "") != "bf16" else asked
 
 
 def precision_warnings(precision: Precision, setting: Setting) -> Iterator[str]:
@@ -51,7 +56,7 @@ class TowerModel(nn.Module):
     def __init__(self, tower: nn.Module, texts: torch.Tensor, scale: float, precision: Precision = "fp32") -> None:
         super().__init__()
         self.precision = precision
-        self.readout = Cosine(texts, scale)
+        self.readout: nn.Module = Cosine(texts, scale)
         self.tower: Callable[[], nn.Module] = lambda: tower  # not a submodule, so that copies of this model share it
 
     @abstractmethod
@@ -67,9 +72,15 @@ class TowerModel(nn.Module):
         tower = self.tower()
         device = next((p.device for p in tower.parameters()), x.device)
         weights = self.trained_weights(device) if torch.is_grad_enabled() else on_device(self.weights(), device)
-        with repeatable_attention(device), bf16(device) if self.precision == "bf16" else nullcontext():
+        with repeatable_attention(device), self._autocast(device):
             features = self.features(x.to(device), weights)
-        return self.readout(features.float().to(x.device))
+        logits: torch.Tensor = self.readout(features.float().to(x.device))
+        return logits
+
+    def _autocast(self, device: torch.device) -> AbstractContextManager[object]:
+        if self.precision == "auto" and has_fast_bf16(device):
+            return torch.autocast(device.type, torch.bfloat16)
+        return bf16(device) if self.precision == "bf16" else nullcontext()
 
     def features(self, x: torch.Tensor, weights: Tensors) -> torch.Tensor:
         """The output of the tower with these weights, (B, D). Everything is on the tower's device."""

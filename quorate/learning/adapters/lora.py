@@ -19,6 +19,7 @@ from quorate.learning.adapters._image_tower import (
     image_tower,
     matrices,
     parameter_name,
+    precision_for,
     precision_warnings,
 )
 from quorate.learning.setting import Setting
@@ -34,12 +35,13 @@ class LowRank(TowerModel):
     """
 
     def __init__(self, tower: nn.Module, setting: Setting, params: "Lora.Params", generator: torch.Generator) -> None:
-        super().__init__(tower, setting.texts, setting.scale, params.precision)
+        super().__init__(tower, setting.texts, setting.scale, precision_for(params.precision, setting))
         available, self.frozen = matrices(tower), None
         if params.blocks:
             frozen, trained = _split(block_names(tower), params.blocks)
             available = {name: w for name, w in available.items() if name.startswith(tuple(f"{b}." for b in trained))}
-            self.frozen = FrozenBlocks(tower, len(frozen), setting) if frozen else None
+            if frozen and not setting.experiment.augment:
+                self.frozen = FrozenBlocks(tower, len(frozen), setting)
         selected = {name: w for name, w in available.items() if any(t in name for t in params.targets or ("",))}
         if not selected:
             targets, names = " or ".join(params.targets) or "anything", shorten(", ".join(available) or "none", 200)
@@ -87,9 +89,9 @@ def _split(blocks: list[str], last: int) -> tuple[list[str], list[str]]:
 class Lora(Plugin):
     """Low-rank changes of the image tower's matrices. Starts as zero-shot; every step passes through the tower.
 
-    Images are decoded and passed through the tower in each step instead of being encoded once. That is hundreds of
+    Images pass through the tower in each step instead of being encoded once. That is hundreds of
     times the work of an adapter on cached features, but it can change the features themselves. Updates are small.
-    Keep the images on the worker's own disk. Decoding a large photograph can take longer than the tower itself.
+    The method `lora` trains this adapter with settings that need no tuning.
     """
 
     paper = "Hu et al., LoRA: Low-Rank Adaptation of Large Language Models, arXiv 2106.09685"
@@ -104,9 +106,10 @@ class Lora(Plugin):
 
         targets: change only matrices whose names contain one of these. By default all matrices change; `[attn]` selects
         the attention of a ViT. precision: `bf16` is faster on GPUs that support it (Ampere and newer); other devices
-        compute in fp32. blocks: change only the last so many blocks. A CPU then computes the others once per image.
+        compute in fp32. `auto` also takes bf16 on a CPU on which the backbone does.
+        blocks: change only the last so many blocks. A CPU then computes the others once per image.
         Their output goes into QUORATE_CACHE: 0.6 MB per image with SigLIP, and at most 4 GiB per process.
-        Images that do not fit are computed again in each epoch.
+        Images that do not fit are computed again in each epoch, as are all with `augment`.
         """
 
         rank: PositiveInt = 4

@@ -11,6 +11,7 @@ from quorate.learning.adapters._image_tower import (
     TowerModel,
     image_tower,
     parameter_name,
+    precision_for,
     precision_warnings,
 )
 from quorate.learning.setting import Setting
@@ -21,7 +22,7 @@ class Whole(TowerModel):
     """The image tower with trainable copies of all its weights. The statistics of batch normalisation stay frozen."""
 
     def __init__(self, tower: nn.Module, setting: Setting, precision: Precision) -> None:
-        super().__init__(tower, setting.texts, setting.scale, precision)
+        super().__init__(tower, setting.texts, setting.scale, precision_for(precision, setting))
         self.names = tuple(name for name, _ in tower.named_parameters())
         for name, weight in tower.named_parameters():
             self.register_parameter(
@@ -47,7 +48,7 @@ class Tower(Plugin):
     cached = False
 
     class Params(Frozen):
-        """precision: `bf16` is faster on GPUs that support it (Ampere and newer); other devices compute in fp32."""
+        """precision: as for `lora`."""
 
         precision: Precision = "fp32"
 

@@ -1,8 +1,9 @@
 """Classifies image files with an adapter on its backbone, with the same probabilities as in its run."""
 
+import copy
 import io
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, nullcontext
 from dataclasses import dataclass, field, replace
 from itertools import accumulate, islice
 from pathlib import Path
@@ -29,7 +30,9 @@ from quorate.learning.method import Method
 from quorate.learning.objectives import log_odds
 from quorate.learning.setting import Setting, agree
 from quorate.learning.training import one_thread
+from quorate.models._clip import Clip
 from quorate.models._inner_blocks import inner_blocks
+from quorate.models._reproducible import one_by_one
 from quorate.schemas import experiment
 from quorate.schemas.adapter import PRIVATE, AdapterFacts
 from quorate.schemas.base import Choice
@@ -90,12 +93,16 @@ class Unreadable:
 
 @dataclass(frozen=True)
 class Classifier:
-    """An adapter on its backbone. Other images in the same batch change a probability in the last bits at most."""
+    """An adapter on its backbone. Other images in the same batch change a probability in the last bits at most.
+
+    _tuned: with the method `lora`, the module in two parts that are faster: a backbone, and a head on the CPU.
+    """
 
     facts: AdapterFacts
     features: Features
     module: Probabilities
     _flags: Flags = field(default_factory=lambda: Flags(None, None))
+    _tuned: tuple[Clip, Probabilities] | None = None
 
     def among(self, texts: Sequence[str]) -> "Classifier":
         """The classifier that chooses among texts. Only one that was trained on captions takes them, and needs them.
@@ -157,10 +164,15 @@ class Classifier:
 
     def _answers_to(self, inputs: torch.Tensor) -> list[Answer]:
         """inputs: those of the module, raw features or preprocessed images."""
+        module, device = self.module, self.device
+        if self._tuned:
+            backbone, module = self._tuned
+            with one_by_one() if len(inputs) == 1 else nullcontext():
+                inputs, device = backbone.encode_images(inputs), CPU
         with one_thread(), torch.no_grad():
-            module, answers = self.module.to(self.device), []
+            module, answers = module.to(device), []
             for x in in_batches(inputs):
-                probabilities = within_memory(module, x.to(self.device)).cpu()
+                probabilities = within_memory(module, x.to(device)).cpu()
                 flags = self._flags(x.cpu(), probabilities)
                 for i, row in enumerate(probabilities):
                     answers.append(Answer(row, **{name: bool(flag[i]) for name, flag in flags.items()}))
@@ -251,7 +263,16 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
     temperature = facts.doubt.temperature if facts.doubt else 1.0
     module = Probabilities(settled, cached=method.traits.cached, objective=facts.objective, temperature=temperature)
     flags = Flags(facts.doubt, distance_of(shared, widths))
-    return Classifier(facts, features, module.eval().requires_grad_(False), flags)
+    tuned = _in_two_parts(module, features.backbone) if method.traits.probes else None
+    return Classifier(facts, features, module.eval().requires_grad_(False), flags, tuned)
+
+
+def _in_two_parts(module: Probabilities, backbone: object) -> tuple[Clip, Probabilities] | None:
+    """See `Classifier`; None for a personal model, or a backbone from outside."""
+    if not (isinstance(backbone, Clip) and isinstance(module.logits, nn.Sequential)):
+        return None
+    tower, head = module.logits
+    return backbone.with_tower(tower), Probabilities(copy.deepcopy(head), cached=False, temperature=module._temperature)
 
 
 def _steps_fit(steps: Sequence[Tensors], facts: AdapterFacts, logits: int, dim: int | None) -> bool:

@@ -143,7 +143,12 @@ def write(card: CardData) -> str:
         *_card_lineage.section(card.events),
         *(_auc(card, evaluations, report) if report.ranking else _accuracy(card, evaluations, report, scores)),
         *_card_sections.sections(report),
-        *_card_limits.section(card.facts, evaluations.spec.get("error_rate"), is_of_site=bool(card.site)),
+        *_card_limits.section(
+            card.facts,
+            evaluations.spec.get("error_rate"),
+            is_of_site=bool(card.site),
+            by_test=bool(evaluations.spec.get("test_share")),
+        ),
         *_method(card),
         *_card_privacy.section(card.facts, card.report, first(card.events, StartedEvent), evaluations),
     ]

@@ -1,0 +1,30 @@
+"""Estimates how long a run will still train, from the pace of its last rounds."""
+
+from collections import deque
+
+from quorate.infra.terminal.formatting import duration
+
+ROUNDS = 4
+"""A slow site answers once in so many rounds, so their mean includes the wait for it."""
+SHORTEST_ROUND_S = 10.0
+"""With shorter rounds, the count of versions says enough."""
+
+
+class TimeLeft:
+    """The first round does not count, because it loads the backbone and may only collect moments."""
+
+    def __init__(self) -> None:
+        self._closed_at = deque[float](maxlen=ROUNDS + 1)
+
+    def note_version(self, at: float) -> None:
+        """Note when a round has closed, in seconds of the wall clock."""
+        self._closed_at.append(at)
+
+    def text(self, rounds: int, now: float) -> str:
+        """Return the time for so many more rounds, such as `about 12 min left`; empty if there is nothing to say."""
+        times = self._closed_at
+        round_s = (times[-1] - times[0]) / (len(times) - 1) if len(times) > 1 else 0.0
+        if round_s < SHORTEST_ROUND_S:
+            return ""
+        left_s = rounds * round_s - min(max(0.0, now - times[-1]), round_s)
+        return f"about {duration(left_s)} left" if left_s >= 1 else ""
