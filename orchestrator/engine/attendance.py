@@ -100,8 +100,9 @@ class Attendance:
         """With `task_s`, a task may wait for hours. But the last scores are given up sooner if the pool is idle."""
         state = self.state
         if self.spec.task_s and state.has_last_version() and not state.working_sites(state.open.values(), now):
+            since = max((task.asked_at for task in state.unanswered()), default=now)  # a lost task is asked anew
             for task in state.unanswered():
-                if task.kind == "evaluate" and now >= task.asked_at + self.spec.unattended_s:
+                if task.kind == "evaluate" and now >= since + self.spec.unattended_s:
                     self.decisions.give_up(task, NOT_BEGUN)
 
     def _set_offline(self, sites: frozenset[str]) -> None:

@@ -98,7 +98,7 @@ def _check_time(
             features, wider = Features(plan.backbone, environment.cache), experiment.model.inner_blocks
             for fact in encoding_time(image_features(features, with_statistics=wider), paths):
                 findings.add_fact(fact, is_main=True)
-    if tunes and not {"flip", "turn"} & set(experiment.augment):
+    if tunes and not {"flip", "turn"} <= set(experiment.augment):
         findings.add_fact(training_time.NO_TURNS, is_main=True)
     if tunes and owners:
         with findings.step("timing a step of the training", LOADING_S):

@@ -73,6 +73,8 @@ def test_from_init_to_a_model_that_predicts_through_the_plain_encoder(tmp_path, 
     assert any("for a frozen probe" in said for said in result.verdicts)
     assert result._classifier.facts.doubt.calibrating == 6
 
+    assert "calibrated on the test images" in (result.export("exported") / "README.md").read_text()
+
     encoded, encode = [], Clip.encode_images
     monkeypatch.setattr(Clip, "encode_images", lambda clip, batch: encoded.append(len(batch)) or encode(clip, batch))
     found, model = torch.from_numpy(result.predict_proba(files)), result.model

@@ -147,12 +147,17 @@ def write(card: CardData) -> str:
             card.facts,
             evaluations.spec.get("error_rate"),
             is_of_site=bool(card.site),
-            by_test=bool(evaluations.spec.get("test_share")),
+            by_test=_calibrates_by_test(evaluations),
         ),
         *_method(card),
         *_card_privacy.section(card.facts, card.report, first(card.events, StartedEvent), evaluations),
     ]
     return "\n\n".join(paragraphs) + "\n"
+
+
+def _calibrates_by_test(evaluations: Evaluations) -> bool:
+    may_lack_validation = evaluations.spec.get("test_share") or evaluations.method == "lora"
+    return bool(may_lack_validation) and not any(split.get("val") for split in evaluations.clients.values())
 
 
 def _head(card: CardData, clients: int) -> list[str]:
