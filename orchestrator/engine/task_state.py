@@ -305,10 +305,10 @@ class TaskState:
             self._update(task_id, sent=False)
 
     def mark_resent(self, decision: Resent, at: float) -> None:
-        """Begin a new attempt of a task. One that may wait for its site counts as asked now."""
+        """Begin a new attempt of a task. One that may wait for its site, or has `task_s`, counts as asked now."""
         self._update(decision.task_id, attempt=decision.attempt, started_at=None, sent=False)
         task = self.open.get(decision.task_id)
-        if task and (task.kind == "describe" or task.site in self.awaited_sites(at)):
+        if task and (task.kind == "describe" or self.spec.task_s or task.site in self.awaited_sites(at)):
             self._update(decision.task_id, asked_at=at)
 
     def _update(self, task_id: str, **changes: Any) -> None:

@@ -20,6 +20,7 @@ from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.time_left import TimeLeft
 from quorate.orchestrator.outcome import tuning
+from quorate.schemas.decisions import Resent
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data
 from quorate.schemas.messages import ALL
@@ -156,6 +157,9 @@ def test_the_last_scores_do_not_wait_for_hours_if_the_pool_is_dead(now, started_
     state.open["t"] = OpenTask(task_id="t", kind="evaluate", base=15, clients=(), asked_at=0, started_at=started_at)
     Attendance(planned, state, decisions).check(now)
     assert decisions.give_up.called == gives_up
+    state.mark_resent(Resent(version=15, task_id="t", attempt=2, reason="worker gone"), now)
+    Attendance(planned, state, decisions).check(now + 100)
+    assert decisions.give_up.call_count == gives_up, "a worker that has just died gets time to return"
 
 
 def test_the_time_left_follows_the_last_rounds_and_counts_down():
