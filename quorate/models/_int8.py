@@ -44,7 +44,7 @@ SMALLEST_STEP = 1e-20
 """For a token or an output whose numbers are all zero."""
 
 USUAL_TOKENS = 196
-"""The weights are packed for this number of tokens. Any other number gives the same results."""
+"""Those of SigLIP."""
 
 _CONVOLUTION = ([1, 1], [0, 0], [1, 1], 1)
 """Stride, padding, dilation and groups. On AVX2, oneDNN's 1 x 1 convolution is faster than its matrix product, which
@@ -161,17 +161,23 @@ class Product:
 
 
 class Kernel:
-    """oneDNN's product of bytes (..., K) and integer weights (N, K), times `steps` (N,) plus `bias` (N,)."""
+    """oneDNN's product of bytes (..., K) and integer weights (N, K), times `steps` (N,) plus `bias` (N,).
+
+    The first call packs the weights for its number of tokens. Weights that are packed for another number give the same
+    results, but can be a hundred times slower.
+    """
 
     def __init__(self, integers: torch.Tensor, steps: torch.Tensor, bias: torch.Tensor) -> None:
-        filters, shape = integers.to(torch.int8)[:, :, None, None], [1, integers.shape[1], 1, USUAL_TOKENS]
-        arranged = torch.ops.onednn.qconv_prepack(filters, steps, 1.0, 0, *_CONVOLUTION, shape)
-        self._weights = (arranged, steps, torch.zeros_like(steps, dtype=torch.int64), bias)
+        self._filters, self._steps = integers.to(torch.int8)[:, :, None, None], steps
+        self._scaling = (steps, torch.zeros_like(steps, dtype=torch.int64), bias)
 
     def __call__(self, inputs: NDArray[np.uint8]) -> torch.Tensor:
         row = inputs.reshape(1, 1, -1, inputs.shape[-1])  # the tokens become pixels, with the channels last in memory
         pixels, convolve = torch.from_numpy(row.transpose(0, 3, 1, 2)), torch.ops.onednn.qconv2d_pointwise.default
-        found: torch.Tensor = convolve(pixels, 1.0, 0, *self._weights, *_CONVOLUTION, *_FLOAT_OUTPUT)
+        if not (filters := self._filters).is_mkldnn:
+            filters = torch.ops.onednn.qconv_prepack(filters, self._steps, 1.0, 0, *_CONVOLUTION, list(pixels.shape))
+            self._filters = filters
+        found: torch.Tensor = convolve(pixels, 1.0, 0, filters, *self._scaling, *_CONVOLUTION, *_FLOAT_OUTPUT)
         return found.permute(0, 2, 3, 1).view(*inputs.shape[:-1], -1)
 
 

@@ -193,3 +193,11 @@ def test_without_kernels_fp32_takes_over_and_logs_the_reason_once(tmp_path: Path
     assert torch.equal(found, clip(tmp_path, vision).encode_images(PIXELS[:1]))
     (line,) = lines
     assert line["event"].startswith("images are encoded in fp32") and reason in line["reason"]
+
+
+def test_weights_are_packed_once_and_for_the_tokens_of_their_tower(monkeypatch) -> None:
+    pack, shapes = torch.ops.onednn.qconv_prepack, []
+    monkeypatch.setattr(torch.ops.onednn, "qconv_prepack", lambda *given: shapes.append(given[-1]) or pack(*given))
+    kernel = Kernel(torch.ones(32, 64), torch.ones(32), torch.zeros(32))
+    assert all((kernel(np.ones((1, 50, 64), "u1")) == 64).all() for _ in range(2))
+    assert shapes == [[1, 64, 1, 50]]
