@@ -144,6 +144,13 @@ DOUBT = Disclosure(
     is_allowed=lambda policy: policy.allows_all_counts,
 )
 
+NOISY_COUNTS = Disclosure(
+    "noisy counts of the last model's and zero-shot's right and wrong answers, which epsilon covers",
+    {"ClientResult": "noisy_counts", "NoisyCounts": "outcomes classes noise"},
+    when="with `evaluate.noisy_scores`; per class unless the policy has `per_class: false` or a `min_count`",
+    is_sent=lambda experiment: experiment.get("evaluate", {}).get("noisy_scores"),
+)
+
 DISCLOSURES = (
     Disclosure(
         "the names of the site, its owners and its classes, and the numbers of images and of unreadable files",
@@ -217,6 +224,7 @@ DISCLOSURES = (
         when=f"{_WITH_SCORES}, which also rules out all matrices and histograms",
         is_sent=_sends_scores,
     ),
+    NOISY_COUNTS,
     COMPARISONS,
     RARE,
     NEAR_COPIES,
@@ -260,6 +268,11 @@ DISCLOSURES = (
     ),
     PRIVATE_STATE,
     Disclosure(
+        "the privacy and the masks that its policy demands, the epsilon that is left, whether it is enrolled, and "
+        "whether its images have patients",
+        {"Description": "trial_seeds", "SealedSeed": "client task_id sealed"},
+    ),
+    Disclosure(
         "the number of its files, and digests of them, of its host's name and of its data settings under a secret "
         "key, by which its workers compare their data",
         {"Claim": "host config digests key_id files"},
@@ -296,14 +309,14 @@ POOL_ONLY = {
 """Fields that only a simulation fills."""
 
 WITHOUT_SCORES = {"ClientResult": "client private failed unreadable", "BlobRef": "key sha256 size"}
-"""All that a site says of an evaluation with privacy per image or group, which must protect the test images too."""
+"""All that a site says of an evaluation with privacy per image or group, apart from NOISY_COUNTS."""
 
 MOST_REVEALING: ExperimentJson = {
     "objective": "multi_label",
     "start_from": True,
     "method": {"params": {"preset": "narrow"}},
     "use_all_labels": True,
-    "evaluate": {"score": "auc", "thresholds": "auto"},
+    "evaluate": {"score": "auc", "thresholds": "auto", "noisy_scores": True},
 }
 """An experiment that asks for everything."""
 
@@ -362,8 +375,8 @@ def _listed_value(field: str, value: Any, allowed: Listed) -> Any:
 
 
 def without_scores(result: ClientResult) -> ClientResult:
-    """The part of an evaluation that WITHOUT_SCORES lists."""
-    return listed_part(result, listed([WITHOUT_SCORES]))
+    """The part of an evaluation that WITHOUT_SCORES and NOISY_COUNTS list."""
+    return listed_part(result, listed([WITHOUT_SCORES, NOISY_COUNTS.fields]))
 
 
 def markdown_table() -> str:

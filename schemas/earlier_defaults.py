@@ -8,14 +8,17 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator
 
-Release = Annotated[Literal["0.3", "0.4", "0.29", "0.31"], BeforeValidator(str)]
+Release = Annotated[Literal["0.3", "0.4", "0.29", "0.31", "0.32"], BeforeValidator(str)]
 """A release that has its own defaults. To YAML, 0.3 without quotes is a number, and so there is no release 0.30."""
 
 METHOD_DEFAULTS: Release = "0.29"
 """With these defaults, each method brings its best settings, and a written value is used or refused."""
 
-NEWEST_DEFAULTS: Release = "0.31"
-"""What `init` writes. As METHOD_DEFAULTS, with shorter runs of FedCLIP, and less waiting for slow and dead sites."""
+NEWEST_DEFAULTS: Release = "0.32"
+"""What `init` writes. Since 0.31, FedCLIP ends sooner, and runs wait less for slow and dead sites. Since 0.32, private
+runs and `lora` have better settings."""
+
+WITH_METHOD_DEFAULTS = (METHOD_DEFAULTS, "0.31", NEWEST_DEFAULTS)
 
 
 def is_since(defaults: Release, release: Release) -> bool:

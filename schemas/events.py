@@ -77,8 +77,14 @@ class StartedEvent(Facts):
         if unit := privacy.get("unit"):
             masked = ", and updates are masked" if is_masked else ""
             scores = "sites keep their scores" if self.experiment.get("sites") else "the scores shown are not private"
+            if self.experiment.get("evaluate", {}).get("noisy_scores"):
+                scores = "sites send only noisy scores"
+            if self.site:
+                scores = "the scores shown and this site's own models are not private"
             return f"the model is private for each {unit} {budget}{masked}; {scores}"
         private = f"the model is private {budget}"
+        if self.experiment.get("start_from"):
+            private = f"the noise {budget} covers this run and not the earlier model of start_from"
         return f"updates are masked, and {private}" if is_masked else f"{private}, but updates are not masked"
 
 

@@ -49,6 +49,7 @@ _TURNED_ON_BY_METHODS = {
     "evaluate": ("personal", "tuning_images"),
     "secure_aggregation": ("running_sum",),
 }
+_TURNED_ON_BY_PRIVACY = {"evaluate": ("noisy_scores",)}
 _TURNED_ON_BY_LORA = {"": ("augment",), "rounds": ("task_s",), "evaluate": ("test_share",)}
 
 
@@ -141,7 +142,9 @@ class Evaluate(Frozen):
     """every: evaluate each n-th version; 0: none before the last one. final: evaluate the last version.
 
     per_class: owners also report how many test images of each class are taken for which class. With `privacy`
-    the default is false.
+    the default is false, except in a simulation with `defaults: "0.32"`.
+    noisy_scores: with privacy per image or group, sites send noisy counts of the last version's right and wrong
+    answers. That costs no more epsilon. It is on with `defaults: "0.32"`.
     patience: stop after so many evaluations in a row without a better validation score, once each live owner has its
     `rounds.min_updates`; null never stops early.
     score: what picks the best version and the thresholds. With another one than `accuracy`, all classes count the same
@@ -175,6 +178,7 @@ class Evaluate(Frozen):
     all_images: bool = Field(default=False, exclude_if=operator.not_)
     tuning_images: int | None = Field(default=None, ge=100, exclude_if=operator.not_)
     test_share: float | None = Field(default=None, ge=0.01, le=0.5, exclude_if=operator.not_)
+    noisy_scores: bool = Field(default=False, exclude_if=operator.not_)
 
     @property
     def counts_validation(self) -> bool:
@@ -224,7 +228,7 @@ class Experiment(Frozen):
     device: where owners train: `cpu`; `cuda`, which needs workers with a GPU; or `auto`, each worker's GPU if it has
     one and training there is faster.
     defaults: the release whose defaults hold for unset keys and for the method. A run that goes on keeps its own.
-    With 0.29 and 0.31, unset keys get the best values for the method, and each written value is used or refused.
+    From 0.29 on, unset keys get the best values for the method, and each written value is used or refused.
     With 0.3, the split ignores copies, so an image and its copy can be in both training and test.
     """
 
@@ -368,7 +372,8 @@ class Experiment(Frozen):
         if not self.has_method_defaults or info.include or info.exclude:
             return values
         of_lora = _TURNED_ON_BY_LORA.items() if self.method.name == "lora" else ()
-        for name, keys in (*_TURNED_ON_BY_METHODS.items(), *of_lora):
+        of_privacy = _TURNED_ON_BY_PRIVACY.items() if self.privacy and self.has_defaults_of("0.32") else ()
+        for name, keys in (*_TURNED_ON_BY_METHODS.items(), *of_lora, *of_privacy):
             section, dumped = (getattr(self, name), values.get(name, {})) if name else (self, values)
             if section is None:
                 continue

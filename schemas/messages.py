@@ -12,12 +12,13 @@ from typing import Annotated, Any, Literal
 from pydantic import BaseModel, Field, SecretStr, StringConstraints, ValidationError, field_serializer
 
 from quorate.old_paths import keep_released_names
-from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire
-from quorate.schemas.privacy import Protection
+from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire, canonical, digest
+from quorate.schemas.privacy import Protection, SealedSeed
 from quorate.schemas.scores._doubt import Margins, PooledDoubt
 from quorate.schemas.scores._paired import BY_AUC, Asked, Paired
 from quorate.schemas.scores.benefit import Baselines
 from quorate.schemas.scores.class_scores import ClassNumber, Predictions
+from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.schemas.scores.review import ReviewCounts
 from quorate.schemas.scores.thresholds import ThresholdTest
 from quorate.schemas.scores.untested import Gaps
@@ -163,6 +164,12 @@ class Task(Header):
         """The task as shown in the Celery monitor, e.g. `v7 client-3 train`."""
         return task_label(self.base, [slot.client for slot in self.clients], self.kind)
 
+    @property
+    def question(self) -> str:
+        """A hash of what a training task asks, which is the same in a task that asks it again."""
+        protection = self.protection.model_dump() if self.protection else None
+        return digest(canonical([self.setting.blob.sha256, self.inputs["model"].blob.sha256, self.base, protection]))
+
 
 def task_label(base: int, clients: Sequence[str], kind: Kind) -> str:
     """As `Task.label`."""
@@ -209,6 +216,7 @@ class ClientResult(Frozen):
     doubt: what calibrates the model and sets its flags, for all clients of the task; only the first client has it.
     margins: with `evaluate.error_rate`, of the client's test images.
     thresholds: with `evaluate.thresholds: auto`, for all clients of the task; only the first client has them.
+    noisy_counts: with `evaluate.noisy_scores`, of the last version.
     """
 
     client: Name
@@ -231,6 +239,7 @@ class ClientResult(Frozen):
     doubt: PooledDoubt | None = Field(default=None, exclude_if=operator.not_)
     margins: Margins | None = Field(default=None, exclude_if=operator.not_)
     thresholds: tuple[ThresholdTest, ...] = Field(default=(), max_length=1 + FOLDS, exclude_if=operator.not_)
+    noisy_counts: NoisyCounts | None = Field(default=None, exclude_if=operator.not_)
 
 
 class Manifest(Frozen):
@@ -352,6 +361,7 @@ class Description(Frozen):
     recorded: with several labels, those that each client knows for some training images. A client without an entry
     knows all, because it lists labels. Workers before 0.19 send None. shares_lone_labels: as in the site's policy.
     review, gaps: None if the site withholds them, whatever they are, and from workers before 0.21.
+    trial_seeds: with masks and privacy, one for each client. The run tries them at the key holder, and drops them.
     """
 
     site: Name | None = None
@@ -370,6 +380,7 @@ class Description(Frozen):
     shares_lone_labels: bool = Field(default=False, exclude_if=operator.not_)
     review: ReviewCounts | None = Field(default=None, exclude_if=operator.not_)
     gaps: Gaps | None = Field(default=None, exclude_if=operator.not_)
+    trial_seeds: tuple[SealedSeed, ...] = Field(default=(), exclude_if=operator.not_)
 
 
 class Rejected(Frozen):

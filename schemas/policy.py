@@ -19,6 +19,8 @@ class Policy(Frozen):
     epsilon: demand differential privacy per image or patient, with this budget for all runs together.
     delta: with `epsilon`, the largest delta that a run may use.
     unit: with `epsilon`, `group` demands privacy per patient, and `image` accepts privacy per image or per patient.
+    accounting: with `epsilon`, `sum` charges each run its whole epsilon, and adds these up. `exact` charges only what
+    has left the site, and composes it exactly, so that more runs fit. `delta` then holds for all runs together.
     per_class: whether scores per class may leave. min_count: the smallest number of images that may be reported.
     approve: each experiment waits for `quorate approve`.
     share_own_model: a model of this site's images alone may go to other sites, and theirs are scored here.
@@ -35,6 +37,7 @@ class Policy(Frozen):
     epsilon: float | None = Field(default=None, gt=0)
     delta: float = Field(default=DELTA, gt=0, le=0.1)
     unit: Literal["image", "group"] = "image"
+    accounting: Literal["sum", "exact"] = "sum"
     per_class: bool = True
     min_count: int = Field(default=1, ge=1)
     approve: bool = False
@@ -47,6 +50,8 @@ class Policy(Frozen):
     def _check_epsilon(self) -> Self:
         if self.epsilon is None and (self.delta, self.unit) != (DELTA, "image"):
             raise ValueError("`delta` and `unit` have no effect without `epsilon`")
+        if self.epsilon is None and self.accounting == "exact":
+            raise ValueError("`accounting` has no effect without `epsilon`")
         if self.share_own_model and (self.masks or self.epsilon):
             raise ValueError("an own model has neither mask nor noise: leave out `share_own_model`")
         return self
@@ -87,7 +92,8 @@ class Policy(Frozen):
         if self.masks:
             yield "only masked updates leave"
         if self.epsilon:
-            yield f"all runs spend epsilon {self.epsilon:g} per {self.unit} at most, with delta {self.delta:g} each"
+            whose = "together" if self.accounting == "exact" else "each"
+            yield f"all runs spend epsilon {self.epsilon:g} per {self.unit} at most, with delta {self.delta:g} {whose}"
         if not self.per_class:
             yield "no scores per class leave"
         if self.min_count > 1:

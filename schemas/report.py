@@ -15,6 +15,7 @@ from quorate.schemas.scores._doubt import Reliability
 from quorate.schemas.scores._trust import Trust
 from quorate.schemas.scores.benefit import Benefit, Change, Question
 from quorate.schemas.scores.class_scores import Cell, ClassScores, Scores
+from quorate.schemas.scores.noisy import NoisyScores
 from quorate.schemas.scores.ranking import Ranking
 from quorate.schemas.scores.review import Review
 from quorate.schemas.scores.untested import Untested
@@ -164,6 +165,7 @@ class Report(Frozen):
     reliability: Reliability | None = Field(None, exclude_if=operator.not_, description="calibration and flags")
     best: Best | None = Field(None, exclude_if=operator.not_, description="the best version by validation")
     privacy: PrivacySpent | None = Field(None, exclude_if=operator.not_, description="up to the last version")
+    noisy_scores: NoisyScores | None = Field(None, exclude_if=operator.not_, description="of a private run at sites")
     warnings: tuple[str, ...] = Field((), exclude_if=operator.not_, description="what the run has warned of")
     bytes_up: NonNegativeInt = Field(description="bytes of the updates that arrived (updates only)")
     bytes_down: NonNegativeInt = Field(description="bytes of the models sent with training tasks (models only)")

@@ -45,7 +45,7 @@ def counts_for(clients: int, least: int = 1, *, spares_one: bool = True) -> dict
 class Rounds(Frozen):
     """When a round closes and which updates are aggregated (docs/rounds.md). Times are in seconds of the run's clock.
 
-    With `defaults: "0.31"`, the method replaces some of the defaults below; `quorate check FILE --verbose` shows yours.
+    With `defaults: "0.32"`, the method replaces some of the defaults below; `quorate check FILE --verbose` shows yours.
     Unset `in_flight`, `quorum` and `floor` then follow the number of owners. A round asks all of
     them. Its quorum is three quarters of them, and its floor is half, both rounded up. With `min_updates` and no
     `privacy`, the quorum spares at least one owner if the floor allows it. A site counts as one owner, so several

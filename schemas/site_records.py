@@ -15,7 +15,8 @@ Sent = Literal["description", "model", "update", "answer", "refusal", "failure",
 own_model: of one client's images alone, for other sites."""
 
 NOWHERE = "nowhere"
-"""Where the line of a stopped task says that it went. Nothing is sent for it."""
+"""Where the line of a stopped task says that it went. Nothing is sent for it. The same holds for the charge for noisy
+counts, which then leave in an answer."""
 
 
 class SentRecord(Frozen):
@@ -24,6 +25,7 @@ class SentRecord(Frozen):
     kind, version: of the task. method, experiment: its name and its hash; empty if the task could not be read.
     to: the key in the object store, `stream`, or the URL of a black box. bytes, sha256: of exactly what was sent.
     epsilon: the budget of the whole run, in the lines that may spend of it. content: all that was sent except tensors.
+    noise_multiplier, release: of a Gaussian release per image or group, and its id, which a repetition shares.
     """
 
     model_config = ConfigDict(extra="ignore")  # a later release may record more
@@ -41,7 +43,14 @@ class SentRecord(Frozen):
     sha256: Sha256
     masked: bool = False
     epsilon: float | None = Field(default=None, ge=0)
+    noise_multiplier: float | None = Field(default=None, gt=0, exclude_if=operator.not_)
+    release: str = Field(default="", exclude_if=operator.not_)
     content: dict[str, Any] = Field(default={}, exclude_if=operator.not_)
+
+    @property
+    def cost(self) -> float:
+        """That of its release (see `workers.governance.spending`)."""
+        return self.noise_multiplier**-2 if self.noise_multiplier else 0.0
 
     @property
     def stop_reason(self) -> str:

@@ -36,7 +36,7 @@ from quorate.schemas.errors import ConfigError, QuorateError, StoreError
 from quorate.schemas.messages import TaskFailure, attempt_id, read_message, to_loop
 from quorate.workers.execution.heartbeat import HEARTBEAT_S
 from quorate.workers.execution.outcomes import LastAnswer
-from quorate.workers.governance._announcement import announce_classes
+from quorate.workers.governance._announcement import TermsAnnouncer, announce_classes
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.site_file import read_site_file
@@ -76,6 +76,7 @@ class Process:
     faults: dict[int, tuple[float, float]] = field(default_factory=dict)
     is_confined: bool = False
     processes: int = field(default=0, kw_only=True)
+    terms: TermsAnnouncer | None = field(default=None, repr=False, kw_only=True)
     _outdated: dict[int, tuple[str, ...]] = field(default_factory=dict, repr=False, kw_only=True)
     """By child, the `gpus` that it has started with, if they have changed since."""
     _device: "ChildDevice | None" = field(default=None, repr=False, kw_only=True)
@@ -179,6 +180,8 @@ class Process:
         worker.may_leave_gpu = len(set(self.gpus)) <= 1 and self._has_failed_lately(self.child)
         with self._device.used_by(worker, run) if self._device else contextlib.nullcontext():
             worker.handle(text, sender)
+        if self.terms:
+            self.terms.announce(read().state_url)
         if worker.fault:
             log.error("stopping this process, because its machine failed", error=str(worker.fault))
         return worker.fault is None
@@ -275,7 +278,7 @@ def main(
     if site is not None and data is not None:
         from quorate.workers.execution.site import _with_classes, claimed, site_secret  # noqa: PLC0415
 
-        checked, classes, objective = _with_classes(data, site, settings.cache)
+        checked, classes, objective, has_groups = _with_classes(data, site, settings.cache)
         Ledger(checked.private).check()
         claim = claimed(state, site, checked.data, site_secret(checked.private))
     process = Process(node or default_node(site, data), site, data.absolute() if data else None)
@@ -293,6 +296,8 @@ def main(
     with claim:
         if site and process.is_confined:  # only with the claim is it clear that these are the site's data
             announce_classes(settings.state_url, site, checked, classes, objective)
+            process.terms = TermsAnnouncer(site, checked, has_groups=has_groups)
+            process.terms.announce(settings.state_url)
         return run_worker(app, name=process.node, queue=queue(site), processes=process.processes)
 
 

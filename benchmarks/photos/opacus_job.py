@@ -27,7 +27,7 @@ def main(data: dict[str, Any]) -> dict[str, dict[str, float]]:
     torch.manual_seed(0)
     found = {}
     for epsilon, noise in data["noise"].items():
-        scores = {s: _accuracy(data, noise, s, [data["val"]], TUNING_DRAWS) for s in GRID}
+        scores = {s: _accuracy(data, noise, s, [data["val"]], TUNING_DRAWS) for s in data.get("grid", GRID)}
         best = max(scores, key=scores.__getitem__)
         chosen = dict(zip(("opacus_distance", "opacus_prior"), best, strict=True))
         found[epsilon] = chosen | {"opacus": _accuracy(data, noise, best, data["test"], DRAWS)}

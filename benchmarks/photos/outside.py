@@ -9,9 +9,11 @@ from contextlib import chdir
 from pathlib import Path
 from statistics import fmean
 from tempfile import TemporaryDirectory
+from typing import Any
 
 import click
 import numpy as np
+import yaml
 
 import quorate
 from benchmarks import markdown
@@ -27,12 +29,14 @@ FOLDS = 5
 @click.argument("sets", nargs=-1, required=True, type=click.Path(exists=True, resolve_path=True, path_type=Path))
 @click.option("--method", "methods", multiple=True, default=("fedclip", "logistic"), help="May be repeated.")
 @click.option("--defaults", default=NEWEST_DEFAULTS, help="Use the defaults of this release.")
-def main(sets: tuple[Path, ...], methods: tuple[str, ...], defaults: str) -> None:
+@click.option("--changes", default="{}", help="Keys of the experiment, in YAML.")
+def main(sets: tuple[Path, ...], methods: tuple[str, ...], defaults: str, changes: str) -> None:
     """Each of SETS has class folders, or a folder of them for each owner. Each fifth of it is left out in turn."""
     logs.set_up_library()
     rows: dict[str, list[float]] = {}
+    keys = yaml.safe_load(changes)
     for root in sets:
-        rows[root.name] = [figure for method in methods for figure in measure(root, method, defaults)]
+        rows[root.name] = [figure for method in methods for figure in measure(root, method, defaults, **keys)]
         click.echo(f"{root.name}: {rows[root.name]}", err=True)
     rows["mean"] = [fmean(column) for column in zip(*rows.values(), strict=True)]
     head = [f"{method}{suffix}" for method in methods for suffix in ("", ", as reported", ", rounds")]
@@ -40,7 +44,7 @@ def main(sets: tuple[Path, ...], methods: tuple[str, ...], defaults: str) -> Non
     click.echo(markdown.table(["set", *head], cells))
 
 
-def measure(root: Path, method: str, defaults: str) -> tuple[float, float, float]:
+def measure(root: Path, method: str, defaults: str, **changes: Any) -> tuple[float, float, float]:
     """The owners' mean accuracy on the images that were left out, the reported one, and the rounds of a run."""
     files = sorted(path for path in root.rglob("*") if path.is_file())
     order = np.random.default_rng(0).permutation(len(files))
@@ -48,7 +52,7 @@ def measure(root: Path, method: str, defaults: str) -> tuple[float, float, float
     for fold in range(FOLDS):
         outside = [files[place] for place in order[fold::FOLDS]]
         with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
-            result = _run(root, set(files) - set(outside), method, defaults, seed=fold)
+            result = _run(root, set(files) - set(outside), method, defaults, seed=fold, **changes)
             for file, answer in zip(outside, result.predict(outside), strict=True):
                 right[file.parents[1]].append(reading(str(answer)) == reading(file.parent.name))
             reported.append(result.accuracy or 0.0)
@@ -56,13 +60,13 @@ def measure(root: Path, method: str, defaults: str) -> tuple[float, float, float
     return 100 * fmean(map(fmean, right.values())), 100 * fmean(reported), fmean(rounds)
 
 
-def _run(root: Path, files: set[Path], method: str, defaults: str, seed: int) -> quorate.Result:
+def _run(root: Path, files: set[Path], method: str, defaults: str, **changes: Any) -> quorate.Result:
     for file in files:
         copy = Path("images", file.relative_to(root))
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(file, copy)
     experiment = quorate.init("images", method=method, defaults=defaults, verbose=False) | {"evaluate": LAST_ONLY}
-    return quorate.run(experiment, seed=seed, verbose=False)
+    return quorate.run(experiment, verbose=False, **changes)
 
 
 if __name__ == "__main__":

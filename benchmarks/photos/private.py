@@ -37,10 +37,10 @@ def opacus(experiment: Experiment, owners: Sequence[Split], features: Features) 
         "zero_shot": features.scale() * features.texts(classes.tolist(), experiment.model.prompts),
         "noise": {epsilon: least_noise(epsilon, DELTA) for epsilon in EPSILONS},
     }
-    return {float(epsilon): numbers for epsilon, numbers in _ran(data, features.cache.folder / "peers").items()}
+    return {float(epsilon): numbers for epsilon, numbers in result_of(data, features.cache.folder / "peers").items()}
 
 
-def _ran(data: dict[str, Any], folder: Path) -> Any:
+def result_of(data: dict[str, Any], folder: Path) -> Any:
     """What the job makes of the data. The folder keeps that, so an interrupted measurement does not tune again."""
     python, saved = environments.python_of(OPACUS, folder), io.BytesIO()
     torch.save(data, saved)

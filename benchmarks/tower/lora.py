@@ -16,7 +16,7 @@ from typing import cast
 import torch
 from torch.nn import functional
 
-from benchmarks.tower.timing import QUORATE, Row, clock_of, in_turn
+from benchmarks.tower.timing import QUORATE, SIGLIP, Row, clock_of, in_turn
 from quorate.compute.tensors import generator
 from quorate.data.encoding.features import Features
 from quorate.data.encoding.lazy_images import LazyImages
@@ -61,7 +61,7 @@ def method_steps(clip: Clip, paths: Sequence[Path], repetitions: int) -> Row:
     examples = Examples(pixels, torch.arange(len(paths)) % CLASSES).to(clip.device)
     experiment = Experiment.model_validate({"name": "lora", "data": {"name": "shapes"}, "method": {"name": "lora"}})
     setting = Setting(experiment, tuple(map(str, range(CLASSES))), texts, SCALE, clip.dim, "", vision=clip)
-    method = FederatedLora(FederatedLora.Params(precision="fp32"))
+    method = FederatedLora(FederatedLora.Params(precision="fp32", keep_moments=True))
     model = cast(LowRank, method.build(setting, "all", generator(0)).to(clip.device))
     client = Client("owner", 1, setting, model.state_dict(), examples, examples)
     peer = partial(_train, _with_peft(clip, method.params, model.names), examples, texts, epochs=1)
@@ -92,4 +92,6 @@ def _train(model: torch.nn.Module, examples: Examples, texts: torch.Tensor, epoc
 if __name__ == "__main__":
     torch.set_num_threads(1)
     backbone = Choice(name="open_clip", params={"model": "ViT-B-32-quickgelu", "pretrained": "openai"})
-    print(method_steps(load("quorate.models", backbone), [*map(Path, sys.argv[1:])], repetitions=5))
+    for choice in backbone, SIGLIP:
+        row = method_steps(load("quorate.models", choice), [*map(Path, sys.argv[1:])], repetitions=5)
+        print(f"{choice.params}: {row.ratio('PEFT'):.2f} of PEFT's time, {row.seconds}", flush=True)

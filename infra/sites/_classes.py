@@ -1,6 +1,7 @@
-"""The names of a site's classes, which it announces when its worker starts. `check` and `submit` compare them."""
+"""What a site announces before any run: its classes, and its terms for privacy. `check` and `submit` compare them."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -13,9 +14,10 @@ from quorate.infra.settings import REDIS, Settings
 from quorate.infra.state_store.redis_state import client
 from quorate.schemas.base import Label
 from quorate.schemas.objective import Objective
+from quorate.schemas.site_terms import SiteTerms
 
-CLASSES = "@classes"
-"""The inbox for them. No run has an @ in its name."""
+CLASSES, TERMS = "@classes", "@terms"
+"""The inboxes for them. No run has an @ in its name."""
 
 LONGEST = 200_000
 """Characters of the longest announcement that is read."""
@@ -34,6 +36,26 @@ def announce(url: str, site: str, names: bytes, objective: Objective = "single_l
         log.warning("classes were not announced", error=type(e).__name__)
 
 
+def announce_terms(url: str, site: str, terms: SiteTerms) -> bool:
+    """Replace the terms of a site. Returns whether Redis has taken them."""
+    try:
+        with client(url, retries=1) as state:
+            state.xadd(inbox(site, TERMS), {"terms": terms.model_dump_json()}, maxlen=1, approximate=False)
+    except redis.RedisError as e:
+        log.warning("the terms for privacy were not announced", error=type(e).__name__)
+        return False
+    return True
+
+
+def announced_terms(settings: Settings, sites: Iterable[str]) -> dict[str, SiteTerms]:
+    """The terms of those sites that have announced some. Workers before 0.32 do not."""
+    found = {}
+    for site, fields in _latest(settings, sites, TERMS).items():
+        with suppress(ValidationError):
+            found[site] = SiteTerms.model_validate_json(fields.get("terms", "")[:LONGEST])
+    return found
+
+
 def announced(settings: Settings, sites: Iterable[str]) -> dict[str, tuple[str, ...]]:
     """The classes of those sites that have announced some; none if Redis does not answer."""
     return {site: names for site, fields in _latest(settings, sites).items() if (names := _names(fields))}
@@ -45,19 +67,19 @@ def announced_objective(settings: Settings, sites: Iterable[str]) -> Objective:
     return "multi_label" if "multi_label" in objectives else "single_label"
 
 
-def _latest(settings: Settings, sites: Iterable[str]) -> dict[str, dict[str, str]]:
+def _latest(settings: Settings, sites: Iterable[str], name: str = CLASSES) -> dict[str, dict[str, str]]:
     if urlsplit(settings.state).scheme not in REDIS:
         return {}
     try:
         with client(settings.state_url, retries=0) as state:
-            return {site: _read(state, site) for site in sites}
+            return {site: _read(state, site, name) for site in sites}
     except redis.RedisError:
         return {}
 
 
-def _read(state: Any, site: str) -> dict[str, str]:
+def _read(state: Any, site: str, name: str = CLASSES) -> dict[str, str]:
     try:
-        entries = state.xrevrange(inbox(site, CLASSES), count=1)
+        entries = state.xrevrange(inbox(site, name), count=1)
     except (UnicodeError, redis.ResponseError):
         return {}
     return dict(entries[0][1]) if entries else {}

@@ -82,7 +82,7 @@ class Loop:
         )  # fmt: skip
         self.scheduler = Scheduler(plan, state, self.decisions, self.clock, simulator)
         self.attendance = Attendance(plan, state, self.decisions)
-        registration = Registration(state, self.decisions, runtime.blobs)
+        registration = Registration(state, self.decisions, runtime.blobs, runtime.key_holder)
         self.delivery = Delivery(state, commits, calibrates_by_test=plan.experiment.may_lack_validation)
         self.dispatcher = Dispatcher(
             state, self.admission, self.decisions, registration, self.refinement,

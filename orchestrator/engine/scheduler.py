@@ -85,7 +85,8 @@ class Scheduler:
         if self.spec.waits_for_slow_sites and version and not is_last and not self.plan.experiment.may_end_anywhere:
             slow = slow_sites(self.state)
             tasks = tuple(task for task in tasks if task.site not in slow)
-        if self.state.stopped and version < self.spec.versions and not self.plan.experiment.may_end_anywhere:
+        last_differs = spec.noisy_scores or not self.plan.experiment.may_end_anywhere
+        if self.state.stopped and version < self.spec.versions and last_differs:
             # The version may have been evaluated already, but without what only the last evaluation measures.
             tasks = tuple(task.model_copy(update={"task_id": f"{task.task_id}.last"}) for task in tasks)
         if is_due:

@@ -24,6 +24,7 @@ from quorate.orchestrator.engine.registration import (
     check_descriptions,
     classes_of,
     read_description,
+    tried_at_key_holder,
 )
 from quorate.orchestrator.engine.site_monitor import gives_up_offline_sites
 from quorate.orchestrator.engine.startup_tasks import StartupTasks
@@ -403,7 +404,11 @@ class Startup:
         if isinstance(answer, str):
             return answer
         found = read_description(self.runtime.blobs, task, answer.outputs["description"])  # its key was checked
-        return found if isinstance(found, str) else label_rules.against_worker(self.plan.experiment, found) or found
+        if isinstance(found, str):
+            return found
+        experiment = self.plan.experiment
+        reason = label_rules.against_worker(experiment, found)
+        return reason or tried_at_key_holder(found, experiment, self.run, self.runtime.key_holder)
 
     def _task(self, kind: str, site: str | None, name: str = "") -> OpenTask:
         task_id = f"v0-{name or kind}-{site or 'pool'}"

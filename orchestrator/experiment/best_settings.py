@@ -99,6 +99,16 @@ def best_counts(
     return counts
 
 
+def private_counts(counts: dict[str, int], *, shares_noise: bool) -> dict[str, int]:
+    """Return the counts for a private run, since the defaults of 0.32. No site then spends its budget alone.
+
+    Shares of the noise must suffice in a sum of `floor`. Sparing a fifth of the owners adds at most 12 % of noise.
+    """
+    asked = counts["in_flight"]
+    floor = asked - asked // 5 if shares_noise else max(counts["floor"], min(asked, 2))
+    return {"in_flight": asked, "quorum": max(counts["quorum"], floor), "floor": floor}
+
+
 def _backbone(setup: Setup) -> dict[str, Any]:
     """Only SigLIP's accuracy in int8 is known."""
     if not setup.is_published:

@@ -65,9 +65,10 @@ def _with_fit_of(earlier: AdapterFacts, model: Model) -> Model:
 
 
 def withhold_class_counts(draft: Draft) -> Iterator[Change]:
-    """A private run has no counts by class, unless it asks for them or needs them."""
+    """A private run has no counts by class, unless it asks for them or needs them, or is only simulated."""
     e = draft.experiment
-    if e.privacy and e.defaults != "0.3" and not e.evaluate.counts_validation:
+    is_simulated = e.data and e.has_defaults_of("0.32")
+    if e.privacy and e.defaults != "0.3" and not (e.evaluate.counts_validation or is_simulated):
         yield Change(with_unset(e, {"evaluate.per_class": False}), "the privacy budget does not cover counts by class")
 
 
@@ -103,10 +104,12 @@ def following_unit(experiment: Experiment) -> Experiment:
     if privacy is None or not privacy.is_per_unit:
         return experiment
     if other := plugins.load(FAMILIES["method"], method).per_unit:
-        if method.params:
+        if method.params.keys() - {"class_weight"}:
             message = f"with privacy per {privacy.unit}, method {other} takes the place of {method.name}"
-            raise ConfigError(message, hint="leave out method.params")
-        method = Choice(name=other)
+            raise ConfigError(message, hint="leave out method.params, except for class_weight")
+        method = Choice(name=other, params=method.params)
+    if method.name == "clipped_logistic" and experiment.has_defaults_of("0.32"):
+        method = Choice(name=method.name, params={"adaptive": True} | method.params)
     privacy = with_default(privacy, "participations", min(max(1, experiment.rounds.versions), MAX_PARTICIPATIONS))
     return experiment.model_copy(update={"method": method, "privacy": privacy})
 

@@ -16,6 +16,7 @@ from quorate.orchestrator.experiment.best_settings import (
     Size,
     best_counts,
     best_settings,
+    private_counts,
 )
 from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note, with_unset
 from quorate.orchestrator.experiment.older_files import named_owners
@@ -79,6 +80,9 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
         best.pop("rounds.grace_factor", None)
     if best.get("use_all_labels") is False and (experiment.start_from or experiment.privacy):
         best["use_all_labels"] = "auto"  # the size may not matter then, see `fold_rules.against_auto`
+    if experiment.has_defaults_of("0.32"):
+        best |= {"method.params.keep_moments": True} if experiment.method.name == "lora" else {}
+        best |= {"evaluate.noisy_scores": True} if experiment.privacy else {}
     if experiment.start_from:
         best = _after_earlier_model(best, experiment.start_from)
     if draft.is_written(key := "model.backbone.params.reduced_decoding"):
@@ -107,6 +111,8 @@ def _counts(draft: Draft, setup: Setup) -> dict[str, int]:
         asked = min(asked, MAX_IN_FLIGHT)
     has_masks, has_privacy = bool(e.secure_aggregation), bool(e.privacy)
     best = best_counts(setup, asked, has_masks=has_masks, has_privacy=has_privacy, has_running_sum=e.has_running_sum)
+    if e.privacy and e.has_defaults_of("0.32"):
+        best = private_counts(best, shares_noise=has_masks and e.privacy.is_per_unit)
     highest_floor = written.get("quorum", asked)
     floor = written.get("floor", max(min(best["floor"], highest_floor), draft.aggregator.least))
     quorum = written.get("quorum", max(best["quorum"], floor))

@@ -9,6 +9,7 @@ from math import ceil, sqrt
 from quorate.learning.local import LocalMethod
 from quorate.learning.method import Method
 from quorate.learning.orchestrator_plugins import Selector
+from quorate.orchestrator.experiment.best_settings import MASKS_FROM
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
@@ -48,8 +49,12 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
 
 
 def privacy_warnings(plan: Plan) -> Iterator[str]:
-    """A warning if the noise will probably outweigh the updates."""
+    """Warnings if the budget may be wasted, or if the noise will probably outweigh the updates."""
     budget, quorum = plan.privacy_budget, plan.experiment.rounds.quorum
+    if budget and plan.experiment.start_from:
+        yield "epsilon does not cover what the model of start_from has learned, which the new model keeps"
+    if budget and len(plan.experiment.sites or ()) > 1 == plan.least:
+        yield "if the others drop out, one site spends its privacy budget alone (to prevent it, set rounds.floor: 2)"
     if budget and budget.spec.is_per_unit:
         yield from _needless_noise(plan.experiment)
         return
@@ -71,7 +76,9 @@ def privacy_warnings(plan: Plan) -> Iterator[str]:
 def _needless_noise(e: Experiment) -> Iterator[str]:
     clients = len(e.sites) if e.sites else e.rounds.in_flight
     shares = e.rounds.floor if e.secure_aggregation else 1
-    if shares < clients < MAX_IN_FLIGHT:
+    if e.has_defaults_of("0.32") and clients < MASKS_FROM:
+        return
+    if shares < clients - clients // 5 and clients < MAX_IN_FLIGHT:
         cure = "raise rounds.floor" if e.secure_aggregation else "set secure_aggregation: true, and raise rounds.floor"
         yield (
             f"{clients} owners add {sqrt(clients / shares):.2g} times the noise that one sum of all needs, which "

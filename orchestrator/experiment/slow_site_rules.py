@@ -36,7 +36,7 @@ def about_slow_sites(
     waits = rounds.waits_for_slow_sites and method.traits.trains and not rounds.max_staleness
     upgrade = ""
     if waits and experiment.secure_aggregation and not (other_reason or experiment.has_running_sum):
-        is_old = experiment.defaults != NEWEST_DEFAULTS
+        is_old = not experiment.has_defaults_of("0.31")
         key = f'defaults: "{NEWEST_DEFAULTS}"' if is_old else "secure_aggregation.running_sum: true"
         upgrade = f" In a new run with {key} and four or more sites, the others go on."
     if method.traits.trains and (why := why_all_wait(experiment.model_dump())):

@@ -3,6 +3,7 @@
 from collections import deque
 
 from quorate.infra.terminal.formatting import duration
+from quorate.schemas.from_events.timeline import RunTimeline
 
 ROUNDS = 4
 """A slow site answers once in so many rounds, so their mean includes the wait for it."""
@@ -28,3 +29,14 @@ class TimeLeft:
             return ""
         left_s = rounds * round_s - min(max(0.0, now - times[-1]), round_s)
         return f"about {duration(left_s)} left" if left_s >= 1 else ""
+
+
+def time_left_of(run: RunTimeline, now: float) -> str:
+    """Return the text for a run that makes all its versions; empty unless it is training. now: Unix seconds."""
+    if run.status != "running" or (run.waiting and run.waiting.paused):
+        return ""
+    left = TimeLeft()
+    for closed in run.rounds[-ROUNDS - 1 :]:
+        left = TimeLeft() if closed.taken_up else left
+        left.note_version(closed.wall or 0.0)
+    return left.text(run.versions - run.version, now)

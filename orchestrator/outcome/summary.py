@@ -6,6 +6,7 @@ from typing import Any
 
 from quorate.orchestrator.outcome import absences, new_owners, pace, tuning
 from quorate.orchestrator.outcome._trust import trust_at
+from quorate.orchestrator.outcome.private_scores import noisy_scores_at
 from quorate.orchestrator.outcome.ranking import ranking_at
 from quorate.orchestrator.outcome.reviews import review_at
 from quorate.orchestrator.outcome.untested import untested_in
@@ -87,6 +88,7 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
         "not_compared": answers.why_not_compared(),
         "change": answers.change(),
         "tuning": answers.tuning(),
+        "noisy_scores": noisy_scores_at(evaluations, version),
         "trust": trust_at(evaluations, version),
         "review": review_at(evaluations, version),
         "untested": untested_in(evaluations),

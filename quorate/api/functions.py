@@ -22,7 +22,7 @@ from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.storage.journal import read_journal, read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.reports import comparison
-from quorate.schemas.earlier_defaults import METHOD_DEFAULTS, NEWEST_DEFAULTS
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS, WITH_METHOD_DEFAULTS
 from quorate.schemas.errors import AggregationError, Cancelled, ConfigError, QuorumError, RunFailed
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.short_names import shortened
@@ -53,6 +53,7 @@ def init(
     unknown: str | Mapping[str, str] | None = None,
     method: str | None = None,
     backbone: str | None = None,
+    epsilon: float | None = None,
     defaults: str = "0.4",
     html: str | Path | None = None,
     fields: bool = False,
@@ -66,7 +67,8 @@ def init(
     `{"class": "folder2", "group": "name:1", "owner": None}`. html: a file for the page with the pictures.
     unknown: what [unknown labels](../labels.md#a-column-for-each-label) mean: "absent", or `{"uncertain": "present"}`.
     method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
-    defaults: with "0.31" you get what `quorate init` writes. With "0.4" the dict spells out the method's settings.
+    defaults: with "0.32" you get what `quorate init` writes. With "0.4" the dict spells out the method's settings.
+    epsilon: write a [private run](../private-runs.md) with this budget. It always has the newest defaults.
     verbose: print on stderr what was found and left out. fields: list them too. Raises DataError, ConfigError.
     """
     logs.set_up_library()
@@ -76,10 +78,10 @@ def init(
 
     source, page = Path(os.path.expanduser(images)).absolute(), Path(html).expanduser() if html else None
     choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
-    proposal = propose_with_page(source, choices, page, new_experiment.Training(method, backbone))
+    proposal = propose_with_page(source, choices, page, new_experiment.Training(method, backbone, epsilon))
     if verbose:
-        print(*proposal.lines(fields=fields), sep="\n", file=sys.stderr)
-    return experiment_dict.as_dict(proposal, str(defaults))
+        print(*proposal.lines(fields=fields), *proposal.privacy, sep="\n", file=sys.stderr)
+    return experiment_dict.as_dict(proposal, str(defaults) if epsilon is None else NEWEST_DEFAULTS)
 
 
 @python_hints()
@@ -318,7 +320,7 @@ def resolved(experiment: Source, name: str | None, changes: Mapping[str, Any]) -
         values = _set_keys(experiment) if isinstance(experiment, Experiment) else experiment
         document = Document({"name": name or "run", **_plain(values)}, "the argument")
     document.change(_plain(changes))
-    has_method_defaults = str(document.values.get("defaults")) in (METHOD_DEFAULTS, NEWEST_DEFAULTS)
+    has_method_defaults = str(document.values.get("defaults")) in WITH_METHOD_DEFAULTS
     if path is None and "method" not in document.changed() and not has_method_defaults:
         _keep_fedclip(document)
     return resolve_document(document, folder)

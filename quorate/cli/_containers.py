@@ -165,7 +165,7 @@ def owners(images: Path, clone: Path, *, host_folder: str, options: str, compose
     logs.setup("error")
     training, reading = proposal.split_options(options)
     with as_container_user():
-        Training(training.get("--method"), training.get("--backbone"))  # refuses wrong names
+        Training(training.get("--method"), training.get("--backbone"), proposal.epsilon_in(training))  # checks them
         found = owner_folders.find_owners(images, host_folder)
         if not reading:
             owner_folders.refuse_other_folders(images, host_folder, found)
@@ -223,7 +223,8 @@ def prepare_sites(
     if not unless:
         training = before | now
         with proposal.proposing(experiment, Path(host_folder)):
-            write_experiment(experiment, training.get("--backbone"), training.get("--method"), only=owners.split())
+            backbone, method = training.get("--backbone"), training.get("--method")
+            write_experiment(experiment, backbone, method, only=owners.split(), epsilon=proposal.epsilon_in(training))
     sites.share_model(_own_file(unless) or experiment)
 
 

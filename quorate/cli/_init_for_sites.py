@@ -8,23 +8,31 @@ import click
 from quorate.api.findings import Findings
 from quorate.cli.site_checks import check_sites
 from quorate.discovery.show.joint_experiment import joint_experiment
-from quorate.discovery.show.new_experiment import PER_IMAGE, Training, run_name
+from quorate.discovery.show.new_experiment import Training, run_name
+from quorate.discovery.show.private_run import PrivateRun
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.keyring import Member
 from quorate.infra.settings import Settings
 from quorate.infra.site_access import keyed_settings
-from quorate.infra.sites._classes import announced, announced_objective
+from quorate.infra.sites._classes import announced, announced_objective, announced_terms
 from quorate.infra.terminal.formatting import counted, listed, plain, print_lines, stdout
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.protection import why_all_wait
+from quorate.schemas.site_terms import SiteTerms, lacking_enrolment
 
 
-def write_experiment(target: Path, backbone: str | None, method: str | None = None, only: Container[str] = ()) -> None:
+def write_experiment(
+    target: Path,
+    backbone: str | None,
+    method: str | None = None,
+    only: Container[str] = (),
+    epsilon: float | None = None,
+) -> None:
     """Write the experiment, and say what it does. only: the sites to choose from, if not all. Raises ConfigError."""
-    Training(method, backbone)  # refuses wrong names
+    Training(method, backbone, epsilon)  # refuses wrong names
     environment = keyed_settings()
     if environment is None:
         hint = "name a folder or a table; only in the folder of `quorate up --public` can it be left out"
@@ -36,6 +44,9 @@ def write_experiment(target: Path, backbone: str | None, method: str | None = No
     if not sites:
         raise ConfigError("no site has joined yet", hint="`quorate site list` shows who is invited")
     no_masks = _why_no_masks(environment, joined, len(sites))
+    terms = announced_terms(environment, sites) if epsilon else {}
+    private = PrivateRun.of_sites(epsilon, sites, terms) if epsilon else None
+    no_masks = _fitted_to_terms(no_masks, terms)
     classes = {name for names in announced(environment, set(sites)).values() for name in names}
     text, experiment = joint_experiment(
         run_name(target),
@@ -45,13 +56,15 @@ def write_experiment(target: Path, backbone: str | None, method: str | None = No
         classes=len(classes),
         method=method or "logistic",
         objective=announced_objective(environment, sites),
+        private=private,
     )
     if method:
         plan(experiment)  # refuses a method that does not go with sites or masks
     target.write_text(text, encoding="utf-8")
     click.echo(plain(f"wrote {target} for {counted(len(sites), 'site')}: {listed(sites)}"))
     left_out = [name for name, member in members.items() if name not in joined and member.invited_as != "key-holder"]
-    print_lines(stdout(), "\n".join(_notes(experiment, no_masks, left_out)), wrap=True)
+    chosen = private.notes(method, has_masks=not no_masks) if private else ()
+    print_lines(stdout(), "\n".join([*chosen, *_notes(experiment, no_masks, left_out)]), wrap=True)
     click.echo(plain(f"next: quorate check {target}, then quorate submit {target}"))
 
 
@@ -67,6 +80,15 @@ def _why_no_masks(environment: Settings, joined: Mapping[str, Member], sites: in
     return f"they need {MASKS_FROM} sites or more" if sites < MASKS_FROM else ""
 
 
+def _fitted_to_terms(no_masks: str, terms: Mapping[str, SiteTerms]) -> str:
+    """Why a private run has no masks. It has them if a site demands them."""
+    if len(terms) > 1 and any(own.needs_masks for own in terms.values()):
+        return ""
+    if not no_masks and (lacking := lacking_enrolment(terms)):
+        return f"the budget of {listed(lacking)} needs an enrolment (`quorate key-holder enrol`, for every site)"
+    return no_masks
+
+
 def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterator[str]:
     params = experiment.model.backbone.params
     model = "{model}:{pretrained}".format_map(params) if "pretrained" in params else params.get("repo")
@@ -78,9 +100,9 @@ def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterat
         yield why
     if "inner_blocks" in experiment.model.model_fields_set:
         yield "inner blocks are off, because the key holder would not take the updates of so many classes"
-    has_line = experiment.method.name in PER_IMAGE and experiment.objective == "single_label"
-    cure = "remove the # before `privacy`" if has_line else "see `quorate list privacy`"
-    yield f"the sums show whether an image was trained on, and its label; to limit that, {cure}"
+    cure = "add --epsilon 3" if experiment.objective == "single_label" else "see `quorate list privacy`"
+    if not experiment.privacy:
+        yield f"the sums show whether an image was trained on, and its label; to limit that, {cure}"
     findings = Findings(quiet=True)
     check_sites(experiment, findings)
     yield from (f"warning: {warning}" for warning in findings.warnings)

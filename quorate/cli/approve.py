@@ -143,7 +143,8 @@ def _print_updates(experiment: Experiment, site: Path, policy: Policy) -> None:
 
 def _exposure_of(experiment: Experiment, site: Path, policy: Policy) -> Iterator[str]:
     if privacy := experiment.privacy:
-        yield f"privacy per {unit_word(privacy.unit)} with epsilon {privacy.epsilon:g} limits what the model shows"
+        shown = "this run adds to the earlier model" if experiment.start_from else "the model shows"
+        yield f"privacy per {unit_word(privacy.unit)} with epsilon {privacy.epsilon:g} limits what {shown}"
         if privacy.noise_by == "server":
             yield "the coordinator adds the noise, so it sees the updates, or with masks their sums, without noise"
     elif experiment.method.name == "logistic":

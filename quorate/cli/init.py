@@ -64,6 +64,7 @@ reads up to 500 MB to find identical files, whereas `quorate check` compares all
 @READING
 @click.option("--method", metavar="NAME", help="For example fedclip; `quorate list method` shows all.")
 @click.option("--backbone", metavar="NAME", help="OWNER/NAME on the hub, open_clip's MODEL:TAG, or small for icons.")
+@click.option("--epsilon", type=float, help="Write a run with differential privacy per patient or image, such as 3.")
 def init(  # noqa: PLR0917
     images: Path | None,
     to: Path | None,
@@ -81,6 +82,7 @@ def init(  # noqa: PLR0917
     fields: bool = False,
     method: str | None = None,
     unknown: tuple[str, ...] = (),
+    epsilon: float | None = None,
 ) -> None:
     """Write an experiment for IMAGES: a folder in any layout, or a table of labels.
 
@@ -95,23 +97,35 @@ def init(  # noqa: PLR0917
     options |= {"renames": renames, "roles": roles, "unknown": unknown}
     if images is None and any((site, choose, fields, *options.values())):
         raise ConfigError("IMAGES is missing", hint="name a folder of images, or a table of labels")
+    training = _training(method, backbone, epsilon, site=site, choose=choose)
+    if images is None:
+        return _for_sites(to or Path("joint.yaml"), training, force=force)
+    choices = take_choices(options)
+    return _for_images(images, to, choices, training, force=force, site=site, choose=choose, fields=fields)
+
+
+def _training(
+    method: str | None, backbone: str | None, epsilon: float | None, *, site: bool, choose: bool
+) -> "Training":
+    """Refuse options that do not go together, before the slow imports."""
     if site and (method or backbone):
         raise ConfigError("the coordinator chooses the method and the backbone", hint="leave them out with --site")
+    if site and epsilon is not None:
+        hint = f"for the budget of all runs, add `policy: {{epsilon: {epsilon:g}, accounting: exact}}` to site.yaml"
+        raise ConfigError("the coordinator chooses the epsilon of a run", hint=hint)
     if choose and not choosing.is_terminal():
         raise ConfigError("--choose needs a terminal", hint="give the roles with --role ROLE=FIELD")
     print_starting(None)
-    if images is None:
-        return _for_sites(to or Path("joint.yaml"), backbone, method, force=force)
-    choices = take_choices(options)
-    return _for_images(images, to, choices, method, backbone, force=force, site=site, choose=choose, fields=fields)
+    from quorate.discovery.show.new_experiment import Training  # noqa: PLC0415
+
+    return Training(method, backbone, epsilon)
 
 
 def _for_images(
     images: Path,
     to: Path | None,
     choices: "Choices",
-    method: str | None,
-    backbone: str | None,
+    training: "Training",
     *,
     force: bool,
     site: bool,
@@ -119,14 +133,14 @@ def _for_images(
     fields: bool,
 ) -> None:
     from quorate.api.confirmation_page import page_beside, write_confirmation  # noqa: PLC0415
-    from quorate.discovery.show.new_experiment import Training, run_name  # noqa: PLC0415
+    from quorate.discovery.show.new_experiment import run_name  # noqa: PLC0415
 
     name = run_name(images)
     target = to or Path("site.yaml" if site else f"{name}.yaml")
     only_lists = fields and exists(target) and not force
     _check_target(target, force=force or only_lists)
     try:
-        proposal = _propose(images, target, None if site else name, choices, Training(method, backbone), choose=choose)
+        proposal = _propose(images, target, None if site else name, choices, training, choose=choose)
     except DataError as e:
         raise _last_of(e) from None
     proposal = _with_unused_corrections(replace(proposal, found=proposal.lines(fields=fields)), images)
@@ -152,11 +166,11 @@ def _with_unused_corrections(proposal: "Proposal", images: Path) -> "Proposal":
     return replace(proposal, found=(*proposal.found, *warnings))
 
 
-def _for_sites(target: Path, backbone: str | None, method: str | None, *, force: bool) -> None:
+def _for_sites(target: Path, training: "Training", *, force: bool) -> None:
     from quorate.cli._init_for_sites import write_experiment  # noqa: PLC0415
 
     _check_target(target, force=force)
-    write_experiment(target, backbone, method)
+    write_experiment(target, training.backbone, training.method, epsilon=training.epsilon)
 
 
 def _last_of(error: DataError) -> DataError:
@@ -235,6 +249,6 @@ def _print(proposal: "Proposal", target: Path, page: Path, *, site: bool) -> Non
     if site:
         click.echo(f"next: quorate check {file}")
     else:
-        for line in proposal.backbone.splitlines():
+        for line in (*proposal.backbone.splitlines(), *proposal.privacy):
             choosing.echo(line)
         click.echo(f"next: quorate check {file}, then quorate run {file}")

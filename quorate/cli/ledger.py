@@ -4,7 +4,6 @@ import json
 import sys
 import textwrap
 from collections.abc import Iterator
-from math import fsum
 from pathlib import Path
 
 import click
@@ -17,8 +16,10 @@ from quorate.reports import ledger_text
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.policy import Policy
 from quorate.schemas.site_records import SentRecord
+from quorate.schemas.site_terms import rounded_down
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.site_file import read_site_file
+from quorate.workers.governance.spending import Spending
 
 INDENT = "    "
 
@@ -46,7 +47,10 @@ def ledger(run: str | None, site: Path | None, as_json: bool) -> None:
 
 
 def _print_summary(records: Iterator[SentRecord], policy: Policy, as_json: bool) -> None:
-    summaries, console = ledger_text.summarise(records), formatting.stdout()
+    spending, console = Spending(), formatting.stdout()
+    summaries = ledger_text.summarise(_counted_in(spending, records))
+    for summary in summaries:
+        summary.charged = spending.only([(summary.run, summary.experiment)]).charged(policy)
     if as_json:
         click.echo(json.dumps(to_jsonable_python([vars(summary) for summary in summaries]), indent=2))
         return
@@ -55,10 +59,23 @@ def _print_summary(records: Iterator[SentRecord], policy: Policy, as_json: bool)
         return
     console.print(ledger_text.summary_table(summaries))
     lines = [remark for summary in summaries for remark in ledger_text.remarks(summary)]
-    if (spent := fsum(summary.epsilon or 0 for summary in summaries)) or policy.epsilon:
-        limit = f" of {policy.epsilon:g}" if policy.epsilon else ""
-        lines.append(f"epsilon of all runs with privacy: {spent:g}{limit}")
+    lines += _budget(spending, policy) if spending.runs or policy.epsilon else ()
     print_lines(console, "\n".join([*lines, "`quorate ledger RUN` lists each update and answer of a run"]), wrap=True)
+
+
+def _counted_in(spending: Spending, records: Iterator[SentRecord]) -> Iterator[SentRecord]:
+    for record in records:
+        spending.add(record)
+        yield record
+
+
+def _budget(spending: Spending, policy: Policy) -> Iterator[str]:
+    charged, exact = map(ledger_text.epsilon_text, (spending.charged(policy), spending.exact(policy.delta)))
+    yield f"epsilon of all runs with privacy: {charged}" + (f" of {policy.epsilon:g}" if policy.epsilon else "")
+    if policy.accounting == "exact":
+        yield f"a new run may have epsilon {rounded_down(spending.left(policy, policy.delta)):g}"
+    elif exact != charged:
+        yield f"with `accounting: exact` in the policy, they would cost {exact}"
 
 
 def _print_run(records: Iterator[SentRecord], run: str, as_json: bool) -> None:

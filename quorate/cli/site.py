@@ -12,11 +12,13 @@ from quorate.cli.options import JSON, SiteName
 from quorate.infra.access.keyring import Role
 from quorate.infra.access.permissions import acl_line, user_name
 from quorate.infra.settings import redis_url
+from quorate.infra.sites._classes import announced_terms
 from quorate.infra.sites.address import database, public_address
 from quorate.infra.sites.invitation import join_command
 from quorate.infra.sites.status import site_statuses
 from quorate.infra.terminal.formatting import stdout, table
 from quorate.schemas.errors import ConfigError, StoreError
+from quorate.schemas.site_terms import remarks
 from quorate.status import site_rows
 
 NAME = click.argument("name", type=SiteName())
@@ -92,6 +94,8 @@ def list_sites(as_json: bool = False) -> None:
         click.echo(json.dumps([asdict(status) for status in statuses], indent=2))
     elif statuses:
         stdout().print(table(site_rows.HEAD, map(site_rows.cells, statuses), left=5))
+        for remark in remarks(announced_terms(operator_settings(), folder.sites())):
+            click.echo(remark)
     else:
         click.echo("no sites: `quorate site invite NAME` or `quorate site add NAME` adds one")
     print_actions(coordinator_actions(), as_json=as_json)

@@ -1,11 +1,12 @@
 """Compares the sites of an experiment with those that the coordinator knows, for `check` and `submit`."""
 
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from quorate.api.findings import Findings
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.site_access import keyed_settings
-from quorate.infra.sites._classes import announced
+from quorate.infra.sites._classes import announced, announced_terms
 from quorate.infra.sites.status import site_statuses
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.monitoring.actions import actions, release_of
@@ -13,13 +14,17 @@ from quorate.schemas._site_classes import SiteClasses, lone_class_warnings, over
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.presets import has_narrow_preset
+from quorate.schemas.site_terms import SiteTerms, obstacles
 
 _MAIN_LINES = 3
 """Lines on who has which classes, in the summary."""
 
 
-def check_sites(experiment: Experiment, findings: Findings) -> None:
-    """Note which of the sites are online and which classes they have, if this is the coordinator of sites with keys."""
+def check_sites(experiment: Experiment, findings: Findings, *, is_new_run: bool = False) -> None:
+    """Note which sites are online, their classes and their budgets, if this is the coordinator of sites with keys.
+
+    is_new_run: it is a problem if too few can take part in a private run. One that goes on has paid already.
+    """
     if not experiment.sites or (environment := keyed_settings()) is None:
         return
     known = {s.name: s for s in site_statuses(environment, KeyFolder(Path(environment.keys)).sites())}
@@ -43,6 +48,22 @@ def check_sites(experiment: Experiment, findings: Findings) -> None:
             effect = f"is too old for {', '.join(keys)}, and will refuse the run" if keys else "has an older release"
             findings.warnings.append(f"{status.name} {effect}; its owner should {upgrade.text}")
     _compare_classes(experiment, announced(environment, set(experiment.sites) & set(sites)), findings)
+    if not experiment.evaluate.all_images:
+        _compare_terms(experiment, announced_terms(environment, sites), online if is_new_run else (), findings)
+
+
+def _compare_terms(
+    experiment: Experiment, terms: Mapping[str, SiteTerms], certain: Collection[str], findings: Findings
+) -> None:
+    """Note who lacks budget or an enrolment. certain: the sites whose obstacles will hold."""
+    sites, lacking = experiment.sites or (), obstacles(experiment, terms)
+    for site in sites:
+        if site in terms and terms[site].budget and site not in lacking:
+            findings.add_fact(f"{site} has {terms[site].budget}", is_main=True)
+    refusing, privacy = [site for site in lacking if site in certain], experiment.privacy
+    if refusing and privacy and privacy.is_per_unit and len(sites) - len(refusing) < experiment.rounds.floor:
+        findings.problems += (ConfigError(f"the run cannot start: {lacking.pop(site)}") for site in refusing)
+    findings.warnings += lacking.values()
 
 
 def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
@@ -59,6 +80,9 @@ def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
         ("preset: narrow", has_narrow_preset(experiment.method.params), (0, 23)),
         ("penalty_unit", "penalty_unit" in experiment.method.params, (0, 25)),
         ("secure_aggregation.running_sum", experiment.has_running_sum, (0, 31)),
+        ("keep_moments", "keep_moments" in experiment.method.params, (0, 32)),
+        ("adaptive", experiment.method.name == "clipped_logistic" and "adaptive" in experiment.method.params, (0, 32)),
+        ("evaluate.noisy_scores", experiment.evaluate.noisy_scores, (0, 32)),
     )
     return [key for key, is_set, since in needs if is_set and known < since]
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from quorate.infra.terminal.formatting import duration, listed
-from quorate.orchestrator.outcome import _sentences, _trust, absences, pace, reviews, tuning, untested
+from quorate.orchestrator.outcome import _sentences, _trust, absences, pace, private_scores, reviews, tuning, untested
 from quorate.reports import _doubt, _labels, _tables
 from quorate.reports._tables import Rows
 from quorate.schemas.from_events.measure import measure_of
@@ -54,7 +54,7 @@ CROSS_VALIDATION = (
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
-    of_scores = (_review, _missing, _untested, _folds, _distrust, _failures, _each_label, _joining, _earlier)
+    of_scores = (_review, _missing, _untested, _folds, _distrust, _failures, _private, _each_label, _joining, _earlier)
     made = (make(report, room) for make in (*of_scores, _tuning, _reliability, _pace))
     return [section for section in made if section.sentences or section.table or section.details]
 
@@ -125,6 +125,18 @@ def _distrust(report: Report, room: Room) -> Section:
 
 def _failures(report: Report, room: Room) -> Section:
     return Section("failures", "Where the model fails", [*_sentences.failures(report), *_labels.failures(report)])
+
+
+def _private(report: Report, room: Room) -> Section:
+    key, title, sentences = "private", "How good is the private model?", list(private_scores.sentences(report))
+    if (scores := report.noisy_scores) is None:
+        return Section(key, title, sentences)
+    weakest = sorted(scores.recall.items(), key=lambda item: item[1].high)[: room.rows]
+    shares = [("accuracy", scores.accuracy), ("zero-shot", scores.zero_shot)]
+    shares += [(f"recall of {name}", share) for name, share in weakest]
+    rows = [(name, f"{100 * share.value:.0f} %", private_scores.interval(share)) for name, share in shares]
+    table = Rows("from noisy counts", ("score", "about", "95 % interval"), rows)
+    return Section(key, title, sentences, table, note=private_scores.MEANING)
 
 
 def _each_label(report: Report, room: Room) -> Section:

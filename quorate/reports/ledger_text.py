@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
+from math import ceil
 from typing import Any
 
 from rich.table import Table
@@ -30,6 +31,7 @@ class RunSummary:
     """What has left for one run and experiment.
 
     sent: the number of lines by what they were. images: sent to black boxes. refusal: the reason, if that came last.
+    epsilon: the budget of the run. charged: what the run by itself has cost this site.
     """
 
     run: str
@@ -43,6 +45,7 @@ class RunSummary:
     images: int = 0
     epsilon: float | None = None
     refusal: str = ""
+    charged: float = 0.0
 
     def add(self, record: SentRecord) -> None:
         """Count one more line."""
@@ -65,11 +68,16 @@ def summarise(records: Iterable[SentRecord]) -> list[RunSummary]:
     return list(summaries.values())
 
 
+def epsilon_text(epsilon: float) -> str:
+    """Return it rounded up to two decimals."""
+    return f"{ceil(100 * epsilon - 1e-6) / 100:g}"
+
+
 def summary_table(summaries: Iterable[RunSummary]) -> Table:
     """A row for each run."""
     rows = [
         (s.run, s.method, f"{s.last.astimezone():%Y-%m-%d %H:%M}", size(s.bytes), str(s.sent["update"]), str(s.masked),
-         f"{s.epsilon:g}" if s.epsilon else "–", str(s.sent["refusal"]))
+         epsilon_text(s.charged or s.epsilon) if s.epsilon else "–", str(s.sent["refusal"]))
         for s in summaries
     ]  # fmt: skip
     return table(("run", "method", "last", "sent", "updates", "masked", "epsilon", "refused"), rows, left=3)
@@ -90,6 +98,8 @@ def heading(record: SentRecord) -> str:
     what = {True: "masked update", False: "unmasked update"}[record.masked] if record.what == "update" else record.what
     task = "" if record.version is None else f"v{record.version} {record.kind}"
     sent = f"{what.replace('_', ' '):<15} {size(record.bytes):>8}  {record.sha256[:12]}"
+    if record.release and record.what == "answer":
+        sent = "noise added to the counts of right and wrong answers"
     if record.stop_reason:
         sent = f"stopped: {one_line(record.stop_reason)}"
     return f"{record.time.astimezone():%Y-%m-%d %H:%M:%S}  {task:<14} {sent}"
@@ -133,6 +143,8 @@ def _scores(result: dict[str, Any]) -> Iterator[str]:
         yield f"{metrics['near_copies']:g} with a near copy"
     if any(name in result for name in PER_CLASS):
         yield "counts and scores per class"
+    if result.get("noisy_counts"):
+        yield "noisy counts of right and wrong answers"
     if result.get("thresholds"):
         yield "histograms for the thresholds"
     if result.get("failed"):

@@ -84,7 +84,8 @@ def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sam
     elif not is_sample:
         yield Step("score new images", f"quorate evaluate {run} NEW_IMAGES{scored}")
     yield Step("try it in a browser", f"quorate serve {run}{scored}")
-    if ":" not in backbone:  # only open_clip's models can be exported
+    is_poor = (noisy := report.noisy_scores) and (noisy.lost or noisy.gain <= noisy.margin)
+    if ":" not in backbone and not is_poor:  # only open_clip's models can be exported
         yield Step("export the model", f"quorate export {run} --to {_free(f'{run}-model')}{options}")
         if report.objective == "single_label" and not is_sample and method_name(experiment) != "lora":
             yield Step("adapt to a new owner", f"quorate adapt {run} NEW_IMAGES --to {_free('adapted')}{options}")

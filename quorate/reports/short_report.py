@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from quorate.infra.terminal.formatting import ago, counted, duration, listed, percent, plain, wrapped
-from quorate.orchestrator.outcome import reviews, untested
+from quorate.orchestrator.outcome import private_scores, reviews, untested
 from quorate.orchestrator.outcome._sentences import (
     MOST_NAMED,
     TOO_FEW,
@@ -49,6 +49,8 @@ def result(report: Report, method: str = "") -> Iterator[str]:
         how = "has failed" if report.status == "failed" else f"is {report.status}"
         yield f"Result: run {report.run} {how} after {counted(report.version, 'version')}."
         yield from [f"reason: {report.reason}"] if report.reason else []
+    elif report.noisy_scores:
+        yield f"Result: the model has {private_scores.headline(report.noisy_scores)}."
     elif after is None:
         yield f"Result: the model is trained, but {_why_no_score(report)}."
     if after is not None:
@@ -124,7 +126,7 @@ def worries(report: Report) -> list[str]:
         section.key: [s for s in section.sentences if not isinstance(s, Answer | Detail)]
         for section in _sections.sections(report)
     }
-    keys = ("review", "missing", "trust", "untested")
+    keys = ("review", "missing", "trust", "untested", "private")
     first = [*(sentence for key in keys for sentence in said.pop(key, [])), *report.warnings]
     if skipped := sum(report.skipped.values()):
         first.append(f"left out {counted(skipped, 'file')} that cannot be read as images")

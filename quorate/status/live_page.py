@@ -8,6 +8,7 @@ import re
 import threading
 import time
 from base64 import b64encode
+from functools import partial
 from hashlib import sha256
 from importlib import resources
 
@@ -15,6 +16,7 @@ from markupsafe import Markup, escape
 
 from quorate.infra.settings import Settings
 from quorate.infra.terminal import formatting
+from quorate.orchestrator.monitoring.time_left import time_left_of
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.orchestrator.outcome.pace import task_time
 from quorate.orchestrator.storage.keys import valid_run_name
@@ -23,6 +25,7 @@ from quorate.reports.html import templates
 from quorate.reports.html.file import page_text
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.errors import ConfigError, QuorateError, SettingsError
+from quorate.schemas.site_terms import remarks
 from quorate.status import grid, run_rows, site_rows
 from quorate.status.curve import curve_of
 from quorate.status.snapshot import Snapshot, Snapshots
@@ -79,6 +82,7 @@ def render(snapshot: Snapshot, now: float) -> str:
         waiting_for=short_report.waiting_for,
         scored_version=short_report.scored_version,
         not_counting=not_counting,
+        time_left=partial(time_left_of, now=now),
         task_time=task_time,
         curve_of=curve_of,
         run_head=run_rows.HEAD,
@@ -86,6 +90,7 @@ def render(snapshot: Snapshot, now: float) -> str:
         footnotes=list(run_rows.footnotes(snapshot.rows)),
         site_head=site_rows.HEAD,
         sites=[site_rows.cells(site) for site in sites],
+        site_remarks=list(remarks(snapshot.terms)),
         offline=[site.name for site in sites if site.state == "offline"],
         absent={site.name: site.state for site in sites if site.state in ("offline", "invited")},
         meanings=grid.MEANINGS,

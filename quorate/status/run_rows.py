@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from quorate.infra.terminal import formatting
 from quorate.orchestrator.monitoring.actions import COORDINATOR, Action, actions
-from quorate.orchestrator.outcome import absences, reviews
+from quorate.orchestrator.outcome import absences, private_scores, reviews
 from quorate.orchestrator.service.follower import NO_ROOM, obstacle
 from quorate.orchestrator.service.spool import Job, Spool
 from quorate.orchestrator.storage.journal import read_short_names
@@ -74,6 +74,8 @@ def cells(row: Row) -> tuple[str, ...]:
     run = row.run
     version = str(run.version) if run.status == "finished" else f"{run.version}/{run.versions}"
     mean, worst = (("*" if row.is_partial else "") + formatting.percent(score) for score in row.scores)
+    if run.report and (noisy := run.report.noisy_scores):
+        mean = f"about {100 * noisy.accuracy.value:.0f} %"
     mean = f"AUC {mean}" if row.measure == "AUC" else mean
     mean = mean if row.scored_version is None else f"v{row.scored_version}: {mean}"
     return run.run, run.status, version, formatting.ago(run.last), mean, worst, row.remark
@@ -105,6 +107,8 @@ def footnotes(rows: list[Row]) -> Iterator[str]:
         if run.report and run.report.missing:
             missing = shortened(run.report.missing, read_short_names(FOLDER / run.run))
             yield f"{run.run}: {'; '.join(absences.sentences(missing))}"
+        if run.report and (noisy := run.report.noisy_scores):
+            yield f"{run.run}: {private_scores.headline(noisy)}, from noisy counts"
         if run.report:
             yield from (f"{run.run}: {said}" for said in reviews.warning(run.report.review, measure_of(run.report)))
 

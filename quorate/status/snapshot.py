@@ -11,6 +11,7 @@ from pydantic import ValidationError
 
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.settings import Settings
+from quorate.infra.sites._classes import announced_terms
 from quorate.infra.sites._expiry import expiry_warning
 from quorate.infra.sites._moves import move_warning
 from quorate.infra.sites.status import SiteStatus, site_statuses
@@ -22,6 +23,7 @@ from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.from_events.timeline import RunTimeline
+from quorate.schemas.site_terms import SiteTerms
 from quorate.status import run_rows
 from quorate.status.grid import Grid, grid_of
 from quorate.status.run_rows import Row
@@ -57,6 +59,7 @@ class Snapshot:
     at: float | None = None
     to_do: list[str] = field(default_factory=list)
     sites: list[SiteStatus] = field(default_factory=list)
+    terms: dict[str, SiteTerms] = field(default_factory=dict, kw_only=True)
     rows: list[Row] = field(default_factory=list)
     details: list[Detail] = field(default_factory=list)
     stored: frozenset[str] = frozenset()
@@ -91,6 +94,8 @@ class Snapshots:
             if self._settings.keys:
                 keys = Path(self._settings.keys)
                 found = replace(found, sites=site_statuses(self._settings, KeyFolder(keys).sites()))
+                reached = [site.name for site in found.sites if site.state != "unknown"]
+                found = replace(found, terms=announced_terms(self._settings, reached))
                 warnings += filter(None, (expiry_warning(keys), move_warning(keys)))
             if any(site.state == "unknown" for site in found.sites):
                 problems.append("Redis does not answer or cannot write, so the state of the sites is unknown")

@@ -14,6 +14,7 @@ def protection_label(experiment: Mapping[str, Any]) -> str:
         parts.append(f"masks, floor {experiment.get('rounds', {}).get('floor', 'unknown')}")
     if privacy := experiment.get("privacy"):
         parts.append(f"epsilon {privacy['epsilon']:g} per {unit_word(privacy.get('unit', 'client'))}")
+        parts += ["not for the earlier model"] if experiment.get("start_from") else []
     return "; ".join(parts) or ("none" if experiment else "")
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import torch
 
-from quorate.compute.tensors import fingerprint, unpack
+from quorate.compute.tensors import fingerprint
 from quorate.infra.clock import VirtualClock
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import Runtime
@@ -18,7 +18,6 @@ from quorate.infra.state_store.stream import FileStream
 from quorate.learning.methods.clipped_logistic import BIAS, GRADIENT, OFFSETS
 from quorate.learning.privacy import masks
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.privacy.budget import Budget
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage.commits import Commits
@@ -26,56 +25,25 @@ from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import MaskRefused, StoreError
 from quorate.schemas.experiment import Data, SiteData
-from quorate.schemas.messages import BlobRef, Description, Task
-from quorate.schemas.privacy import MaskRequest, Protection, SealedSeed, Terms
+from quorate.schemas.messages import Description, Task
+from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
 from quorate.use.export import _card_privacy
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 from quorate.workers.privacy import answers
 from quorate.workers.privacy.protected_update import MASKED
 from tests.support.embedded import Fuse, Fused, Killed, ignore, run
+from tests.support.private_site import METHOD, PLUGINS, PRIVACY, ROUNDS, Hospital, folder
 from tests.support.run_audit import whole
 from tests.support.small_runs import events, small
 from tests.support.toys import experiment, paint, table
-from tests.support.worker_bench import Bench
 
 SITES = ("north", "south", "west")
-METHOD = {"name": "clipped_logistic"}
-PRIVACY = {"epsilon": 3, "unit": "image", "participations": 3}
-ROUNDS = {"versions": 3, "in_flight": 3, "quorum": 3, "floor": 3, "max_staleness": 0}
-PLUGINS = ("tests.support.toys:ToyBackbone",)
 
 
 @pytest.fixture(scope="module")
 def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return paint(tmp_path_factory.mktemp("images"))
-
-
-class Hospital:
-    """A site, and an orchestrator that asks it whatever a test wants."""
-
-    def __init__(self, root: Path, data: Data, name: str = "w1", site_name: str = "north", **changes: Any) -> None:
-        own = SiteData(data=data, private=root / "private", plugins=PLUGINS, policy=changes.pop("policy", {}))
-        self.name, site = site_name, Site(site_name, own)
-        self.bench = Bench(root, name, site, **{"method": METHOD, "privacy": PRIVACY, "rounds": ROUNDS} | changes)
-        self.office, self.asked = self.bench.office, 0
-        self.noise, self.key = Budget.of(self.office.asked.privacy).noise_multiplier, KeyHolder(root).public_key()
-        self.model: BlobRef = self.bench.model()
-
-    def task(self, base: int = 0, noise: float | None = None) -> Task:
-        self.asked += 1
-        task = self.office.task("train", f"t{self.asked}", [self.name], model=self.model, base=base, own=True)
-        protection = Protection(noise_multiplier=self.noise if noise is None else noise, public_key=self.key)
-        return task.model_copy(update={"protection": protection})
-
-    def train(self, base: int = 0) -> dict[str, torch.Tensor]:
-        (result,) = self.bench.do(self.task(base)).results
-        assert (result.weight, result.metrics) == (1, {})
-        return unpack(self.office.blobs.get(result.update))
-
-
-def folder(images: Path, **more: Any) -> Data:
-    return Data(params={"root": str(images)}, **more)
 
 
 def test_an_update_leaves_with_all_the_noise_and_fresh_noise_each_version(tmp_path: Path, images: Path) -> None:

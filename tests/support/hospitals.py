@@ -67,6 +67,7 @@ class Federation:
     """What outlives a loop. queues: tasks, and when their grants expire. done: tasks that workers have executed.
 
     seconds: how long each task takes at a slow site, whose worker holds its claim. busy_until: of its current task.
+    settings: more keys of each site's site.yaml.
     """
 
     root: Path
@@ -79,6 +80,7 @@ class Federation:
     busy_until: dict[str, float] = field(default_factory=dict)
     partition: dict[str, Any] | None = None
     plugins: tuple[str, ...] = ()
+    settings: dict[str, dict[str, Any]] = field(default_factory=dict)
 
     def run(
         self,
@@ -167,7 +169,8 @@ class Bus:
         if name not in self.workers:
             root = self.federation.root
             data = Data(params={"root": str(self.federation.images / name)}, partition=self.federation.partition)
-            site = Site(name, SiteData(data=data, private=root / name, plugins=(*PLUGINS, *self.federation.plugins)))
+            own = {"data": data, "private": root / name, "plugins": (*PLUGINS, *self.federation.plugins)}
+            site = Site(name, SiteData(**own | self.federation.settings.get(name, {})))
             self.workers[name] = Worker(
                 name=name, stream=self.stream, state=self.state, cache=root / "cache", site=site
             )

@@ -8,21 +8,25 @@ import numpy as np
 import pytest
 import torch
 from torch.nn import functional
+from torch.utils._python_dispatch import TorchDispatchMode
 
 from quorate.api.functions import read
 from quorate.data.splitting.owners import owners_of, read_images
 from quorate.discovery.show.new_experiment import common_texts
+from quorate.learning.adapters._image_tower import with_faster_attention
 from quorate.learning.linear.frozen_probe import PENALTY, Probe
 from quorate.learning.method import Examples
 from quorate.learning.methods.lora import WEIGHT, FederatedLora, lr_factor
+from quorate.learning.optimiser import Adam
 from quorate.orchestrator.engine.attendance import Attendance
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.monitoring.time_left import TimeLeft
+from quorate.orchestrator.monitoring.time_left import TimeLeft, time_left_of
 from quorate.orchestrator.outcome import tuning
 from quorate.schemas.decisions import Resent
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data
+from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
 from quorate.schemas.messages import ALL
 from quorate.schemas.run_records import OpenTask
 from quorate.schemas.scores._paired import Difference
@@ -168,3 +172,48 @@ def test_the_time_left_follows_the_last_rounds_and_counts_down():
     assert left.text(10, 5000) == ""
     left.note_version(5120)
     assert [left.text(10, now) for now in (5120, 5180, 9999)] == [f"about {n} min left" for n in (20, 19, 18)]
+
+
+def test_adam_goes_on_from_its_moments_as_if_it_had_not_stopped():
+    def after(*lengths):
+        weight, moments = torch.arange(6.0).view(2, 3).requires_grad_(), {}
+        for steps in lengths:
+            optimiser = Adam([weight], lr=0.5)
+            if moments:
+                optimiser.resume(moments)
+            for _ in range(steps):
+                weight.grad = weight.detach().sin()
+                optimiser.step()
+            moments = optimiser.moments()
+        return weight
+
+    assert torch.equal(after(2, 3), after(5))
+
+
+def test_an_owner_uses_its_kept_moments_only_with_the_newer_defaults():
+    assert (resolved().method.params, resolved(defaults="0.32").method.params) == ({}, {"keep_moments": True})
+    method = FederatedLora(FederatedLora.Params(keep_moments=True))
+    client = toys.client(SETTING, "a", version_1(OWNERS), base=3, train=toys.pictured(OWNERS[0]))
+    first = method.train(client)
+    assert method.train(replace(client, private=first.private)).private["steps"] == 2 * first.private["steps"] > 0
+
+
+def test_frozen_attention_makes_one_product_for_all_tokens():
+    layer = torch.nn.MultiheadAttention(8, 2, batch_first=True).requires_grad_(False)
+    x, seen = torch.randn(3, 5, 8, requires_grad=True), []
+
+    class Recording(TorchDispatchMode):
+        def __torch_dispatch__(self, function, types, args=(), kwargs=None):
+            seen.append(str(function))
+            return function(*args, **(kwargs or {}))
+
+    with Recording():
+        found, _ = with_faster_attention(layer)(x, x, x, need_weights=False)
+    torch.testing.assert_close(found, layer(x, x, x, need_weights=False)[0])
+    assert seen.count("aten.addmm.default") == 2
+
+
+def test_the_live_page_shows_the_time_left():
+    rounds = tuple(TimelineRound(version=version, wall=120.0 * version) for version in (1, 2, 3))
+    run = RunTimeline(run="r", status="running", version=3, versions=8, rounds=rounds)
+    assert "10 min" in time_left_of(run, 360) and not time_left_of(run.model_copy(update={"status": "failed"}), 360)

@@ -42,14 +42,18 @@ from quorate.old_paths import keep_released_names
 from quorate.schemas.errors import ConfigError, DataError, Refused
 from quorate.schemas.messages import ClientResult, ClientSlot
 from quorate.schemas.privacy import Enrolment
+from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.workers.execution._ready import Ready, result_of
 from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
 from quorate.workers.execution.resources import concatenate, select
 from quorate.workers.execution.task_inputs import TaskInputs
+from quorate.workers.governance.gate import Gate
 from quorate.workers.privacy.answers import Answers
+from quorate.workers.privacy.noisy_counts import ExactCounts, weights_of_test_images
 from quorate.workers.privacy.protected_update import Protect
 from quorate.workers.scoring._certifying import choosing_places
 from quorate.workers.scoring.evaluator import Evaluator
+from quorate.workers.scoring.owner_scores import Evaluation
 
 BATCH, BATCH_OF = 64, {"cuda": 512}
 """The most clients whose examples are in memory at the same time, and that are trained together, by device. An H100 was
@@ -65,10 +69,12 @@ class ClientTask(TaskInputs):
 
     keep: gets the results of an evaluation too. It serves programs of earlier releases.
     on_scores: gets the results of an evaluation before the owners fit their own models, which can take long.
+    gate: that of a site.
     """
 
     keep: Callable[[Sequence[ClientResult]], None] = lambda _: None
     on_scores: Callable[[Sequence[ClientResult]], None] = lambda _: None
+    gate: Gate | None = None
 
     def train(self) -> Iterator[ClientResult]:
         """The results of all clients, in order. Raises store errors, and any error if the task has a single client.
@@ -251,6 +257,17 @@ class ClientTask(TaskInputs):
             return None
         return Answers(site.data.private, self.task.run, slot.client, privacy, training_hash(self.owner(slot)))
 
+    def _noisy_counts(self, slot: ClientSlot, found: Evaluation) -> NoisyCounts | None:
+        """What a site tells of the last version, with `evaluate.noisy_scores`."""
+        experiment = self.setting.experiment
+        is_due = experiment.evaluate.noisy_scores and self.task.base >= experiment.rounds.versions
+        answers = self._answers(slot) if is_due else None
+        if not (self.gate and found.zero_shot and answers and answers.has_same_data()):
+            return None
+        weights = weights_of_test_images(found.owner, answers.budget.unit)
+        exact = ExactCounts.of(found.test, found.zero_shot, weights, len(self.setting.classes))
+        return self.gate.noisy_counts(slot.client, exact)
+
     @cached_property
     def _encoding(self) -> tuple[Codec, list[Transform]]:
         experiment, allowed = self.setting.experiment, self.resources.allowed
@@ -260,7 +277,7 @@ class ClientTask(TaskInputs):
     @property
     def _evaluator(self) -> Evaluator:
         """Not cached: a cycle of references would keep the tensors in memory after the task."""
-        return Evaluator(self, self.on_scores)
+        return Evaluator(self, self.on_scores, self._noisy_counts)
 
 
 keep_released_names(__name__)

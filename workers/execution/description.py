@@ -4,12 +4,14 @@ from quorate.data.label_matrix import present_classes
 from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.split_gaps import site_test
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import Description, _is_since
+from quorate.schemas.messages import Description, Task, _is_since
+from quorate.schemas.privacy import Enrolment
 from quorate.schemas.splits import SplitChanges, SplitRecord
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.run_data import split_fields
 from quorate.workers.execution.site import recorded_by_client, shared_domains
 from quorate.workers.execution.site_result import split_of
+from quorate.workers.privacy.protected_update import trial_seed
 
 
 def describe(
@@ -38,6 +40,14 @@ def describe(
         review=test.review if test else None,
         gaps=test.gaps if test else None,
     )
+
+
+def with_trial_seeds(
+    found: Description, experiment: Experiment, task: Task, enrolment: Enrolment | None
+) -> Description:
+    """Return the description with a trial seed for each client that trains, if the task names a key holder."""
+    clients = [name for name, split in found.clients.items() if split.train and task.protection]
+    return found.model_copy(update={"trial_seeds": tuple(trial_seed(experiment, task, c, enrolment) for c in clients)})
 
 
 def _classes_by_client(owners: Owners) -> dict[str, tuple[str, ...]]:

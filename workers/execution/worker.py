@@ -52,7 +52,7 @@ from quorate.schemas.withdrawals import Withdrawn, mark_id
 from quorate.workers.execution.blob_client import BlobClient, FutureUpload
 from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, within_deadline
 from quorate.workers.execution.client_tasks import ClientTask
-from quorate.workers.execution.description import describe
+from quorate.workers.execution.description import describe, with_trial_seeds
 from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
 from quorate.workers.execution.freed_memory import returning_freed_memory
 from quorate.workers.execution.gpu_watch import GpuWatch
@@ -266,7 +266,7 @@ class Worker:
         chosen = self._device(setting, method, together * size(model))
         clients = ClientTask(
             task, setting.to(chosen), method, on_device(model, chosen), self._resources, self._private, self._blobs,
-            on_scores=partial(self._deliver, task) if is_whole else lambda _: None,
+            on_scores=partial(self._deliver, task) if is_whole else lambda _: None, gate=self._gate,
         )  # fmt: skip
         encodes = clients.encode()
         with returning_freed_memory(clients.most_copied()):
@@ -334,6 +334,8 @@ class Worker:
         with self._encoding_in_time(task):
             encode_before_joining(task, owners, self._resources)
         description = describe(experiment, owners, record, changes, self._resources, sender=sender)
+        if self.site and experiment.privacy and experiment.secure_aggregation and _is_since(sender, 32):
+            description = with_trial_seeds(description, experiment, task, self.site.data.key_holder)
         uploaded, _ = self._blobs.upload(task.outputs["description"], canonical(self._allowed(description)))
         return TaskOutput(outputs={"description": uploaded})
 

@@ -1,14 +1,16 @@
-"""Tells the coordinator the names of a site's classes before any run, as far as the site's policy allows."""
+"""Tells the coordinator a site's classes and its terms for privacy before any run, as far as its policy allows."""
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from quorate.infra.sites._classes import NAMES, announce
+from quorate.infra.sites._classes import NAMES, announce, announce_terms
 from quorate.schemas.base import digest
+from quorate.schemas.errors import LedgerError
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.objective import Objective
 from quorate.schemas.policy import Policy
 from quorate.schemas.site_records import SentRecord
+from quorate.schemas.site_terms import SiteTerms
 from quorate.workers.governance.ledger import Ledger
 
 RUN = "join"
@@ -41,3 +43,33 @@ def announce_classes(
         )  # fmt: skip
         Ledger(site.private).append(record)
     announce(url, name, sent, **several)
+
+
+class TermsAnnouncer:
+    """Keeps a site's announced terms up to date. Like heartbeats, they are not recorded in the ledger.
+
+    has_groups: each of the site's images has a patient or another group.
+    """
+
+    def __init__(self, name: str, site: SiteData, *, has_groups: bool) -> None:
+        self._name, self._policy, self._ledger = name, site.policy, Ledger(site.private)
+        self._is_enrolled = bool(site.key_holder)
+        self._has_groups = has_groups if is_announcing(site.policy) else None
+        self._announced: SiteTerms | None = None
+
+    def terms(self) -> SiteTerms:
+        """Return today's terms. A site whose ledger is damaged has nothing left."""
+        policy, is_enrolled = self._policy, self._is_enrolled
+        try:
+            left = self._ledger.spending().left(policy, policy.delta) if policy.epsilon else 0.0
+        except LedgerError:
+            left = 0.0
+        return SiteTerms(
+            epsilon=policy.epsilon, left=min(left, 1e9), delta=policy.delta, unit=policy.unit, is_enrolled=is_enrolled,
+            needs_masks=policy.masks or is_enrolled, has_groups=self._has_groups,
+        )  # fmt: skip
+
+    def announce(self, url: str) -> None:
+        """Send them if they have changed."""
+        if (terms := self.terms()) != self._announced and announce_terms(url, self._name, terms):
+            self._announced = terms

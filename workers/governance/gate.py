@@ -5,25 +5,31 @@ through `Gate.allowed_part` first, and the label of each update through the same
 """
 
 import json
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+import safetensors
+
 from quorate.infra.formats.safetensors_header import read_header
+from quorate.infra.settings import require_extra
 from quorate.infra.state_store.stream import Author, Entry, StreamWriter
-from quorate.schemas.base import digest
+from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ApprovalPending, Refused
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.messages import Header, Task
+from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.schemas.site_records import NOWHERE, Sent, SentRecord
 from quorate.workers.governance import refusals
 from quorate.workers.governance.approvals import SHOWN, Approvals, as_agreed, experiment_hash
 from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.spending import RunKey, RunSpending
 from quorate.workers.governance.withheld_scores import Message, allowed_message
 
 if TYPE_CHECKING:
     from quorate.data.splitting.owners import Owner
+    from quorate.workers.privacy.noisy_counts import ExactCounts
 
 UPLOADS: dict[str, Sent] = {"describe": "description", "init": "model", "evaluate": "own_model"}
 """What a task uploads, by its kind, unless it is an update."""
@@ -65,7 +71,9 @@ class Gate:
             self._approvals.request(task.run, asked)
             message = f"the owner has not approved experiment {sha256[:SHOWN]} yet"
             raise ApprovalPending(message, hint=f"at the site: quorate approve {sha256[:SHOWN]}")
-        self._admitted = experiment
+        if experiment.privacy and experiment.privacy.is_per_unit:
+            require_extra("privacy", "dp_accounting")  # before other sites are charged
+        self._admitted, self._task = experiment, task
 
     def admit_owners(self, owners: Iterable["Owner"], training: Iterable[str]) -> None:
         """Check the owners that the task is about. training: the names of those that will train. Raises Refused."""
@@ -87,7 +95,7 @@ class Gate:
         return allowed_message(message, self.site.policy, experiment, is_training=is_training, of_method=self._labelled)
 
     def upload(self, key: str, data: bytes) -> None:
-        """Record a blob that is about to be uploaded. The first update of a run takes its epsilon. Raises Refused."""
+        """Record a blob that is about to be uploaded. An update with privacy is charged. Raises Refused."""
         experiment, what = self._experiment, UPLOADS.get(self._facts["kind"], "update")
         if what == "own_model" and (experiment.is_protected or not self.site.policy.share_own_model):
             raise Refused("this site does not send its own model")
@@ -96,9 +104,29 @@ class Gate:
             return
         tensors, label = read_header(data)
         epsilon = experiment.privacy.epsilon if experiment.privacy else None
-        check = partial(self._check_budget, experiment)  # another run may have been faster
-        self._record(what, key, data, check, content=label, masked=tensors == MASKED_TENSORS, epsilon=epsilon)
+        charge = {"epsilon": epsilon, **self._release_in(data)}
+        record = self._line(what, key, data, content=label, masked=tensors == MASKED_TENSORS, **charge)
+        self._ledger.append(record, partial(self._check_update, record))  # another run may have been faster
+        self.sent.append(record)
         self._labelled.update(json.loads(label.get("metrics", "{}")))
+
+    def noisy_counts(self, client: str, exact: "ExactCounts") -> NoisyCounts | None:
+        """Add noise to the counts of this evaluation, and record the charge. The same model gets the same answer.
+
+        The counts cost what the run's updates have cost, less any earlier counts. Returns None if that is nothing.
+        """
+        release = digest(canonical([client, self._task.inputs["model"].blob.sha256]))
+        with self._ledger.appending() as write:
+            run = self._ledger.spending().runs.get(self._run, RunSpending())
+            if earlier := run.scores.get(release):
+                return NoisyCounts.model_validate(earlier.content)
+            if run.training_cost <= run.test_cost * refusals.ROUNDING:
+                return None
+            multiplier = (run.training_cost - run.test_cost) ** -0.5
+            counts = exact.noised(multiplier, per_class=self.site.policy.allows_all_counts)
+            charge = {"epsilon": run.epsilon, "noise_multiplier": multiplier, "release": release}
+            write(self._line("answer", NOWHERE, b"", content=counts.model_dump(), **charge))
+        return counts
 
     def query(self, url: str, data: bytes, images: int) -> None:
         """Record a request that is about to be sent to a black box."""
@@ -130,13 +158,37 @@ class Gate:
             raise Refused("this site has not admitted the task")
         return self._admitted
 
-    def _check_budget(self, experiment: Experiment) -> None:
-        if self.site.policy.epsilon and experiment.privacy:
-            run, epsilon = (self._facts["run"], self._facts["experiment"]), experiment.privacy.epsilon
-            refusals.raise_first(refusals.of_budget(self.site.policy, self._ledger.charges(), run, epsilon))
+    @property
+    def _run(self) -> RunKey:
+        return self._facts["run"], self._facts["experiment"]
 
-    def _record(self, what: Sent, to: str, data: bytes, check: Callable[[], None] = lambda: None, **more: Any) -> None:
+    def _release_in(self, update: bytes) -> dict[str, object]:
+        """The noise and the id of an update with privacy per unit. A repeat has the same question and numbers."""
+        task, privacy = self._task, self._experiment.privacy
+        if not (privacy and privacy.is_per_unit and task.protection):
+            return {}
+        numbers = {name: digest(t["data"]) for name, t in safetensors.deserialize(update) if name != "sealed_seed"}
+        release = digest(canonical([task.question, numbers]))
+        return {"noise_multiplier": task.protection.noise_multiplier, "release": release}
+
+    def _check_update(self, record: SentRecord) -> None:
+        self._check_budget(self._experiment)
+        if self.site.policy.accounting == "exact" and (privacy := self._experiment.privacy):
+            refusals.raise_first(refusals.of_release(self._ledger.spending(), record, privacy))
+
+    def _check_budget(self, experiment: Experiment) -> None:
+        policy, privacy = self.site.policy, experiment.privacy
+        if not (policy.epsilon and privacy):
+            return
+        if policy.accounting == "sum":
+            refusals.raise_first(refusals.of_budget(policy, self._ledger.charges(), self._run, privacy.epsilon))
+        elif self._facts["kind"] != "evaluate":  # it costs nothing, and brings the site the model that it has paid for
+            refusals.raise_first(refusals.of_exact_budget(policy, self._ledger.spending(), self._run, privacy))
+
+    def _line(self, what: Sent, to: str, data: bytes, **more: Any) -> SentRecord:
         sent = {"what": what, "to": to, "bytes": len(data), "sha256": digest(data)}
-        record = SentRecord.model_validate({"time": datetime.now(UTC), **self._facts, **sent, **more})
-        self._ledger.append(record, check)
+        return SentRecord.model_validate({"time": datetime.now(UTC), **self._facts, **sent, **more})
+
+    def _record(self, what: Sent, to: str, data: bytes, **more: Any) -> None:
+        self._ledger.append(record := self._line(what, to, data, **more))
         self.sent.append(record)

@@ -7,6 +7,7 @@ readers skip it and the next writer removes it.
 import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
@@ -17,6 +18,7 @@ from quorate.infra.disk.file_status import exists
 from quorate.infra.disk.files import NO_WAIT, open_regular, os_errors
 from quorate.schemas.errors import LedgerError, LedgerWithoutLocks
 from quorate.schemas.site_records import SentRecord
+from quorate.workers.governance.spending import Spending
 
 FILE = ".ledger.jsonl"
 """No run has this name, so it cannot clash with a folder of private state."""
@@ -37,7 +39,7 @@ class Ledger:
 
     def __init__(self, private: Path) -> None:
         self.path = private / FILE
-        self._charges: Charges = {}
+        self._spending = Spending()
         self._position = 0
 
     def check(self) -> None:
@@ -47,12 +49,16 @@ class Ledger:
 
     def append(self, record: SentRecord, check: Callable[[], None] = lambda: None) -> None:
         """Add a line and wait for the disk. check: may raise instead; no other process writes in between."""
+        with self.appending() as write:
+            check()
+            write(record)
+
+    @contextmanager
+    def appending(self) -> Iterator[Callable[[SentRecord], None]]:
+        """Yield a function that adds a line and waits for the disk. No other process writes during the block."""
         with self._locked() as file:
             _drop_incomplete_line(file)
-            check()
-            file.write(record.model_dump_json().encode() + b"\n")
-            file.flush()
-            os.fsync(file.fileno())
+            yield partial(_write, file)
 
     def records(self, on_damage: Callable[[int], None]) -> Iterator[SentRecord]:
         """All lines, oldest first. on_damage: gets the number of each line that cannot be read."""
@@ -63,15 +69,19 @@ class Ledger:
                 on_damage(number)
 
     def charges(self) -> Charges:
+        """The whole budget of each run that has spent some."""
+        return {key: run.epsilon for key, run in self.spending().runs.items()}
+
+    def spending(self) -> Spending:
         """What all runs have spent. It reads only the lines that are new, and none may be damaged."""
         for line in self._lines(self._position):
             try:
-                self._charges |= charges_in([SentRecord.model_validate_json(line)])
+                self._spending.add(SentRecord.model_validate_json(line))
             except ValidationError:
                 hint = "`quorate ledger` names the line; restore it from a backup"
                 raise LedgerError("the ledger is damaged, so the spent epsilon is unknown", hint=hint) from None
             self._position += len(line)
-        return self._charges
+        return self._spending
 
     def _lines(self, start: int) -> Iterator[bytes]:
         explained = os_errors(LedgerError, "cannot read the ledger", hint=f"it is {self.path}")
@@ -89,6 +99,12 @@ class Ledger:
                 with os_errors(LedgerWithoutLocks, self.path):
                     wait_for_lock(file.fileno())
                 yield file
+
+
+def _write(file: BinaryIO, record: SentRecord) -> None:
+    file.write(record.model_dump_json().encode() + b"\n")
+    file.flush()
+    os.fsync(file.fileno())
 
 
 def _create(path: Path) -> None:

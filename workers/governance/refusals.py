@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from pydantic import ValidationError
 
 from quorate.data.label_matrix import label_matrix
+from quorate.learning.privacy.accounting import cost_of
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import Experiment, SiteData
@@ -19,9 +20,12 @@ from quorate.schemas.messages import Task
 from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.schemas.policy import Policy
 from quorate.schemas.presets import has_narrow_preset
-from quorate.schemas.privacy import Enrolment
+from quorate.schemas.privacy import Enrolment, Privacy
+from quorate.schemas.site_records import SentRecord
+from quorate.schemas.site_terms import rounded_down
 from quorate.schemas.validation_errors import shorten
 from quorate.workers.governance.ledger import Charges
+from quorate.workers.governance.spending import RunKey, RunSpending, Spending
 
 if TYPE_CHECKING:
     from quorate.data.splitting.owners import Owner
@@ -77,9 +81,29 @@ def of_budget(policy: Policy, charges: Charges, run: tuple[str, str], epsilon: f
     """Whether the epsilon of a run fits beside that of all others. run: as the key of its charge."""
     spent = fsum(charge for other, charge in charges.items() if other != run)
     if policy.epsilon and spent + epsilon > policy.epsilon * ROUNDING:
-        left = max(0.0, policy.epsilon - spent)
-        message = f"this site has epsilon {left:.6g} of {policy.epsilon:g} left, and the run needs {epsilon:g}"
-        yield Refused(message, hint="lower privacy.epsilon" if left else "")
+        yield _lacking_budget(policy, max(0.0, policy.epsilon - spent), epsilon)
+
+
+def of_exact_budget(policy: Policy, spending: Spending, run: RunKey, privacy: Privacy) -> Iterator[Refused]:
+    """Whether a whole run fits beside what all others have released. Of runs side by side, one can always finish."""
+    if run in spending.runs and spending.runs[run].is_charged_whole:
+        left = (policy.epsilon or 0.0) - spending.charged(policy) + privacy.epsilon
+    else:
+        left = spending.only(spending.runs.keys() - {run}).left(policy, privacy.delta)
+    if privacy.epsilon > left * ROUNDING:
+        yield _lacking_budget(policy, max(0.0, rounded_down(left)), privacy.epsilon)
+
+
+def of_release(spending: Spending, record: SentRecord, privacy: Privacy) -> Iterator[Refused]:
+    """Whether an update stays within the epsilon of its run, even if the record of the answers is out of date."""
+    earlier = spending.runs.get((record.run, record.experiment), RunSpending()).updates
+    if fsum((earlier | {record.release: record.cost}).values()) > cost_of(privacy.epsilon, privacy.delta) * ROUNDING:
+        yield Refused(f"another update would take this site beyond epsilon {privacy.epsilon:g} in run {record.run}")
+
+
+def _lacking_budget(policy: Policy, left: float, needed: float) -> Refused:
+    message = f"this site has epsilon {left:.6g} of {policy.epsilon:g} left, and the run needs {needed:g}"
+    return Refused(message, hint="lower privacy.epsilon" if left else "")
 
 
 def of_clients(site: SiteData, clients: Iterable[str]) -> Iterator[Refused]:

@@ -33,6 +33,7 @@ def _task(experiment: Experiment, site: SiteData) -> str:
 def _sent(experiment: Experiment) -> list[str]:
     updates = [] if experiment.evaluate.all_images else ["updates"]
     scores = [] if keeps_scores(experiment.model_dump(mode="json")) else ["scores"]
+    scores += ["noisy scores"] if experiment.evaluate.noisy_scores else []
     return [*updates, "class names", "counts", *scores]
 
 
@@ -56,7 +57,8 @@ def _risk(experiment: Experiment, site: SiteData) -> str:
     if experiment.evaluate.all_images:
         return "the scores of a few images can show their labels"
     if experiment.privacy and experiment.privacy.noise_by == "server":
-        return "epsilon limits what the model shows, not what the coordinator sees"
+        shown = "this run adds to the model" if experiment.start_from else "the model shows"
+        return f"epsilon limits what {shown}, not what the coordinator sees"
     if experiment.privacy and experiment.secure_aggregation and not site.key_holder:  # each adds a share of the noise
         return "not enrolled: the coordinator may see your updates with less noise"
     if experiment.privacy:

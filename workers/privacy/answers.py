@@ -49,6 +49,12 @@ class Answers:
             db.execute("INSERT INTO answers VALUES (?, ?, ?, ?, ?, ?)", row)
         return answer
 
+    def has_same_data(self) -> bool:
+        """Whether there are answers, and all are of today's training data. If not, a test image may be in one."""
+        with self._transaction() as db:
+            found = db.execute(f"SELECT DISTINCT contents {OWN}", (self.run, self.client)).fetchall()
+        return found == [(self.contents,)]
+
     def _repeated(self, contents: str, data: bytes) -> Tensors:
         if contents != self.contents:
             raise Refused(f"this site has answered this task of run {self.run} with other data", hint=NEW_NAME)

@@ -12,11 +12,10 @@ from quorate.learning.pipeline import Transform
 from quorate.learning.privacy import clipping, fixed_point, masks, noise
 from quorate.learning.privacy.share import Share
 from quorate.old_paths import keep_released_names
-from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Task
-from quorate.schemas.privacy import Enrolment, Protection, Terms
+from quorate.schemas.privacy import Enrolment, Protection, SealedSeed, Terms
 from quorate.workers.privacy.answers import Answers
 
 MASKED, SEALED = "masked", "sealed_seed"
@@ -77,15 +76,8 @@ class Protect(Transform):
 
         The mask is repeated too, so the key holder lets that noise into one sum only.
         """
-        task, make = self.task, partial(self._noised, sums)
-        question = [
-            task.setting.blob.sha256,
-            task.inputs["model"].blob.sha256,
-            task.base,
-            self._protection.model_dump(),
-        ]
-        multiplier = self._protection.noise_multiplier
-        answer = self.answers.once(digest(canonical(question)), multiplier, make) if self.answers else make()
+        make, multiplier = partial(self._noised, sums), self._protection.noise_multiplier
+        answer = self.answers.once(self.task.question, multiplier, make) if self.answers else make()
         if not self.experiment.secure_aggregation:
             return answer
         return self._masked(answer[WORDS].numpy(), answer[SEED].numpy().tobytes())
@@ -116,13 +108,25 @@ class Protect(Transform):
 
     def _masked(self, words: fixed_point.Words, seed: bytes) -> Tensors:
         public_key = self._protection.public_key
-        token = bytes.fromhex(self.enrolment.tokens[self.client]) if self.enrolment else bytes(masks.TOKEN_BYTES)
+        token = _token(self.enrolment, self.client)
         terms = mask_terms(self.experiment, self.task.run, len(words))
         sealed = masks.seal(seed, token, public_key, terms=terms, client=self.client, task_id=self.task.task_id)
         return {
             MASKED: torch.from_numpy(words + masks.mask(seed, len(words))),
             SEALED: torch.frombuffer(bytearray(sealed), dtype=torch.int32),
         }
+
+
+def _token(enrolment: Enrolment | None, client: str) -> bytes:
+    return bytes.fromhex(enrolment.tokens[client]) if enrolment else bytes(masks.TOKEN_BYTES)
+
+
+def trial_seed(experiment: Experiment, task: Task, client: str, enrolment: Enrolment | None) -> SealedSeed:
+    """A seed that masks nothing. It shows whether the key holder will take this client's updates."""
+    seed, key = secrets.token_bytes(masks.SEED_BYTES), task.protection.public_key if task.protection else ""
+    terms = mask_terms(experiment, task.run, 0)
+    sealed = masks.seal(seed, _token(enrolment, client), key, terms=terms, client=client, task_id=task.task_id)
+    return SealedSeed(client=client, task_id=task.task_id, sealed=sealed.hex())
 
 
 def mask_terms(experiment: Experiment, run: str, length: int) -> Terms:

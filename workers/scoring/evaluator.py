@@ -29,6 +29,7 @@ from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ClientResult, ClientSlot
 from quorate.schemas.scores._paired import Asked, Paired
+from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.workers.execution._ready import finite
 from quorate.workers.execution.failures import failure_code, public_message, redact_urls
 from quorate.workers.execution.task_inputs import TaskInputs
@@ -52,10 +53,12 @@ class Evaluator:
     """Answers one `evaluate` task.
 
     on_scores: gets the results before the owners fit their own models, which can take long.
+    noisy_counts: makes that field of a result.
     """
 
     inputs: TaskInputs
     on_scores: Callable[[Sequence[ClientResult]], None]
+    noisy_counts: Callable[[ClientSlot, Evaluation], NoisyCounts | None] = lambda *_: None
 
     def evaluate(self) -> list[ClientResult]:
         """The results of all clients, in order, with all scores. Raises store errors and faults of this machine."""
@@ -111,7 +114,7 @@ class Evaluator:
         per_class = self._experiment.evaluate.per_class
         return ClientResult(
             client=slot.client, metrics=finite(found.metrics()) | metrics, encodes=encodes,
-            comparisons=found.change() | self._against_probe(found),
+            comparisons=found.change() | self._against_probe(found), noisy_counts=self.noisy_counts(slot, found),
             predictions=found.test.predictions if per_class else None,
             zero_shot_predictions=found.zero_shot.predictions if per_class and found.zero_shot else None,
         )  # fmt: skip

@@ -14,7 +14,7 @@ import click
 from quorate.infra import logs
 from quorate.schemas.errors import ConfigError, DataError
 
-TRAINING = ("--method", "--backbone")
+TRAINING = ("--method", "--backbone", "--epsilon")
 """The options of `quorate init` that are the coordinator's. The others say how images are read."""
 
 _NOT_IN_COMPOSE = re.compile(r"(?m)^(next: .*|look at .*|backbone \S+\s+each\s+site[^`]*`quorate weights`)\n")
@@ -41,6 +41,14 @@ def split_options(options: str) -> tuple[dict[str, str], list[str]]:
         else:
             raise ConfigError(f"INIT_OPTIONS: {name} needs a value", hint=f"write {name} NAME")
     return training, reading
+
+
+def epsilon_in(training: dict[str, str]) -> float | None:
+    """The value of --epsilon among the options for the training. Raises ConfigError."""
+    try:
+        return float(training["--epsilon"]) if "--epsilon" in training else None
+    except ValueError:
+        raise ConfigError("INIT_OPTIONS: --epsilon needs a number", hint="write --epsilon 3") from None
 
 
 def require_readable(folder: Path, on_host: str) -> None:

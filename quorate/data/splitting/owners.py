@@ -134,6 +134,11 @@ class Owners:
         clients = (replace(owner, name=names.get(name, name)) for name, owner in self.clients.items())
         return replace(self, clients={owner.name: owner for owner in clients})
 
+    @property
+    def has_groups(self) -> bool:
+        """Whether each image of the clients has a patient or another group."""
+        return all(owner.images.groups and all(owner.images.groups) for owner in self.clients.values())
+
     def find(self, name: str) -> Owner:
         """A client or the owner of a held-out domain. Raises DataError."""
         owner = self.clients.get(name) or self.held_out.get(name)

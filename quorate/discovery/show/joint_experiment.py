@@ -8,6 +8,7 @@ from pathlib import Path
 import yaml
 
 from quorate.discovery.show import new_experiment
+from quorate.discovery.show.private_run import PrivateRun
 from quorate.infra.formats.yaml_files import Document
 from quorate.models._recommended import SIGLIP
 from quorate.old_paths import keep_released_names
@@ -44,6 +45,7 @@ def joint_experiment(
     classes: int = 0,
     method: str = "logistic",
     objective: Objective = "single_label",
+    private: PrivateRun | None = None,
 ) -> tuple[str, Experiment]:
     """The text and its experiment. backbone: as `Training` takes it; by default that for photographs.
 
@@ -54,11 +56,11 @@ def joint_experiment(
         "sites": json.dumps(list(sites)),
         "masks": json.dumps(masks),
         "inner_blocks": "",
-        **new_experiment.common_texts(method, backbone or SIGLIP, objective),
+        **new_experiment.common_texts(method, backbone or SIGLIP, objective, private),
     }
     for text in _ever_smaller(parts, classes):
         experiment = parse_experiment(Document(yaml.safe_load(text), name), Path())
-        if not (masks and method == "logistic") or _fits_key_holder(experiment, classes):
+        if private or not (masks and method == "logistic") or _fits_key_holder(experiment, classes):
             return text, experiment
     raise ConfigError(TOO_LARGE.format(f"{classes:,}"), hint="let it serve a port with `quorate key-holder serve`")
 

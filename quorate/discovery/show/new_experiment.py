@@ -34,6 +34,7 @@ from quorate.discovery.decision import Decision, DoubtfulReading, decide
 from quorate.discovery.options import Option
 from quorate.discovery.reading import Choices
 from quorate.discovery.show.confirmation import Confirmation
+from quorate.discovery.show.private_run import PER_IMAGE, PrivateRun
 from quorate.infra import settings
 from quorate.infra.disk.file_status import is_dir, resolve
 from quorate.infra.formats.yaml_files import Document
@@ -41,10 +42,12 @@ from quorate.infra.plugins import load
 from quorate.infra.terminal.formatting import MOST_NAMES, counted, listed
 from quorate.models._recommended import pinned
 from quorate.old_paths import keep_released_names
+from quorate.orchestrator.experiment.best_settings import MASKS_FROM
 from quorate.schemas.base import Choice
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import HUB_NAME, Data, Model
+from quorate.schemas.objective import Objective
 from quorate.schemas.validation_errors import shorten
 
 __all__ = ["SIMULATED_OWNERS", "Proposal", "propose", "propose_site", "run_name"]
@@ -71,8 +74,6 @@ model:
 # secure_aggregation: true  # with masks the coordinator sees only sums over several owners
 {options}"""
 DEFAULTS = f'defaults: "{NEWEST_DEFAULTS}"  # each key that you leave out gets the best value for the method'
-PER_IMAGE = ("logistic", "clipped_logistic")
-"""The methods that allow privacy per image."""
 PRIVACY = "# privacy: {epsilon: 3, unit: image}  # limits what the sums show of one image, at a cost in accuracy\n"
 AUGMENT = "# augment: [crop, flip, turn]  # if orientation is irrelevant (cells, not digits); default: [crop]\n"
 ROUNDS = "# rounds: {versions: 20}  # the most rounds of training; other keys: quorate list rounds\n"
@@ -89,16 +90,20 @@ SITE_TEXT = """\
 
 @dataclass(frozen=True)
 class Training:
-    """The method and the backbone that the user has named. Raises ConfigError if `init` cannot write them."""
+    """The method, the backbone and the budget that the user named. Raises ConfigError if `init` cannot write them."""
 
     method: str | None = None
     backbone: str | None = None
+    epsilon: float | None = None
 
     def __post_init__(self) -> None:
+        if self.epsilon is not None and not (isinstance(self.epsilon, int | float) and 0.01 <= self.epsilon <= 10_000):
+            raise ConfigError("epsilon must be a number from 0.01 to 10,000", hint="1 is strong, and 8 is moderate")
         if self.backbone and not (self.backbone in BUNDLED or _tag(self.backbone) or _is_on_hub(self.backbone)):
             hint = "write OWNER/NAME on the Hugging Face hub, MODEL:TAG of open_clip, or small for icons"
             raise ConfigError(f"the backbone {shorten(self.backbone)!r} is unknown", hint=hint)
-        if self.method and load("quorate.learning.methods", Choice(name=self.method)).traits.needs_public:
+        needs_public = self.method and load("quorate.learning.methods", Choice(name=self.method)).traits.needs_public
+        if needs_public and not self.epsilon:
             hint = f"use --method fedavg, then write `method: {self.method}` and a data set for `public` in the file"
             raise ConfigError(f"method {self.method} needs public images", hint=hint)
 
@@ -108,7 +113,7 @@ class Proposal:
     """A file for some images. text: the YAML. owners: who has which images by it.
 
     backbone: a sentence on which one it names, and why. found: lines on what was found and what was left out.
-    confirmation: what its page shows.
+    confirmation: what its page shows. privacy: lines on what a private run protects.
     """
 
     text: str
@@ -116,6 +121,7 @@ class Proposal:
     backbone: str = ""
     found: tuple[str, ...] = ()
     confirmation: Confirmation | None = None
+    privacy: tuple[str, ...] = ()
 
     @property
     def findings(self) -> list[Finding]:
@@ -139,6 +145,7 @@ def propose(
     method = training.method or ("fedavg" if found.objective == "captions" else "logistic")
     backbone, reason = (training.backbone, _origin(training.backbone)) if training.backbone else _backbone(owners)
     fit, why = choose_fit(found.paths, _choice(backbone))
+    private = PrivateRun.of_owners(training.epsilon, owners) if training.epsilon else None
     text = TEXT.format(
         name=json.dumps(name),
         data=_data_text(data, source, root),
@@ -148,13 +155,16 @@ def propose(
         hold_out=f"{_hold_out_text(data)}  # only tests on a domain, and never trains on it",
         reason=reason,
         fit=f"\n  fit: {fit}  # {why}" if fit else "",
-        **common_texts(method, backbone, found.objective),
+        **common_texts(method, backbone, found.objective, private),
     )
+    has_masks = private is not None and len(owners.clients) >= MASKS_FROM
+    text = text.replace("\n# secure_aggregation:", "\nsecure_aggregation:") if has_masks else text
     if training.method:
         _check(text, data, owners.classes)
     chosen = f"backbone {backbone}: {reason}" + (f"\nfit {fit}: {why}" if fit else "")
     confirmation = Confirmation(decision)
-    return Proposal(text, owners, chosen, confirmation.found, confirmation)
+    notes = tuple(private.notes(training.method, has_masks=has_masks)) if private else ()
+    return Proposal(text, owners, chosen, confirmation.found, confirmation, notes)
 
 
 @remembering_files()
@@ -271,15 +281,18 @@ def _hold_out_text(data: Data) -> str:
     return f"hold_out: {json.dumps(data.hold_out, ensure_ascii=False)}" if data.hold_out else "# hold_out: [DOMAIN]"
 
 
-def common_texts(method: str, backbone: str, objective: str) -> dict[str, str]:
+def common_texts(method: str, backbone: str, objective: Objective, private: PrivateRun | None = None) -> dict[str, str]:
     """Return the parts that the files for images and for sites share, by their names in the templates."""
     objective_line = "" if objective == "single_label" else f"objective: {objective}\n"
     privacy = PRIVACY if method in PER_IMAGE and objective == "single_label" else ""
+    options = (AUGMENT if method == "lora" else "") + privacy + ROUNDS + SCORES.get(objective, "")
+    if private:
+        method, options = "logistic", private.text(objective)
     return {
         "defaults": DEFAULTS,
         "backbone": backbone_text(backbone),
         "method": f"{objective_line}method: {method}  # others: quorate list method",
-        "options": (AUGMENT if method == "lora" else "") + privacy + ROUNDS + SCORES.get(objective, ""),
+        "options": options,
     }
 
 

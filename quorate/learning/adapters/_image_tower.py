@@ -11,7 +11,7 @@ import copy
 from abc import abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
-from typing import Literal
+from typing import Any, Literal
 
 import torch
 from torch import nn
@@ -21,6 +21,7 @@ from quorate.compute.device import bf16, has_fast_bf16, repeatable_attention
 from quorate.compute.tensors import Tensors, on_device
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
+from quorate.models._module_copies import with_forward
 from quorate.schemas.errors import ConfigError
 
 Precision = Literal["fp32", "bf16", "auto"]
@@ -31,6 +32,20 @@ def image_tower(setting: Setting) -> nn.Module:
     if setting.vision is None:
         raise ConfigError("the image tower of this backbone cannot be trained")
     return setting.vision.image_tower()
+
+
+def with_faster_attention(tower: nn.Module) -> nn.Module:
+    """Return a copy that shares all weights, and differs only in rounding.
+
+    torch's attention transposes its input. With frozen weights it then makes one small product for each token.
+    """
+    return with_forward(tower, nn.MultiheadAttention, _attend)
+
+
+def _attend(layer: nn.MultiheadAttention, *inputs: Any, **options: Any) -> object:
+    if layer.batch_first and torch.is_grad_enabled() and len(inputs) == 3 and inputs[0] is inputs[1] is inputs[2]:
+        inputs = (inputs[0].transpose(0, 1).contiguous().transpose(0, 1),) * 3
+    return layer.forward(*inputs, **options)
 
 
 def precision_for(asked: Precision, setting: Setting) -> Precision:

@@ -4,12 +4,14 @@ Features of similar images share most of their length, while the noise is propor
 rounds find the mean feature, and the others train on centred features, which need up to three times less noise. Each
 centring round clips around the last estimate, and weighs the new one against it as a Kalman filter does.
 
-The constants were chosen on the training and validation images of the sets in docs/photos.md.
+The constants were chosen on the training and validation images of the sets in docs/photos.md. With `adaptive`, the
+solver is that of `learning.privacy.adaptive_head`.
 """
 
 from collections.abc import Mapping
 from dataclasses import replace
 from math import inf, sqrt
+from typing import Literal
 
 import torch
 from pydantic import Field
@@ -18,7 +20,8 @@ from torch.nn import functional
 
 from quorate.compute.tensors import Tensors
 from quorate.learning.adapters.linear import LinearHead
-from quorate.learning.method import NOISE, Client, Method, State, Traits, Update
+from quorate.learning.method import NOISE, SOLVER, Client, Method, State, Traits, Update
+from quorate.learning.privacy import adaptive_head
 from quorate.learning.privacy.units import clipped_sum
 from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen
@@ -68,31 +71,65 @@ class ClippedLogistic(Method):
 
     when = "It takes the place of `logistic` with `privacy.unit: image` or `group`. Without `privacy` it adds no noise."
     costs = "Owners: one pass over their features per update."
-    sends = "Up: a clipped sum of the features, later of the gradients. Down: the head and the mean feature."
+    sends = "Up: clipped sums of counts and features, later of gradients. Down: the head and the mean feature."
     paper = "Abadi et al., Deep Learning with Differential Privacy, arXiv 1607.00133"
     deviations = ("every step uses all images", "the first rounds centre the features")
     traits = Traits(lossy=False, discounted=False, aggregates=False, clips=True)
 
     class Params(Frozen):
-        """step: a factor for the automatic step size."""
+        """step: a factor for the automatic step size.
+
+        adaptive: count the units first, and read `model.inner_blocks` if there are enough of them for the noise.
+        It is on with `defaults: "0.32"` and privacy.
+        class_weight: with `balanced`, each class counts the same, as far as noisy counts can tell. It turns `adaptive`
+        on.
+        """
 
         step: float = Field(default=1.0, gt=0, le=100)
+        adaptive: bool | None = Field(default=None, exclude_if=lambda adaptive: adaptive is None)
+        class_weight: Literal["none", "balanced"] = Field(default="none", exclude_if=lambda name: name == "none")
 
     params: Params
 
+    def __init__(self, params: Params) -> None:
+        super().__init__(params)
+        self.traits = replace(self.traits, inner_blocks=self._is_adaptive)
+
+    @property
+    def _is_adaptive(self) -> bool:
+        return self.params.adaptive or self.params.class_weight == "balanced"
+
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The head, which starts as zero-shot."""
-        versions, privacy = setting.experiment.rounds.versions, setting.experiment.privacy
-        return CentredHead(setting.texts, setting.scale, min(versions, privacy.participations) if privacy else versions)
+        if self._is_adaptive:
+            return adaptive_head.head(setting)
+        return CentredHead(setting.texts, setting.scale, _rounds(setting))
+
+    def init(self, setting: Setting) -> State:
+        """The head with the tensors of its solver."""
+        state, is_balanced = super().init(setting), self.params.class_weight == "balanced"
+        if not self._is_adaptive:
+            return state
+        solver = adaptive_head.first_solver(setting, _rounds(setting), is_balanced=is_balanced)
+        return State(tensors={ALL: state.tensors[ALL] | solver.tensors()})
+
+    def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
+        """The head with these tensors."""
+        learned = {name: t for name, t in tensors.items() if not name.startswith(SOLVER)}
+        return super().restore(setting, group, learned if self._is_adaptive else tensors)
 
     def form(self, model: Tensors) -> Tensors:
         """Both sums. The one that a round does not need is zero, which costs no privacy."""
+        if self._is_adaptive:
+            return adaptive_head.form(model)
         classes, dim = model["weight"].shape
         lines = {OFFSETS: MOST_CENTRING, GRADIENT: classes}
         return {name: torch.empty(count, dim + 1, device="meta") for name, count in lines.items()}
 
     def train(self, client: Client) -> Update:
         """The clipped sum of the rows in a centring round, and else that of the gradients."""
+        if self._is_adaptive:
+            return adaptive_head.update(client, self.restore(client.setting, client.group, client.incoming))
         model, privacy, groups = client.incoming, client.setting.experiment.privacy, client.groups
         line, is_centring = model["solver.centring"], model["solver.centring"].any()
         offsets = (functional.normalize(client.train.x, dim=1) - model["solver.centre"]) / model["solver.radius"]
@@ -108,6 +145,8 @@ class ClippedLogistic(Method):
 
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
         """Move the centre or the head."""
+        if self._is_adaptive:
+            return adaptive_head.merge(state, folded, self.params.step)
         model, sums = state.tensors[ALL], folded[ALL]
         advance = _centre if model["solver.centring"].any() else self._descend
         changed, server = advance(model, state.server, sums, float(sums.get(NOISE, 0.0)))
@@ -124,6 +163,11 @@ class ClippedLogistic(Method):
         weight = step[:, :-1] * ALONG / model["solver.radius"]
         bias = step[:, -1] * BIAS - weight @ model["solver.centre"].double()
         return {"weight": model["weight"] - weight, "bias": model["bias"] - bias}, server | {VELOCITY: velocity}
+
+
+def _rounds(setting: Setting) -> int:
+    versions, privacy = setting.experiment.rounds.versions, setting.experiment.privacy
+    return min(versions, privacy.participations) if privacy else versions
 
 
 def _centre(model: Tensors, server: Tensors, sums: Tensors, noise: float) -> tuple[Tensors, Tensors]:

@@ -9,6 +9,8 @@ from types import ModuleType
 
 from quorate.infra.settings import require_extra
 
+NEXT_TO_NONE = 1e-7
+
 
 def epsilon(noise_multiplier: float, releases: int, delta: float) -> float:
     """The epsilon of one or more releases of a Gaussian mechanism."""
@@ -19,6 +21,16 @@ def epsilon(noise_multiplier: float, releases: int, delta: float) -> float:
 def least_noise(budget: float, delta: float) -> float:
     """The noise multiplier with which a single release spends the whole budget."""
     return float(_library().get_sigma_gaussian(budget, delta))
+
+
+def cost_of(budget: float, delta: float) -> float:
+    """The sum of 1 / z^2 that spends this epsilon; 0 if there is next to none."""
+    return least_noise(budget, delta) ** -2 if budget > NEXT_TO_NONE else 0.0
+
+
+def epsilon_of(cost: float, delta: float) -> float:
+    """The epsilon of releases with this sum of 1 / z^2."""
+    return epsilon(cost**-0.5, 1, delta) if cost > NEXT_TO_NONE**2 else 0.0
 
 
 def _library() -> ModuleType:

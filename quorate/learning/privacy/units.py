@@ -22,7 +22,7 @@ def check_units(experiment: Experiment, owners: Owners, site: SiteData | None = 
     if site and (site.data.partition or len(owners.clients) > 1):
         hint = "leave out the partition, or the column of owners, in site.yaml"
         raise ConfigError(f"privacy per {unit} needs a site that is one owner", hint=hint)
-    if unit == "group" and not all(o.images.groups and all(o.images.groups) for o in owners.clients.values()):
+    if unit == "group" and not owners.has_groups:
         hint = "name the groups in data.params, or use `unit: image`"
         raise ConfigError("privacy per group needs a group, such as a patient, for every image", hint=hint)
 

@@ -22,8 +22,8 @@ PER_UNIT = (
     "{unit} is blank: it is counted, but contributes zeros. Compared with one in which another {unit} takes its "
     "place, {replaced}. The numbers of images, their owners and the names of the classes count as public. {several} "
     "The owners clipped each {unit}'s share and added the noise, with the multiplier {spent.noise_multiplier:.3g}, in "
-    "at most {spent.participations} rounds. This covers the tensors. It covers nothing else in the list above, nor "
-    "personal models."
+    "at most {spent.participations} rounds. This covers the tensors and any noisy counts. It covers nothing else "
+    "in the list above, nor personal models."
 )
 SEVERAL = {
     "image": "A person with several images, or an image with copies, has less protection.",
@@ -31,11 +31,16 @@ SEVERAL = {
     "numbers of images can show how many it has.",
 }
 SHARES = "That assumes that {} owners per sum keep their noise secret. Against one of them, which knows its own, {}."
-SCORES_KEPT = "The sites kept their scores, which would reveal something about their test images."
+SCORES_KEPT = "The sites kept their exact scores, which would reveal something about their test images."
 SCORES_EXACT = "The simulation reported exact scores, which sites would keep to themselves. They are not covered."
 EXACT_AT_SITE = (
     "The run's privacy budget does not cover this export's figures. The card's counts and scores are exact, and so are "
     "the model's temperature and thresholds, if it has any. They come from this site's images, without noise."
+)
+
+EARLIER_MODEL = (
+    "The run started from an earlier model, and its epsilon does not cover what that had learned. If the earlier model "
+    "had no privacy, this one has none for the earlier images either."
 )
 
 BEFORE_0_4 = (
@@ -63,6 +68,8 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
     if experiment.get("secure_aggregation"):
         yield MASKED.format(**experiment["rounds"])
     yield from exact_figures(started)
+    if experiment.get("privacy") and experiment.get("start_from"):
+        yield EARLIER_MODEL
     if started.site and experiment.get("privacy") and not facts.client:
         privacy = {"unit": "owner"} | experiment["privacy"]  # a stored experiment leaves out `unit: client`
         budget = "per {unit}: epsilon {epsilon:g} at delta {delta:g}".format(**privacy)

@@ -1,0 +1,39 @@
+"""Says roughly how much accuracy privacy per image or group will cost."""
+
+from math import sqrt
+
+from quorate.data.splitting.owners import Owners
+from quorate.learning.privacy.accounting import least_noise
+from quorate.schemas.experiment import Experiment
+
+PRICES = ((400, "up to 3"), (150, "1 to 6"), (50, "2 to 13"), (15, "5 to 30"), (0, "15 or more"))
+"""Points of accuracy, by the least training units per class and per standard deviation of the whole run's noise.
+The ranges are those of the measurements in docs/private-runs.md."""
+
+TRAINED = 0.8
+"""The share of the units that a private run trains on."""
+
+
+def expected_price(experiment: Experiment, owners: Owners | None = None) -> str:
+    """Return a sentence, or nothing for a run without such privacy. owners: None if the data are at sites."""
+    privacy = experiment.privacy
+    if not (privacy and privacy.is_per_unit):
+        return ""
+    count = len(owners.clients) if owners else len(experiment.sites or ())
+    shares = min(count, experiment.rounds.floor) if experiment.secure_aggregation else 1
+    noise = least_noise(privacy.epsilon, privacy.delta) * sqrt(count / shares)
+    start = "on photographs, this much noise has cost about"
+    if owners is None:
+        few, some, many = (_points(TRAINED * units / noise) for units in (50, 200, 1000))
+        return f"{start} {few} points with 50 {privacy.unit}s per class in all, {some} with 200, and {many} with 1,000"
+    per_class = _training_units(owners, privacy.unit) / max(1, len(owners.classes))
+    return f"{start} {_points(per_class / noise)} points with {per_class:,.0f} training {privacy.unit}s per class"
+
+
+def _training_units(owners: Owners, unit: str) -> int:
+    trained = (owner.images.take(owner.parts.train) for owner in owners.clients.values())
+    return sum(len(set(images.groups)) if unit == "group" else len(images) for images in trained)
+
+
+def _points(clarity: float) -> str:
+    return next(points for least, points in PRICES if clarity >= least)

@@ -1,0 +1,74 @@
+"""Says how good a private model is, and whether it has lost a class."""
+
+from collections.abc import Iterator
+
+from quorate.infra.terminal.formatting import counted, listed, percent
+from quorate.orchestrator.outcome._sentences import MOST_NAMED, Detail
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.report import Report
+from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores, NoisyShare
+
+MEANING = (
+    "The sites sent noisy counts of right and wrong answers on their test images, within the run's epsilon. The 95 % "
+    "intervals cover that noise and the choice of the images. With privacy per group, each group counts once. A site's "
+    "exact scores and its own model are not private, and stay there."
+)
+BALANCE = "for a rare class, set method.params.class_weight: balanced"
+RARELY = 0.2
+"""A simulation warns of a class with a lower recall."""
+
+
+def noisy_scores_at(evaluations: Evaluations, version: int) -> NoisyScores | None:
+    """Return None if no site has sent noisy counts of this version."""
+    sent = evaluations.reported(version, "noisy_counts")
+    counts = {site: NoisyCounts.model_validate(own) for site, own in sent.items()}
+    return NoisyScores.of(counts, evaluations.classes) if counts else None
+
+
+def interval(share: NoisyShare) -> str:
+    """Return e.g. `45 to 70 %`."""
+    return f"{100 * share.low:.0f} to {100 * share.high:.0f} %"
+
+
+def headline(scores: NoisyScores) -> str:
+    """Return what follows "the model has"."""
+    before = f"about {100 * scores.zero_shot.value:.0f} % without training"
+    return f"an accuracy of about {100 * scores.accuracy.value:.0f} % ({interval(scores.accuracy)}; {before})"
+
+
+def sentences(report: Report) -> Iterator[str]:
+    """Yield the doubts about a private model."""
+    if scores := report.noisy_scores:
+        yield _against_zero_shot(scores)
+        yield from _classes(scores)
+        if silent := sorted(report.accuracy.final.keys() - set(scores.sites)):
+            yield f"these scores lack the test images of {listed(silent, MOST_NAMED)}"
+    elif report.privacy and report.accuracy.mean is not None and report.objective == "single_label":
+        yield from _exact_classes(report, has_cure=report.privacy.unit != "client")
+
+
+def _against_zero_shot(scores: NoisyScores) -> str:
+    gain = f"({100 * scores.gain:+z.0f} ± {100 * scores.margin:.0f} points)"
+    if scores.gain > scores.margin:
+        return Detail(f"the model beats zero-shot {gain}")
+    verdict = "is worse than" if scores.gain < -scores.margin else "does not clearly beat"
+    return f"the model {verdict} zero-shot {gain}: before you use it, ask each site what `quorate runs` shows there"
+
+
+def _classes(scores: NoisyScores) -> Iterator[str]:
+    if lost := scores.lost:
+        yield f"the model has probably lost {counted(len(lost), 'class')}: {listed(lost, MOST_NAMED)}; {BALANCE}"
+    if unclear := [name for name in scores.unproven if name not in lost]:
+        yield f"the model may have lost {listed(unclear, MOST_NAMED)}: there are too few test images to tell"
+    if scores.without_classes:
+        yield f"no class was checked at {listed(scores.without_classes, MOST_NAMED)}, whose policy forbids that"
+
+
+def _exact_classes(report: Report, *, has_cure: bool) -> Iterator[str]:
+    if not report.classes:
+        yield "the noise can wipe out a rare class, and this run has checked none (set evaluate.per_class: true)"
+    weak = [f"{c.name} ({percent(c.recall)} found)" for c in report.classes if c.images and (c.recall or 0) < RARELY]
+    if weak:
+        yield f"the noise may have wiped out {listed(weak, MOST_NAMED)}" + (f"; {BALANCE}" if has_cure else "")
+    if untested := [c.name for c in report.classes if not c.images]:
+        yield f"the noise can wipe out a rare class, and no test image checks {listed(untested, MOST_NAMED)}"

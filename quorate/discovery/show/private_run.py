@@ -1,0 +1,62 @@
+"""What `init --epsilon` chooses, and how it explains that."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Self
+
+from quorate.data.splitting.owners import Owners
+from quorate.infra.terminal.formatting import listed
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.objective import IN_WORDS, Objective
+from quorate.schemas.policy import DELTA
+from quorate.schemas.site_terms import SiteTerms
+
+PER_IMAGE = ("logistic", "clipped_logistic")
+"""The methods that allow privacy per image."""
+BALANCED = "# If rare classes matter, write `method: {name: logistic, params: {class_weight: balanced}}` above.\n"
+
+
+@dataclass(frozen=True)
+class PrivateRun:
+    """why_images: why it protects images and not patients; empty if it protects patients."""
+
+    epsilon: float
+    why_images: str
+    delta: float = DELTA
+
+    @classmethod
+    def of_owners(cls, epsilon: float, owners: Owners) -> Self:
+        """Return that of a simulation."""
+        has_some = any(any(owner.images.groups) for owner in owners.clients.values())
+        why = (
+            "some images have no patient" if has_some else "no patients were found (name them with --role group=FIELD)"
+        )
+        return cls(epsilon, "" if owners.has_groups else why)
+
+    @classmethod
+    def of_sites(cls, epsilon: float, sites: Sequence[str], announced: Mapping[str, SiteTerms]) -> Self:
+        """Return that of real sites. A site without patients refuses to protect them before anybody is charged."""
+        terms = {site: announced.get(site, SiteTerms()) for site in sites}
+        lacking = [site for site, own in terms.items() if own.has_groups is False]
+        why = f"images lack patients at {listed(lacking)}" if lacking else ""
+        if all(own.has_groups is None for own in terms.values()):
+            why = "no site has said whether it has patients (if all do, write `unit: group`)"
+        is_demanded = any(own.unit == "group" for own in terms.values())
+        return cls(epsilon, "" if is_demanded else why, min(DELTA, *(own.delta for own in terms.values())))
+
+    def text(self, objective: Objective) -> str:
+        """Return its lines of the experiment. Raises ConfigError."""
+        if objective != "single_label":
+            message = f"privacy per image or patient does not take {IN_WORDS[objective]}"
+            raise ConfigError(message, hint="leave out --epsilon, or give each image one class")
+        delta = "" if self.delta == DELTA else f", delta: {self.delta:.6e}"
+        unit = "image" if self.why_images else "group"
+        return f"privacy: {{epsilon: {self.epsilon:g}, unit: {unit}{delta}}}\n{BALANCED}"
+
+    def notes(self, asked: str | None, *, has_masks: bool) -> Iterator[str]:
+        """Yield what was chosen. asked: the method that the user has named."""
+        unit = f"image, because {self.why_images}" if self.why_images else "patient or other group"
+        yield f"epsilon {self.epsilon:g} protects each {unit}"
+        yield "with masks, each owner adds a share of the noise" if has_masks else "each owner adds the full noise"
+        if asked and asked not in PER_IMAGE:
+            yield f"the method is logistic, not {asked}: every weight gets noise, so only a linear head is offered"

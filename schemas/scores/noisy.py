@@ -1,0 +1,100 @@
+"""Noisy counts of right and wrong answers, which sites send in a private run, and the scores that follow from them."""
+
+import operator
+from collections.abc import Mapping, Sequence
+from math import fsum, sqrt
+from typing import Annotated, Self
+
+from pydantic import Field
+
+from quorate.schemas.base import Frozen, Label, Name
+
+Z = 1.96
+"""Standard deviations in half of a 95 % interval."""
+STEPS = 1000
+"""An interval is searched in so many steps."""
+HARDLY_EVER = 0.05
+"""A class whose recall may be this low is not known to be found."""
+
+NoisyCount = Annotated[float, Field(ge=-1e12, le=1e12)]
+
+
+class NoisyCounts(Frozen):
+    """Of one site's test images. With privacy per group, each of a group's n images counts 1 / n.
+
+    outcomes: how often neither model, only zero-shot, only the trained model, and both are right.
+    classes: for each class of the run, the wrong and the right answers; empty if the policy withholds them.
+    noise: the standard deviation of each count's noise.
+    """
+
+    outcomes: tuple[NoisyCount, NoisyCount, NoisyCount, NoisyCount]
+    classes: tuple[tuple[NoisyCount, NoisyCount], ...] = ()
+    noise: float = Field(gt=0, le=1e9)
+
+
+class NoisyShare(Frozen):
+    """A share with a 95 % interval, which covers the choice of the test images and the noise."""
+
+    value: float
+    low: float
+    high: float
+
+    @classmethod
+    def of(cls, right: float, wrong: float, variance: float) -> Self:
+        """Return Wilson's interval, widened by Fieller's method. variance: of the noise in each of the two counts."""
+        right, wrong = max(right, 0.0), max(wrong, 0.0)
+        total = right + wrong
+
+        def fits(p: float) -> bool:
+            return (right - p * total) ** 2 <= Z**2 * (total * p * (1 - p) + variance * (p**2 + (1 - p) ** 2))
+
+        value = right / total if total else 0.5
+        fitting = [value, *filter(fits, (step / STEPS for step in range(STEPS + 1)))]
+        return cls(value=value, low=min(fitting), high=max(fitting))
+
+
+class NoisyScores(Frozen):
+    """The scores over the test images of all sites that have sent noisy counts."""
+
+    sites: tuple[Name, ...] = Field(description="that have sent counts")
+    accuracy: NoisyShare
+    zero_shot: NoisyShare
+    margin: float = Field(description="half of the 95 % interval of their difference")
+    recall: dict[Label, NoisyShare] = Field({}, exclude_if=operator.not_, description="of each class")
+    without_classes: tuple[Name, ...] = Field((), exclude_if=operator.not_, description="sites that `recall` lacks")
+
+    @classmethod
+    def of(cls, counts: Mapping[str, NoisyCounts], classes: Sequence[str]) -> Self:
+        """Add up the counts of one site or more."""
+        neither, lost, gained, both = map(fsum, zip(*(site.outcomes for site in counts.values()), strict=True))
+        variance, total = fsum(site.noise**2 for site in counts.values()), max(1.0, neither + lost + gained + both)
+        accuracy = NoisyShare.of(gained + both, neither + lost, 2 * variance)
+        zero_shot = NoisyShare.of(lost + both, neither + gained, 2 * variance)
+        of_noise = variance * (2 + 4 * (accuracy.value - zero_shot.value) ** 2)
+        by_class = {name: site for name, site in counts.items() if len(site.classes) == len(classes)}
+        return cls(
+            sites=tuple(sorted(counts)), accuracy=accuracy, zero_shot=zero_shot,
+            margin=Z * sqrt(max(1.0, gained + lost) + of_noise) / total,
+            recall={name: _recall(list(by_class.values()), place) for place, name in enumerate(classes) if by_class},
+            without_classes=tuple(sorted(counts.keys() - by_class.keys())),
+        )  # fmt: skip
+
+    @property
+    def gain(self) -> float:
+        """The accuracy minus that of zero-shot."""
+        return self.accuracy.value - self.zero_shot.value
+
+    @property
+    def unproven(self) -> list[str]:
+        """The classes that the model may hardly ever find."""
+        return [name for name, recall in self.recall.items() if recall.low <= HARDLY_EVER]
+
+    @property
+    def lost(self) -> list[str]:
+        """Those of them that it clearly misses most of the time."""
+        return [name for name in self.unproven if self.recall[name].high < 1 / 2]
+
+
+def _recall(sites: Sequence[NoisyCounts], place: int) -> NoisyShare:
+    wrong, right = map(fsum, zip(*(site.classes[place] for site in sites), strict=True))
+    return NoisyShare.of(right, wrong, fsum(site.noise**2 for site in sites))

@@ -1,0 +1,155 @@
+"""What `init --epsilon` writes, when a private run charges its sites, and what it tells the coordinator."""
+
+import pytest
+import yaml
+
+import quorate
+from quorate.api.findings import Findings
+from quorate.api.functions import read
+from quorate.cli import _init_for_sites, site_checks
+from quorate.discovery.show.joint_experiment import joint_experiment
+from quorate.discovery.show.private_run import PrivateRun
+from quorate.infra.sites.status import SiteStatus
+from quorate.infra.state_store.state import FileState
+from quorate.orchestrator import run as runs
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.experiment.privacy_price import expected_price
+from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.reports import next_steps, short_report
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.events import StartedEvent
+from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
+from quorate.schemas.site_terms import SiteTerms
+from quorate.status import live_page
+from quorate.status.snapshot import Snapshot
+from quorate.workers.governance.ledger import Ledger
+from tests.support.embedded import ignore, run
+from tests.support.hospitals import BACKBONE, SITES, Federation
+from tests.support.toys import paint, table
+
+PRIVACY = {"epsilon": 3, "unit": "image"}
+
+
+@pytest.fixture(scope="module")
+def images(tmp_path_factory):
+    return paint(tmp_path_factory.mktemp("images"), domains=SITES, per_class=12)
+
+
+def private(**changes):
+    document = {"sites": SITES, "model": BACKBONE, "method": "logistic", "defaults": "0.32", "privacy": PRIVACY}
+    return read(document | {"rounds": {"versions": 6}, "evaluate": {"alone": False}} | changes, "r", {})
+
+
+def charged(root):
+    return [Ledger(root / site).spending().exact(1e-5) for site in SITES]
+
+
+def why_it_fails(federation, experiment):
+    report = runs.execute(plan(experiment), federation.runtime(), "r", ignore).report
+    assert (report.status, report.version, charged(federation.root)) == ("failed", 0, [0, 0, 0])
+    return report.reason
+
+
+def test_init_protects_patients_shares_the_noise_and_explains_the_method(tmp_path, capsys):
+    file = table(paint(tmp_path / "own"), patient=lambda i: f"p{i // 3}")
+    written = quorate.init(file, method="fedclip", backbone="tiny", epsilon=3)
+    made, said = read(written, "r", {}), capsys.readouterr().err
+    assert (made.privacy.unit, made.method.params) == ("group", {"adaptive": True})
+    assert made.secure_aggregation and made.rounds.floor == made.rounds.in_flight >= 3
+    assert "protects each patient" in said and "logistic, not fedclip" in said
+    assert quorate.init(tmp_path / "own" / "flat", backbone="tiny", epsilon=3)["privacy"] == PRIVACY
+
+
+@pytest.mark.parametrize("epsilon", [0, -1, float("nan"), 1e9, "3"])
+def test_init_refuses_a_wrong_epsilon(images, epsilon):
+    with pytest.raises(ConfigError, match="epsilon must be a number"):
+        quorate.init(images, epsilon=epsilon)
+
+
+@pytest.mark.parametrize(
+    ("south", "expected"),
+    [({"has_groups": True, "delta": 1e-6}, {"unit": "group", "delta": 1e-6}), ({"has_groups": False}, {})],
+)
+def test_init_follows_the_terms_of_the_sites(south, expected):
+    terms = {"north": SiteTerms(has_groups=True), "south": SiteTerms(**south)}
+    text, made = joint_experiment("r", [*terms], "tiny", masks=False, private=PrivateRun.of_sites(3, [*terms], terms))
+    assert yaml.safe_load(text)["privacy"] == PRIVACY | expected and made.rounds.floor == 2
+    assert "needs an enrolment" in _init_for_sites._fitted_to_terms("", terms | {"east": SiteTerms(epsilon=8)})
+
+
+def test_check_submit_and_the_page_say_who_lacks_budget_or_enrolment():
+    terms = {"east": SiteTerms(epsilon=8, left=2.0006, is_enrolled=True), "north": SiteTerms()}
+    check, submit = Findings(quiet=True), Findings(quiet=True)
+    site_checks._compare_terms(private(secure_aggregation=True), terms, SITES, check)
+    site_checks._compare_terms(private(secure_aggregation=True), terms, (), submit)
+    for east, north in map(str, check.problems), submit.warnings:
+        assert "east has epsilon 2 of 8 left, but the run needs 3" in east and "north is not enrolled" in north
+    page = live_page.render(Snapshot(at=1, sites=[SiteStatus(name, "site", 1) for name in terms], terms=terms), 1)
+    assert "east has epsilon 2 of 8 left" in page and "north needs an enrolment" in page
+
+
+def test_a_lone_site_spends_its_budget_only_if_the_file_asks_for_it(tmp_path, images):
+    settings, two = {"south": {"policy": {"epsilon": 2}}}, ("north", "south")
+    assert "epsilon 2 of 2 left" in why_it_fails(
+        Federation(tmp_path / "a", images, settings=settings), private(sites=two)
+    )
+    Federation(tmp_path, images, settings=settings).run(private(sites=two, rounds={"versions": 2, "floor": 1}))
+    assert charged(tmp_path) == pytest.approx([0, 3, 0], abs=1e-4)
+
+
+def test_nobody_is_charged_if_the_floor_is_out_of_reach(tmp_path, images):
+    made = private(defaults="0.4", method="fedclip", privacy={"epsilon": 3}, secure_aggregation=True)
+    assert "only 3 owners can train" in why_it_fails(Federation(tmp_path, images), made)
+
+
+def test_nobody_is_charged_if_the_key_holder_would_refuse_a_site(tmp_path, images):
+    holder = KeyHolder(tmp_path / "key-holder")
+    settings = {s: {"key_holder": {"public_key": holder.public_key(), "tokens": holder.enrol([s])}} for s in SITES[:2]}
+    federation = Federation(tmp_path, images, settings=settings)
+    assert "south has no valid token" in why_it_fails(federation, private(secure_aggregation=True))
+
+
+def test_a_run_that_ends_early_costs_less_and_still_gets_its_scores(tmp_path, images):
+    def finish(event):
+        if (event.event, event.version) == ("committed", 5):
+            FileState(tmp_path / "state").flag("r", "finish")
+
+    made = private(privacy=PRIVACY | {"epsilon": 5000}, secure_aggregation=True, rounds={"versions": 10})
+    outcome = Federation(tmp_path, images).run(made, watch=finish)
+    report = outcome.report
+    assert report.version < 10 and charged(tmp_path) == pytest.approx([report.privacy.epsilon] * 3)
+    assert report.privacy.epsilon < 4000 and report.noisy_scores.sites == SITES and report.accuracy.mean is None
+    sent = {e.client: e.facts["noisy_counts"] for e in outcome.events if e.event == "evaluated" and e.facts}
+    (splits,) = (e.facts["clients"] for e in outcome.events if e.event == "described")
+    assert {site: round(sum(sent[site]["outcomes"])) for site in SITES} == {s: splits[s]["test"] for s in SITES}
+    assert "an accuracy of about" in next(short_report.result(report))
+
+    poor = NoisyCounts(outcomes=(20, 11, 12, 57), classes=((1, 68), (30, 1), (1, -1)), noise=2)
+    report = report.model_copy(update={"noisy_scores": NoisyScores.of({"east": poor}, ("good", "crack", "dent"))})
+    said = " ".join(short_report.worries(report))
+    assert "does not clearly beat zero-shot" in said and "lost 1 class: crack" in said and "may have lost dent" in said
+    assert "lack the test images of north" in said
+    assert "quorate export" not in str(list(next_steps.after_run(report, tmp_path, {})))
+
+
+@pytest.mark.parametrize(("defaults", "said"), [("0.32", "may have wiped out"), ("0.31", "has checked none")])
+def test_a_simulation_warns_of_a_lost_class(tmp_path, defaults, said):
+    """Two classes have the same pixels, so the model cannot find both."""
+    own = paint(tmp_path / "own", domains=("flat",), per_class=20) / "flat"
+    picture = next((own / "blue").iterdir()).read_bytes()
+    for number, file in enumerate(sorted([*own.glob("blue/*"), *own.glob("green/*")])):
+        file.write_bytes(picture + bytes(number))
+    made = private(sites=None, data={"params": {"root": str(own)}}, defaults=defaults, rounds={"versions": 3})
+    assert said in " ".join(short_report.worries(run(made, tmp_path).report))
+
+
+def test_a_model_that_starts_from_another_is_not_called_private():
+    experiment = {"privacy": {"epsilon": 1, "delta": 1e-5}}
+    assert "the model is private" in StartedEvent(experiment=experiment).protection
+    said = StartedEvent(experiment=experiment | {"start_from": "january"}).protection
+    assert "is private" not in said and "not the earlier model" in said
+
+
+def test_the_expected_price_falls_with_the_noise():
+    loud, quiet = (expected_price(private(privacy=PRIVACY | {"epsilon": epsilon})) for epsilon in (0.5, 200))
+    assert "or more points with 50 images" in loud and "or more" not in quiet

@@ -1,0 +1,94 @@
+"""What a site has spent of its privacy budget, from the lines of its ledger. Never imports torch.
+
+A Gaussian release with sensitivity 1 and the noise z has the *cost* 1 / z^2. Costs add up exactly, even if each release
+is chosen after the earlier ones, as long as their sum stays below a fixed limit (Smith and Thakurta, arXiv 2210.17520).
+A unit is either trained on or tested on, so a run costs the larger of its two sums.
+
+A line without `noise_multiplier` is older than release 0.32, or has privacy per owner. It charges its run's whole
+epsilon, and such charges are simply added.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from math import fsum
+
+from quorate.learning.privacy.accounting import cost_of, epsilon_of
+from quorate.schemas.policy import Policy
+from quorate.schemas.site_records import SentRecord
+
+RunKey = tuple[str, str]
+"""The name of a run and the hash of its experiment."""
+
+
+@dataclass
+class RunSpending:
+    """epsilon: the run's budget. updates: the cost of each release. scores: the lines with noisy counts."""
+
+    epsilon: float = 0.0
+    is_charged_whole: bool = False
+    updates: dict[str, float] = field(default_factory=dict)
+    scores: dict[str, SentRecord] = field(default_factory=dict)
+
+    @property
+    def training_cost(self) -> float:
+        """What a training image or group has paid."""
+        return fsum(self.updates.values())
+
+    @property
+    def test_cost(self) -> float:
+        """What a test image or group has paid."""
+        return fsum(record.cost for record in self.scores.values())
+
+    @property
+    def cost(self) -> float:
+        """The most that a unit has paid, unless the run is charged its whole epsilon."""
+        return 0.0 if self.is_charged_whole else max(self.training_cost, self.test_cost)
+
+
+@dataclass
+class Spending:
+    """That of all runs. A release that is sent again counts once. Exact figures need the extra `privacy`."""
+
+    runs: dict[RunKey, RunSpending] = field(default_factory=dict)
+
+    def add(self, record: SentRecord) -> None:
+        """Count one more line."""
+        if not record.epsilon:
+            return
+        run = self.runs.setdefault((record.run, record.experiment), RunSpending())
+        run.epsilon = record.epsilon
+        if not record.noise_multiplier:
+            run.is_charged_whole = True
+        elif record.what == "update":
+            run.updates[record.release] = record.cost
+        else:
+            run.scores[record.release] = record
+
+    def only(self, runs: Iterable[RunKey]) -> "Spending":
+        """Return that of some runs."""
+        return Spending({key: self.runs[key] for key in runs if key in self.runs})
+
+    def exact(self, delta: float) -> float:
+        """Return the epsilon of all releases together."""
+        return self._whole + epsilon_of(self._cost, delta)
+
+    def charged(self, policy: Policy) -> float:
+        """Return the epsilon that counts against the policy."""
+        if policy.epsilon and policy.accounting == "sum":
+            return fsum(run.epsilon for run in self.runs.values())
+        return self.exact(policy.delta)
+
+    def left(self, policy: Policy, delta: float) -> float:
+        """Return the largest epsilon that the policy admits for a new run with this delta."""
+        budget = policy.epsilon or 0.0
+        if policy.accounting == "sum" or not (self._cost or delta != policy.delta):
+            return max(0.0, budget - self.charged(policy))
+        return epsilon_of(cost_of(budget - self._whole, policy.delta) - self._cost, delta)
+
+    @property
+    def _whole(self) -> float:
+        return fsum(run.epsilon for run in self.runs.values() if run.is_charged_whole)
+
+    @property
+    def _cost(self) -> float:
+        return fsum(run.cost for run in self.runs.values())

@@ -1,0 +1,57 @@
+"""Counts a site's right and wrong answers, and adds noise. This takes no budget from the training.
+
+The proof, for two data sets that differ only in one image or group:
+
+- If it has a training image, it is not counted. The counts then depend on it only through the model, which is private
+  already, so it pays only for the updates.
+- If it has none, no update depends on it. It adds at most 1 to the cells of each table together, because each of a
+  group's n images counts 1 / n. So it moves t tables by at most sqrt(t) in the L2 norm, and pays only for the counts.
+
+Which case holds depends on no other unit (`with_independent_parts`). The gate chooses the noise so that the counts
+cost no more than the updates have.
+"""
+
+from dataclasses import dataclass
+from math import sqrt
+
+import numpy as np
+import torch
+
+from quorate.data.splitting.owners import Owner
+from quorate.learning.privacy import noise
+from quorate.schemas.scores.noisy import NoisyCounts
+from quorate.workers.scoring.owner_scores import Scored
+
+
+@dataclass(frozen=True)
+class ExactCounts:
+    """The tables of `NoisyCounts` before the noise: outcomes (4,) and classes (2 K,). They never leave the site."""
+
+    outcomes: torch.Tensor
+    classes: torch.Tensor
+
+    @classmethod
+    def of(cls, model: Scored, zero_shot: Scored, weights: torch.Tensor, classes: int) -> "ExactCounts":
+        """Count the answers for the same images."""
+        right, before = model.right.long(), zero_shot.right.long()
+        return cls(
+            weights.new_zeros(4).index_add(0, 2 * right + before, weights),
+            weights.new_zeros(2 * classes).index_add(0, 2 * model.y + right, weights),
+        )
+
+    def noised(self, multiplier: float, *, per_class: bool) -> NoisyCounts:
+        """Return one Gaussian release with this noise multiplier."""
+        tables = [self.outcomes, self.classes] if per_class else [self.outcomes]
+        exact, std = torch.cat(tables), multiplier * sqrt(len(tables))
+        cells = (exact + noise.gaussian(len(exact), std)).round(decimals=2)
+        return NoisyCounts(outcomes=tuple(cells[:4].tolist()), classes=tuple(cells[4:].view(-1, 2).tolist()), noise=std)
+
+
+def weights_of_test_images(owner: Owner, unit: str) -> torch.Tensor:
+    """Return how much each test image counts. A split that comes with the data may have a group in both parts."""
+    if unit != "group":
+        return torch.ones(len(owner.parts.test), dtype=torch.float64)
+    groups = np.array(owner.images.groups)
+    tested = groups[owner.parts.test]
+    _, places, sizes = np.unique(tested, return_inverse=True, return_counts=True)
+    return torch.from_numpy(~np.isin(tested, groups[owner.parts.train]) / sizes[places])
