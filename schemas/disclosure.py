@@ -271,6 +271,7 @@ DISCLOSURES = (
         "the privacy and the masks that its policy demands, the epsilon that is left, whether it is enrolled, and "
         "whether its images have patients",
         {"Description": "trial_seeds", "SealedSeed": "client task_id sealed"},
+        when="since release 0.32",
     ),
     Disclosure(
         "the number of its files, and digests of them, of its host's name and of its data settings under a secret "

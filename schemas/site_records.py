@@ -26,6 +26,7 @@ class SentRecord(Frozen):
     to: the key in the object store, `stream`, or the URL of a black box. bytes, sha256: of exactly what was sent.
     epsilon: the budget of the whole run, in the lines that may spend of it. content: all that was sent except tensors.
     noise_multiplier, release: of a Gaussian release per image or group, and its id, which a repetition shares.
+    delta: that of the run, in the line of such an update.
     """
 
     model_config = ConfigDict(extra="ignore")  # a later release may record more
@@ -44,6 +45,7 @@ class SentRecord(Frozen):
     masked: bool = False
     epsilon: float | None = Field(default=None, ge=0)
     noise_multiplier: float | None = Field(default=None, gt=0, exclude_if=operator.not_)
+    delta: float | None = Field(default=None, gt=0, exclude_if=operator.not_)
     release: str = Field(default="", exclude_if=operator.not_)
     content: dict[str, Any] = Field(default={}, exclude_if=operator.not_)
 

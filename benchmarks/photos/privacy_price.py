@@ -71,7 +71,7 @@ def of_opacus(own: list[Path], test: list[Path]) -> dict[str, Any]:
     features, trained = Features(load("quorate.models", BACKBONE), settings.read().cache), len(own) * 4 // 5
     raw = image_features(features, with_statistics=True).images([*own, *test]).features.float()
     widths = [features.backbone.dim, *inner_blocks(features.backbone).statistics]
-    parts = [functional.normalize(part, dim=1) for part in raw.split(widths, dim=1)]
+    parts = [functional.normalize(part, dim=1) for part in torch.split(raw, widths, dim=1)]
     centred = [(x - x[:trained].mean(dim=0)) / x[:trained].std(dim=0).norm() for x in (parts[0], *parts[-4::2])]
     wide = functional.pad(torch.cat(centred, dim=1) / len(centred) ** 0.5, (0, 1), value=0.2)
     classes, y = np.unique([reading(file.parent.name) for file in (*own, *test)], return_inverse=True)

@@ -10,6 +10,7 @@ from quorate.learning.linear.visitors import can_mix
 from quorate.learning.method import Traits
 from quorate.learning.orchestrator_plugins import Aggregator
 from quorate.learning.pipeline import Transform
+from quorate.learning.privacy.adaptive_head import FEWEST_ROUNDS
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment import presets, starting_model
 from quorate.orchestrator.experiment.draft import (
@@ -108,9 +109,10 @@ def following_unit(experiment: Experiment) -> Experiment:
             message = f"with privacy per {privacy.unit}, method {other} takes the place of {method.name}"
             raise ConfigError(message, hint="leave out method.params, except for class_weight")
         method = Choice(name=other, params=method.params)
-    if method.name == "clipped_logistic" and experiment.has_defaults_of("0.32"):
-        method = Choice(name=method.name, params={"adaptive": True} | method.params)
     privacy = with_default(privacy, "participations", min(max(1, experiment.rounds.versions), MAX_PARTICIPATIONS))
+    has_time = min(experiment.rounds.versions, privacy.participations) >= FEWEST_ROUNDS
+    if method.name == "clipped_logistic" and experiment.has_defaults_of("0.32") and has_time:
+        method = Choice(name=method.name, params={"adaptive": True} | method.params)
     return experiment.model_copy(update={"method": method, "privacy": privacy})
 
 

@@ -64,12 +64,14 @@ def fit_narrow_gate(draft: Draft) -> Iterator[Change]:
 def _size(experiment: Experiment) -> Size:
     if experiment.data is None:
         return Size(owners=named_owners(experiment))
+    independent = bool(experiment.privacy and experiment.privacy.is_per_unit and experiment.has_defaults_of("0.32"))
     try:
         images = read_images(experiment.data, settings.read().cache)
-        owners = owners_of(images, experiment.data, seed=experiment.seed).clients.values()
+        owners = owners_of(images, experiment.data, seed=experiment.seed, independent=independent).clients.values()
     except (ConfigError, DataError):  # the check of the data reports it, unless only the workers have them
         return Size(owners=named_owners(experiment))
-    return Size(sum(len(owner.parts.train) > 0 for owner in owners), len(images), len(images.classes))
+    parts = (owner.parts.without_val() if independent else owner.parts for owner in owners)
+    return Size(sum(len(own.train) > 0 for own in parts), len(images), len(images.classes))
 
 
 def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:

@@ -1,14 +1,20 @@
-"""Says roughly how much accuracy privacy per image or group will cost."""
+"""Says roughly how much accuracy privacy per image or group will cost, and for which data it does worse."""
 
+from collections import Counter
+from collections.abc import Iterator
 from math import sqrt
 
 from quorate.data.splitting.owners import Owners
-from quorate.learning.privacy.accounting import least_noise
+from quorate.infra.terminal.formatting import listed
+from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.experiment import Experiment
 
 PRICES = ((400, "up to 3"), (150, "1 to 6"), (50, "2 to 13"), (15, "5 to 30"), (0, "15 or more"))
 """Points of accuracy, by the least training units per class and per standard deviation of the whole run's noise.
 The ranges are those of the measurements in docs/private-runs.md."""
+
+RARE = 0.2
+"""A class is rare if it has less than this share of the images of the commonest."""
 
 TRAINED = 0.8
 """The share of the units that a private run trains on."""
@@ -21,13 +27,30 @@ def expected_price(experiment: Experiment, owners: Owners | None = None) -> str:
         return ""
     count = len(owners.clients) if owners else len(experiment.sites or ())
     shares = min(count, experiment.rounds.floor) if experiment.secure_aggregation else 1
-    noise = least_noise(privacy.epsilon, privacy.delta) * sqrt(count / shares)
-    start = "on photographs, this much noise has cost about"
+    budget = Budget.of(privacy)
+    noise = budget.noise_multiplier * sqrt(
+        count / shares / max(1, min(experiment.rounds.versions, budget.participations))
+    )
+    start = "on photographs, this much noise has cost"
     if owners is None:
         few, some, many = (_points(TRAINED * units / noise) for units in (50, 200, 1000))
         return f"{start} {few} points with 50 {privacy.unit}s per class in all, {some} with 200, and {many} with 1,000"
     per_class = _training_units(owners, privacy.unit) / max(1, len(owners.classes))
     return f"{start} {_points(per_class / noise)} points with {per_class:,.0f} training {privacy.unit}s per class"
+
+
+def private_data_warnings(experiment: Experiment, owners: Owners) -> Iterator[str]:
+    """Yield warnings of patients at several owners, and of rare classes."""
+    privacy, images = experiment.privacy, [owner.images for owner in owners.clients.values()]
+    if not (privacy and privacy.is_per_unit):
+        return
+    places = Counter(group for own in images for group in set(own.groups))
+    if privacy.unit == "group" and (shared := sum(count > 1 for count in places.values())):
+        yield f"several owners have images of the same patients or groups ({shared:,}), whose epsilon is then larger"
+    sizes = Counter(own.classes[label] for own in images for label in own.labels)
+    rare = [name for name, size in sizes.items() if size < RARE * max(sizes.values())]
+    if rare and experiment.method.params.get("class_weight") != "balanced":
+        yield f"the noise may wipe out rare classes: {listed(rare)} (set method.params.class_weight: balanced)"
 
 
 def _training_units(owners: Owners, unit: str) -> int:

@@ -9,6 +9,7 @@ from math import ceil, sqrt
 from quorate.learning.local import LocalMethod
 from quorate.learning.method import Method
 from quorate.learning.orchestrator_plugins import Selector
+from quorate.learning.privacy.adaptive_head import FEWEST_ROUNDS
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.errors import ConfigError
@@ -55,6 +56,8 @@ def privacy_warnings(plan: Plan) -> Iterator[str]:
         yield "epsilon does not cover what the model of start_from has learned, which the new model keeps"
     if budget and len(plan.experiment.sites or ()) > 1 == plan.least:
         yield "if the others drop out, one site spends its privacy budget alone (to prevent it, set rounds.floor: 2)"
+    if budget and len(plan.experiment.sites or ()) == 1 and budget.spec.is_per_unit:
+        yield "the only site spends its privacy budget on a model of its own images (add a site)"
     if budget and budget.spec.is_per_unit:
         yield from _needless_noise(plan.experiment)
         return
@@ -87,11 +90,15 @@ def _needless_noise(e: Experiment) -> Iterator[str]:
 
 
 def _budget(plan: Plan) -> Iterator[str]:
-    """The conflict if the budget allows no update."""
+    """The conflict if the budget allows no update that trains."""
     try:
-        _ = plan.privacy_budget
+        budget = plan.privacy_budget
     except ConfigError as error:
         yield str(error)
+        return
+    is_adaptive = plan.experiment.method.name == "clipped_logistic" and plan.method.traits.inner_blocks
+    if budget and is_adaptive and 0 < min(plan.versions, budget.participations) < FEWEST_ROUNDS:
+        yield f"the adaptive head learns only from round {FEWEST_ROUNDS} on; allow more versions and participations"
 
 
 def _per_unit(plan: Plan, unit: str) -> Iterator[str]:

@@ -190,6 +190,8 @@ def _ended(runtime: Runtime, name: str, experiment: Experiment) -> str:
         hint = "with more rounds.versions it goes on" if status == "finished" else again
         if status == "finished" and experiment.rounds.tolerance:
             hint = "with a lower rounds.tolerance and more rounds.versions it goes on"
+        if status == "finished" and experiment.privacy and experiment.privacy.is_per_unit:
+            hint = "another --name starts a new run, which spends more epsilon"
         return f"run {name} has already ended ({status}), so there is nothing to do; {hint}"
     if ending and not runs.exists(runtime, name):
         where, hint = run_folder.FOLDER / name, "choose another name, or move the folder away"

@@ -6,16 +6,15 @@ from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, Detail
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.report import Report
-from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores, NoisyShare
+from quorate.schemas.scores.noisy import RARELY, NoisyCounts, NoisyScores, NoisyShare
 
 MEANING = (
     "The sites sent noisy counts of right and wrong answers on their test images, within the run's epsilon. The 95 % "
     "intervals cover that noise and the choice of the images. With privacy per group, each group counts once. A site's "
     "exact scores and its own model are not private, and stay there."
 )
-BALANCE = "for a rare class, set method.params.class_weight: balanced"
-RARELY = 0.2
-"""A simulation warns of a class with a lower recall."""
+ASK_SITES = "before you use it, ask each site what `quorate runs` shows there"
+BALANCE = "a rare class needs method.params.class_weight: balanced, or more images"
 
 
 def noisy_scores_at(evaluations: Evaluations, version: int) -> NoisyScores | None:
@@ -45,14 +44,24 @@ def sentences(report: Report) -> Iterator[str]:
             yield f"these scores lack the test images of {listed(silent, MOST_NAMED)}"
     elif report.privacy and report.accuracy.mean is not None and report.objective == "single_label":
         yield from _exact_classes(report, has_cure=report.privacy.unit != "client")
+    elif is_doubtful(report) and report.status == "finished":
+        yield f"no score says whether the noise has spoilt the model: {ASK_SITES}"
+
+
+def is_doubtful(report: Report) -> bool:
+    """Whether the sites of a private run have not shown that its model is of use."""
+    if scores := report.noisy_scores:
+        return bool(scores.lost) or scores.gain <= scores.margin
+    return bool(report.privacy and report.privacy.unit != "client" and report.accuracy.mean is None)
 
 
 def _against_zero_shot(scores: NoisyScores) -> str:
     gain = f"({100 * scores.gain:+z.0f} ± {100 * scores.margin:.0f} points)"
+    gain = gain if scores.margin < 1 else "(the noise hides the difference)"
     if scores.gain > scores.margin:
         return Detail(f"the model beats zero-shot {gain}")
     verdict = "is worse than" if scores.gain < -scores.margin else "does not clearly beat"
-    return f"the model {verdict} zero-shot {gain}: before you use it, ask each site what `quorate runs` shows there"
+    return f"the model {verdict} zero-shot {gain}: {ASK_SITES}"
 
 
 def _classes(scores: NoisyScores) -> Iterator[str]:

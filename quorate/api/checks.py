@@ -28,7 +28,7 @@ from quorate.orchestrator.experiment import capacity, preflight, starting_model,
 from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.owner_count_rules import owner_count_warnings
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.experiment.privacy_price import expected_price
+from quorate.orchestrator.experiment.privacy_price import expected_price, private_data_warnings
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.slow_site_rules import about_slow_sites
 from quorate.orchestrator.experiment.start_differences import start_warnings
@@ -80,8 +80,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
     findings.warnings += [*plan.warnings, *privacy_warnings(plan), *preflight.floor_warnings(plan)]
     findings.warnings += [*start_warnings(plan), *vote_rules.codec_warnings(plan)]
     findings.summary.append(f"Method {experiment.method.name} on {backbone_name(experiment)}{_protection(experiment)}.")
-    if (owners or experiment.sites) and (price := expected_price(experiment, owners)):
-        findings.add_fact(price, is_main=True)
+    _note_price(experiment, owners, findings)
     is_loaded = _check_backbone(plan, classes, environment, findings)
     with findings.step("looking at the shapes of the images"):
         _check_shapes(paths, plan.backbone if is_loaded else None, findings)
@@ -89,6 +88,12 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
         _check_size(plan, owners, environment, findings)
     if not findings.problems:
         _check_time(plan, owners if is_loaded else None, paths, environment, findings)
+
+
+def _note_price(experiment: Experiment, owners: Owners | None, findings: Findings) -> None:
+    if (owners or experiment.sites) and (price := expected_price(experiment, owners)):
+        findings.add_fact(price, is_main=True)
+    findings.warnings += private_data_warnings(experiment, owners) if owners else ()
 
 
 def _check_time(

@@ -43,6 +43,8 @@ def write_experiment(
     sites = [name for name, member in joined.items() if member.invited_as != "key-holder"]
     if not sites:
         raise ConfigError("no site has joined yet", hint="`quorate site list` shows who is invited")
+    if epsilon and len(sites) == 1:
+        raise ConfigError(f"{sites[0]} would spend its privacy budget alone", hint="wait until another site has joined")
     no_masks = _why_no_masks(environment, joined, len(sites))
     terms = announced_terms(environment, sites) if epsilon else {}
     private = PrivateRun.of_sites(epsilon, sites, terms) if epsilon else None

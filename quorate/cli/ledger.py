@@ -74,6 +74,8 @@ def _budget(spending: Spending, policy: Policy) -> Iterator[str]:
     yield f"epsilon of all runs with privacy: {charged}" + (f" of {policy.epsilon:g}" if policy.epsilon else "")
     if policy.accounting == "exact":
         yield f"a new run may have epsilon {rounded_down(spending.left(policy, policy.delta)):g}"
+        if any(run.is_charged_whole for run in spending.runs.values()):
+            yield "runs from before Quorate 0.32, or with privacy per owner, add their whole epsilon and their delta"
     elif exact != charged:
         yield f"with `accounting: exact` in the policy, they would cost {exact}"
 

@@ -62,7 +62,7 @@ def _compare_terms(
             findings.add_fact(f"{site} has {terms[site].budget}", is_main=True)
     refusing, privacy = [site for site in lacking if site in certain], experiment.privacy
     if refusing and privacy and privacy.is_per_unit and len(sites) - len(refusing) < experiment.rounds.floor:
-        findings.problems += (ConfigError(f"the run cannot start: {lacking.pop(site)}") for site in refusing)
+        findings.problems += (ConfigError(f"a new run cannot start: {lacking.pop(site)}") for site in refusing)
     findings.warnings += lacking.values()
 
 

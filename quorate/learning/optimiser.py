@@ -69,7 +69,7 @@ class Adam(Sgd):
         """Continue where an optimiser of the same parameters has stopped."""
         self.steps, sizes = int(moments["steps"]), [p.numel() for p in self.parameters]
         for name, tensors in ("mean", self._mean), ("square", self._square):
-            for tensor, part in zip(tensors, moments[name].split(sizes), strict=True):
+            for tensor, part in zip(tensors, torch.split(moments[name], sizes), strict=True):
                 tensor.copy_(part.view(tensor.shape))
 
     @torch.no_grad()

@@ -11,6 +11,7 @@ from quorate.infra.disk.file_status import exists, is_dir, is_file
 from quorate.infra.formats.safetensors_header import read_metadata
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.terminal.formatting import listed
+from quorate.orchestrator.outcome.private_scores import is_doubtful
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.run_folder import ADAPTER
 from quorate.reports.screen import Step
@@ -84,8 +85,7 @@ def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sam
     elif not is_sample:
         yield Step("score new images", f"quorate evaluate {run} NEW_IMAGES{scored}")
     yield Step("try it in a browser", f"quorate serve {run}{scored}")
-    is_poor = (noisy := report.noisy_scores) and (noisy.lost or noisy.gain <= noisy.margin)
-    if ":" not in backbone and not is_poor:  # only open_clip's models can be exported
+    if ":" not in backbone and not is_doubtful(report):  # only open_clip's models can be exported
         yield Step("export the model", f"quorate export {run} --to {_free(f'{run}-model')}{options}")
         if report.objective == "single_label" and not is_sample and method_name(experiment) != "lora":
             yield Step("adapt to a new owner", f"quorate adapt {run} NEW_IMAGES --to {_free('adapted')}{options}")

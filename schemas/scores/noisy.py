@@ -15,6 +15,8 @@ STEPS = 1000
 """An interval is searched in so many steps."""
 HARDLY_EVER = 0.05
 """A class whose recall may be this low is not known to be found."""
+RARELY = 0.2
+"""A class with a lower recall counts as lost."""
 
 NoisyCount = Annotated[float, Field(ge=-1e12, le=1e12)]
 
@@ -50,7 +52,7 @@ class NoisyShare(Frozen):
 
         value = right / total if total else 0.5
         fitting = [value, *filter(fits, (step / STEPS for step in range(STEPS + 1)))]
-        return cls(value=value, low=min(fitting), high=max(fitting))
+        return cls(value=value, low=max(0, min(fitting) - 1 / STEPS), high=min(1, max(fitting) + 1 / STEPS))
 
 
 class NoisyScores(Frozen):
@@ -91,8 +93,8 @@ class NoisyScores(Frozen):
 
     @property
     def lost(self) -> list[str]:
-        """Those of them that it clearly misses most of the time."""
-        return [name for name in self.unproven if self.recall[name].high < 1 / 2]
+        """The classes that it finds rarely, or perhaps never and clearly less than half of the time."""
+        return [name for name, r in self.recall.items() if r.high < (1 / 2 if r.low <= HARDLY_EVER else RARELY)]
 
 
 def _recall(sites: Sequence[NoisyCounts], place: int) -> NoisyShare:

@@ -9,7 +9,9 @@ from quorate.compute.tensors import flatten, generator
 from quorate.learning.linear.visitors import visitors_model
 from quorate.learning.method import NOISE, Client, Examples
 from quorate.learning.methods.clipped_logistic import ClippedLogistic
+from quorate.learning.privacy.units import clipped_sum
 from quorate.learning.setting import Setting
+from quorate.schemas.errors import Refused
 from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores
 from quorate.workers.privacy.noisy_counts import ExactCounts
 from tests.support.toys import experiment
@@ -90,3 +92,12 @@ def test_the_intervals_cover_the_images_and_the_noise(images, noise):
         found = NoisyScores.of({"a": NoisyCounts(outcomes=tuple(cells), noise=noise)}, ())
         covered.append((found.accuracy.low <= 0.8 <= found.accuracy.high, abs(found.gain - 0.25) <= found.margin))
     assert all(0.92 <= share < 0.999 for share in np.mean(covered, axis=0))
+
+
+def test_a_model_of_another_form_is_refused_because_broadcasting_would_undo_the_clipping():
+    method, models = trained(own := examples(part=0), 4.0)
+    hostile = models[-1] | {"solver.columns": models[-1]["solver.columns"][None]}
+    with pytest.raises(Refused, match="form of version 0"):
+        method.train(Client("a", 0, SETTING, hostile, own, own))
+    with pytest.raises(ValueError, match="one row"):
+        clipped_sum(torch.ones(3, 3), torch.ones(3, 1, 3))

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from datetime import timedelta
 from math import exp, sqrt
 
 import pytest
@@ -93,6 +94,16 @@ def test_a_repeat_is_free_but_new_noise_after_a_restored_backup_is_charged(tmp_p
     shutil.copy(tmp_path / "backup", record)
     site.train(1)
     assert spent(tmp_path) == pytest.approx(3, abs=1e-4)
+    assert "beyond epsilon 3" in site.bench.fail(site.task(2)).message
+
+
+def test_a_new_run_must_fit_beside_all_that_an_active_one_may_spend(tmp_path, data, monkeypatch):
+    site = Hospital(tmp_path, data, policy=EXACT | {"epsilon": 4})
+    site.train()
+    new = site.office.task("describe", "d").model_copy(update={"run": "new"})
+    assert "may still spend" in refusal(site, new)
+    monkeypatch.setattr("quorate.workers.governance.spending.ACTIVE", timedelta(0))
+    assert not refusal(site, new)
 
 
 def test_of_two_runs_side_by_side_one_finishes_and_the_budget_holds(tmp_path, data):

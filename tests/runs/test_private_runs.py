@@ -9,10 +9,12 @@ from quorate.api.functions import read
 from quorate.cli import _init_for_sites, site_checks
 from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.discovery.show.private_run import PrivateRun
+from quorate.infra import settings
 from quorate.infra.sites.status import SiteStatus
 from quorate.infra.state_store.state import FileState
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.experiment.preflight import read_owners
 from quorate.orchestrator.experiment.privacy_price import expected_price
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.reports import next_steps, short_report
@@ -153,3 +155,18 @@ def test_a_model_that_starts_from_another_is_not_called_private():
 def test_the_expected_price_falls_with_the_noise():
     loud, quiet = (expected_price(private(privacy=PRIVACY | {"epsilon": epsilon})) for epsilon in (0.5, 200))
     assert "or more points with 50 images" in loud and "or more" not in quiet
+
+
+def test_a_run_that_is_too_short_for_the_adaptive_head_takes_the_plain_one_or_is_refused():
+    assert private(rounds={"versions": 2}).method.params == {}
+    with pytest.raises(ConfigError, match="only from round 3 on"):
+        plan(private(rounds={"versions": 2}, method={"name": "logistic", "params": {"class_weight": "balanced"}}))
+
+
+def test_the_floor_counts_only_owners_to_whom_chance_has_left_training_images(tmp_path):
+    own = paint(tmp_path, domains=[f"owner{n}" for n in range(12)], per_class=1)
+    file = table(own, patient=lambda i: f"p{i // 3}")
+    data = {"name": "csv", "params": {"file": str(file), "columns": {"group": "patient"}}, "partition": "by_domain"}
+    made = private(sites=None, data=data, privacy=PRIVACY | {"unit": "group"}, secure_aggregation=True)
+    owners = read_owners(made, settings.read()).clients.values()
+    assert made.rounds.in_flight == sum(len(owner.parts.train) > 0 for owner in owners) < 12

@@ -36,6 +36,11 @@ UPLOADS: dict[str, Sent] = {"describe": "description", "init": "model", "evaluat
 
 MASKED_TENSORS = {"masked", "sealed_seed"}
 
+LEAST_COST = 1e-10
+"""Counts that may cost less would be all noise."""
+BLURRING = 1.0
+"""The least noise of counts at a site with a `min_count`, whatever the epsilon of the run is."""
+
 
 class Gate:
     """The gate of one worker process, for one task at a time. Everything that records raises LedgerError.
@@ -115,15 +120,17 @@ class Gate:
 
         The counts cost what the run's updates have cost, less any earlier counts. Returns None if that is nothing.
         """
-        release = digest(canonical([client, self._task.inputs["model"].blob.sha256]))
+        policy, release = self.site.policy, digest(canonical([client, self._task.inputs["model"].blob.sha256]))
         with self._ledger.appending() as write:
             run = self._ledger.spending().runs.get(self._run, RunSpending())
             if earlier := run.scores.get(release):
-                return NoisyCounts.model_validate(earlier.content)
-            if run.training_cost <= run.test_cost * refusals.ROUNDING:
+                return NoisyCounts.model_validate(
+                    earlier.content | ({} if policy.allows_all_counts else {"classes": ()})
+                )
+            if (cost := run.training_cost - run.test_cost) < LEAST_COST:
                 return None
-            multiplier = (run.training_cost - run.test_cost) ** -0.5
-            counts = exact.noised(multiplier, per_class=self.site.policy.allows_all_counts)
+            multiplier = max(cost**-0.5, BLURRING if policy.min_count > 1 else 0.0)
+            counts = exact.noised(multiplier, per_class=policy.allows_all_counts)
             charge = {"epsilon": run.epsilon, "noise_multiplier": multiplier, "release": release}
             write(self._line("answer", NOWHERE, b"", content=counts.model_dump(), **charge))
         return counts
@@ -167,13 +174,14 @@ class Gate:
         task, privacy = self._task, self._experiment.privacy
         if not (privacy and privacy.is_per_unit and task.protection):
             return {}
-        numbers = {name: digest(t["data"]) for name, t in safetensors.deserialize(update) if name != "sealed_seed"}
+        tensors = safetensors.deserialize(update)  # type: ignore[no-untyped-call, unused-ignore]
+        numbers = {name: digest(t["data"]) for name, t in tensors if name != "sealed_seed"}
         release = digest(canonical([task.question, numbers]))
-        return {"noise_multiplier": task.protection.noise_multiplier, "release": release}
+        return {"delta": privacy.delta, "noise_multiplier": task.protection.noise_multiplier, "release": release}
 
     def _check_update(self, record: SentRecord) -> None:
         self._check_budget(self._experiment)
-        if self.site.policy.accounting == "exact" and (privacy := self._experiment.privacy):
+        if record.release and (privacy := self._experiment.privacy):
             refusals.raise_first(refusals.of_release(self._ledger.spending(), record, privacy))
 
     def _check_budget(self, experiment: Experiment) -> None:
@@ -184,6 +192,8 @@ class Gate:
             refusals.raise_first(refusals.of_budget(policy, self._ledger.charges(), self._run, privacy.epsilon))
         elif self._facts["kind"] != "evaluate":  # it costs nothing, and brings the site the model that it has paid for
             refusals.raise_first(refusals.of_exact_budget(policy, self._ledger.spending(), self._run, privacy))
+        if policy.accounting == "exact" and self._facts["kind"] == "describe":
+            refusals.raise_first(refusals.of_active_runs(policy, self._ledger.spending(), self._run, privacy))
 
     def _line(self, what: Sent, to: str, data: bytes, **more: Any) -> SentRecord:
         sent = {"what": what, "to": to, "bytes": len(data), "sha256": digest(data)}

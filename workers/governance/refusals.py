@@ -85,13 +85,22 @@ def of_budget(policy: Policy, charges: Charges, run: tuple[str, str], epsilon: f
 
 
 def of_exact_budget(policy: Policy, spending: Spending, run: RunKey, privacy: Privacy) -> Iterator[Refused]:
-    """Whether a whole run fits beside what all others have released. Of runs side by side, one can always finish."""
+    """Whether a whole run fits beside what all others have released."""
     if run in spending.runs and spending.runs[run].is_charged_whole:
         left = (policy.epsilon or 0.0) - spending.charged(policy) + privacy.epsilon
     else:
         left = spending.only(spending.runs.keys() - {run}).left(policy, privacy.delta)
     if privacy.epsilon > left * ROUNDING:
         yield _lacking_budget(policy, max(0.0, rounded_down(left)), privacy.epsilon)
+
+
+def of_active_runs(policy: Policy, spending: Spending, run: RunKey, privacy: Privacy) -> Iterator[Refused]:
+    """Whether a new run also fits when those that are under way have ended. If not, it would pay and then stop."""
+    active = {key: other.completed() for key, other in spending.runs.items() if other.is_active}
+    if run not in spending.runs and any(of_exact_budget(policy, Spending(spending.runs | active), run, privacy)):
+        names = ", ".join(name for name, _ in active)
+        hint = "try again a minute after it has ended, or lower privacy.epsilon"
+        yield Refused(f"this site has too little epsilon left beside what run {names} may still spend", hint=hint)
 
 
 def of_release(spending: Spending, record: SentRecord, privacy: Privacy) -> Iterator[Refused]:

@@ -5,16 +5,19 @@ is chosen after the earlier ones, as long as their sum stays below a fixed limit
 A unit is either trained on or tested on, so a run costs the larger of its two sums.
 
 A line without `noise_multiplier` is older than release 0.32, or has privacy per owner. It charges its run's whole
-epsilon, and such charges are simply added.
+epsilon, and such charges are simply added. So are their deltas, which the ledger does not know.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
 from math import fsum
 
 from quorate.learning.privacy.accounting import cost_of, epsilon_of
 from quorate.schemas.policy import Policy
 from quorate.schemas.site_records import SentRecord
+
+ACTIVE = timedelta(minutes=1)
 
 RunKey = tuple[str, str]
 """The name of a run and the hash of its experiment."""
@@ -22,12 +25,26 @@ RunKey = tuple[str, str]
 
 @dataclass
 class RunSpending:
-    """epsilon: the run's budget. updates: the cost of each release. scores: the lines with noisy counts."""
+    """epsilon: the run's budget. updates: the cost of each release. scores: the lines with noisy counts.
+
+    last: the line of its latest update.
+    """
 
     epsilon: float = 0.0
     is_charged_whole: bool = False
     updates: dict[str, float] = field(default_factory=dict)
     scores: dict[str, SentRecord] = field(default_factory=dict)
+    last: SentRecord | None = None
+
+    @property
+    def is_active(self) -> bool:
+        """Whether it has just sent an update. A site is not told when a run fails or is cancelled."""
+        return self.last is not None and not self.scores and datetime.now(UTC) - self.last.time < ACTIVE
+
+    def completed(self) -> "RunSpending":
+        """Return what it will have spent after all its rounds."""
+        delta = self.last and self.last.delta
+        return replace(self, updates={"all": cost_of(self.epsilon, delta)}) if delta else self
 
     @property
     def training_cost(self) -> float:
@@ -60,7 +77,7 @@ class Spending:
         if not record.noise_multiplier:
             run.is_charged_whole = True
         elif record.what == "update":
-            run.updates[record.release] = record.cost
+            run.updates[record.release], run.last = record.cost, record
         else:
             run.scores[record.release] = record
 

@@ -34,7 +34,7 @@ from quorate.discovery.decision import Decision, DoubtfulReading, decide
 from quorate.discovery.options import Option
 from quorate.discovery.reading import Choices
 from quorate.discovery.show.confirmation import Confirmation
-from quorate.discovery.show.private_run import PER_IMAGE, PrivateRun
+from quorate.discovery.show.private_run import PER_IMAGE, PrivateRun, training_owners
 from quorate.infra import settings
 from quorate.infra.disk.file_status import is_dir, resolve
 from quorate.infra.formats.yaml_files import Document
@@ -157,7 +157,7 @@ def propose(
         fit=f"\n  fit: {fit}  # {why}" if fit else "",
         **common_texts(method, backbone, found.objective, private),
     )
-    has_masks = private is not None and len(owners.clients) >= MASKS_FROM
+    has_masks = private is not None and training_owners(found, data) >= MASKS_FROM
     text = text.replace("\n# secure_aggregation:", "\nsecure_aggregation:") if has_masks else text
     if training.method:
         _check(text, data, owners.classes)

@@ -4,9 +4,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Self
 
-from quorate.data.splitting.owners import Owners
+from quorate.data.images import Images
+from quorate.data.splitting.owners import Owners, owners_of
 from quorate.infra.terminal.formatting import listed
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Data
 from quorate.schemas.objective import IN_WORDS, Objective
 from quorate.schemas.policy import DELTA
 from quorate.schemas.site_terms import SiteTerms
@@ -29,7 +31,9 @@ class PrivateRun:
         """Return that of a simulation."""
         has_some = any(any(owner.images.groups) for owner in owners.clients.values())
         why = (
-            "some images have no patient" if has_some else "no patients were found (name them with --role group=FIELD)"
+            "some images have no patient (name one for each)"
+            if has_some
+            else "no patients were found (name them with --role group=FIELD)"
         )
         return cls(epsilon, "" if owners.has_groups else why)
 
@@ -55,8 +59,14 @@ class PrivateRun:
 
     def notes(self, asked: str | None, *, has_masks: bool) -> Iterator[str]:
         """Yield what was chosen. asked: the method that the user has named."""
-        unit = f"image, because {self.why_images}" if self.why_images else "patient or other group"
+        unit = f"image, because {self.why_images}" if self.why_images else "patient or other group at each owner"
         yield f"epsilon {self.epsilon:g} protects each {unit}"
         yield "with masks, each owner adds a share of the noise" if has_masks else "each owner adds the full noise"
         if asked and asked not in PER_IMAGE:
             yield f"the method is logistic, not {asked}: every weight gets noise, so only a linear head is offered"
+
+
+def training_owners(images: Images, data: Data) -> int:
+    """Return how many simulated owners train. With privacy, chance may put all images of a small one into the test."""
+    owners = owners_of(images, data, seed=0, independent=True).clients.values()
+    return sum(len(owner.parts.test) < len(owner.images) for owner in owners)

@@ -25,6 +25,7 @@ from quorate.learning.privacy import adaptive_head
 from quorate.learning.privacy.units import clipped_sum
 from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen
+from quorate.schemas.errors import Refused
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import UNIT_CLIP
 
@@ -129,6 +130,8 @@ class ClippedLogistic(Method):
     def train(self, client: Client) -> Update:
         """The clipped sum of the rows in a centring round, and else that of the gradients."""
         if self._is_adaptive:
+            if _kinds(client.incoming) != _kinds(self.init(client.setting).tensors[ALL]):
+                raise Refused("the model of this task does not have the form of version 0")
             return adaptive_head.update(client, self.restore(client.setting, client.group, client.incoming))
         model, privacy, groups = client.incoming, client.setting.experiment.privacy, client.groups
         line, is_centring = model["solver.centring"], model["solver.centring"].any()
@@ -163,6 +166,10 @@ class ClippedLogistic(Method):
         weight = step[:, :-1] * ALONG / model["solver.radius"]
         bias = step[:, -1] * BIAS - weight @ model["solver.centre"].double()
         return {"weight": model["weight"] - weight, "bias": model["bias"] - bias}, server | {VELOCITY: velocity}
+
+
+def _kinds(model: Tensors) -> dict[str, object]:
+    return {name: (t.shape, t.dtype) for name, t in model.items()}
 
 
 def _rounds(setting: Setting) -> int:

@@ -25,6 +25,8 @@ from quorate.schemas.privacy import UNIT_CLIP
 
 COUNTS, OFFSETS, GRADIENT, VELOCITY = "counts", "offsets", "gradient", "velocity"
 MOST_CENTRING, CENTRING_SHARE = 4, 0.35
+FEWEST_ROUNDS = 3
+"""One for each stage."""
 OFFSET, SQUARE = 0.95, 0.3
 """The weights of an offset from the centre and of its squared length, in a row of a centring round."""
 ALONG, BIAS = 0.98, 0.2
@@ -109,7 +111,7 @@ def head(setting: Setting) -> nn.Module:
 def first_solver(setting: Setting, rounds: int, *, is_balanced: bool) -> Solver:
     """Return that of version 0. Its parts are the embedding and the means of the last two inner blocks."""
     widths = [setting.dim, *setting.statistics]
-    embedding, *statistics = torch.arange(float(sum(widths))).split(widths)
+    embedding, *statistics = torch.split(torch.arange(float(sum(widths))), widths)
     used = [embedding, *statistics[::2][-2:]]
     parts = torch.eye(len(used)).repeat_interleave(torch.tensor([len(part) for part in used]), dim=1)
     return Solver(

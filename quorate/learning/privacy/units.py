@@ -46,6 +46,8 @@ def clipped_sum(left: torch.Tensor, right: torch.Tensor, groups: torch.Tensor | 
     left: (N, A). right: (N, B). groups: (N,), counted from 0; None makes each image a unit. An image with a number that
     is not finite adds nothing, because an error would reveal it.
     """
+    if not (left.dim() == right.dim() == 2 and len(left) == len(right)):  # broadcasting would undo the clipping
+        raise ValueError("each image needs one row on either side")
     left, right = left.double(), right.double()
     norms = left.norm(dim=1, keepdim=True) * right.norm(dim=1, keepdim=True)
     left, right = (left / norms.clamp(min=1)).where(norms.isfinite(), 0), right.where(norms.isfinite(), 0)

@@ -13,6 +13,8 @@ from jinja2 import Template
 from markupsafe import Markup
 
 from quorate.infra.terminal.formatting import counted, listed, percent
+from quorate.orchestrator.outcome import private_scores
+from quorate.orchestrator.outcome._sentences import Detail
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.reports import _sections
 from quorate.reports._sections import Section
@@ -60,11 +62,12 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
         timeline=data.timeline,
         experiment=experiment,
         standing=_standing(data, experiment),
-        protection=StartedEvent(experiment=experiment).protection,
+        protection=StartedEvent(experiment=experiment, site=data.started.get("site", "")).protection,
         scores=[(name, before, after) for name, before, after in _scores(data) if (before, after) != (None, None)],
         meaning=_meaning(data, experiment),
-        worries=[*_trouble(data.timeline), *(s for s in sections if s.key in _WORRIES)],
-        answers=[s for s in sections if s.key not in _WORRIES and s not in background],
+        noisy=private_scores.headline(report.noisy_scores) if report and report.noisy_scores else "",
+        worries=[*_trouble(data.timeline), *(s for s in sections if _is_worry(s))],
+        answers=[s for s in sections if not _is_worry(s) and s not in background],
         background=background,
         charts=plots,
         named=NAMED,
@@ -80,6 +83,11 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
         versions=run_tables.versions(data, ROWS, NOTE_LENGTH),
         resolved=_yaml(experiment),
     )
+
+
+def _is_worry(section: Section) -> bool:
+    is_doubt = section.key == "private" and not all(isinstance(said, Detail) for said in section.sentences)
+    return is_doubt or section.key in _WORRIES
 
 
 def _standing(data: PageData, experiment: Mapping[str, Any]) -> str:
