@@ -16,7 +16,7 @@ METHOD_DEFAULTS: Release = "0.29"
 
 NEWEST_DEFAULTS: Release = "0.32"
 """What `init` writes. Since 0.31, FedCLIP ends sooner, and runs wait less for slow and dead sites. Since 0.32, private
-runs and `lora` have better settings."""
+runs have better settings, and `lora` is faster."""
 
 WITH_METHOD_DEFAULTS = (METHOD_DEFAULTS, "0.31", NEWEST_DEFAULTS)
 

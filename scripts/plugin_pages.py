@@ -48,7 +48,7 @@ CHOICES = {
 
 WITHOUT_STUDY = {
     "logistic": "Quorate's own method; [measured](photos.md)",
-    "clipped_logistic": "[measured](photos.md#the-price-of-privacy)",
+    "clipped_logistic": "[measured](private-runs.md#the-price)",
     "fedclip": "[reproduced](data-sets.md#the-papers-table-with-its-backbone) on PACS",
     "lora": "[measured](lora.md#measurements)",
     "promptfl": "no study; [weak on photographs](photos.md#all-methods)",

@@ -144,7 +144,7 @@ by {_mean(peer, "3: Opacus", "opacus") - plain:+.1f} points. These means of {len
 rest on few draws of the noise, and Opacus wins on some sets. At epsilon 1, draws differ by several points.
 {_stamp(found)}
 
-Inner blocks would change the validation accuracy by {inner:+.1f} points, so private runs leave them out.
+All inner blocks would change the validation accuracy by {inner:+.1f} points, so private runs read at most two means.
 That is at epsilon 3, with four owners, secure aggregation, a floor of 4 and one draw of the noise.
 """
 

@@ -61,7 +61,7 @@ def method_steps(clip: Clip, paths: Sequence[Path], repetitions: int) -> Row:
     examples = Examples(pixels, torch.arange(len(paths)) % CLASSES).to(clip.device)
     experiment = Experiment.model_validate({"name": "lora", "data": {"name": "shapes"}, "method": {"name": "lora"}})
     setting = Setting(experiment, tuple(map(str, range(CLASSES))), texts, SCALE, clip.dim, "", vision=clip)
-    method = FederatedLora(FederatedLora.Params(precision="fp32", keep_moments=True))
+    method = FederatedLora(FederatedLora.Params(precision="fp32", fast_attention=True))
     model = cast(LowRank, method.build(setting, "all", generator(0)).to(clip.device))
     client = Client("owner", 1, setting, model.state_dict(), examples, examples)
     peer = partial(_train, _with_peft(clip, method.params, model.names), examples, texts, epochs=1)

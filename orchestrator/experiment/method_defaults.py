@@ -83,7 +83,7 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
     if best.get("use_all_labels") is False and (experiment.start_from or experiment.privacy):
         best["use_all_labels"] = "auto"  # the size may not matter then, see `fold_rules.against_auto`
     if experiment.has_defaults_of("0.32"):
-        best |= {"method.params.keep_moments": True} if experiment.method.name == "lora" else {}
+        best |= {"method.params.fast_attention": True} if experiment.method.name == "lora" else {}
         best |= {"evaluate.noisy_scores": True} if experiment.privacy else {}
     if experiment.start_from:
         best = _after_earlier_model(best, experiment.start_from)

@@ -80,7 +80,7 @@ def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
         ("preset: narrow", has_narrow_preset(experiment.method.params), (0, 23)),
         ("penalty_unit", "penalty_unit" in experiment.method.params, (0, 25)),
         ("secure_aggregation.running_sum", experiment.has_running_sum, (0, 31)),
-        ("keep_moments", "keep_moments" in experiment.method.params, (0, 32)),
+        ("fast_attention", "fast_attention" in experiment.method.params, (0, 32)),
         ("adaptive", experiment.method.name == "clipped_logistic" and "adaptive" in experiment.method.params, (0, 32)),
         ("evaluate.noisy_scores", experiment.evaluate.noisy_scores, (0, 32)),
     )

@@ -60,18 +60,6 @@ class Adam(Sgd):
         self._mean = [mean[: len(p)] for p, mean in zip(self.parameters, self._mean, strict=True)]
         self._square = [square[: len(p)] for p, square in zip(self.parameters, self._square, strict=True)]
 
-    def moments(self) -> dict[str, torch.Tensor]:
-        """Return what `resume` needs."""
-        flat = torch.nn.utils.parameters_to_vector
-        return {"mean": flat(self._mean), "square": flat(self._square), "steps": torch.tensor([float(self.steps)])}
-
-    def resume(self, moments: dict[str, torch.Tensor]) -> None:
-        """Continue where an optimiser of the same parameters has stopped."""
-        self.steps, sizes = int(moments["steps"]), [p.numel() for p in self.parameters]
-        for name, tensors in ("mean", self._mean), ("square", self._square):
-            for tensor, part in zip(tensors, torch.split(moments[name], sizes), strict=True):
-                tensor.copy_(part.view(tensor.shape))
-
     @torch.no_grad()
     def step(self) -> None:
         """Update every parameter that has a gradient."""

@@ -45,7 +45,7 @@ def right(model, own):
     return (model(own.x).argmax(dim=1) == own.y).float()
 
 
-@pytest.mark.parametrize(("noise", "reads_blocks"), [(0.0, True), (4.0, True), (30.0, False)])
+@pytest.mark.parametrize(("noise", "reads_blocks"), [(0.0, True), (4.0, True), (60.0, False)])
 def test_inner_blocks_are_read_only_if_the_noise_allows(noise, reads_blocks):
     method, models = trained(own := examples(part=5), noise)
     assert bool(models[-1]["inner_blocks.weight"].any()) == reads_blocks

@@ -17,7 +17,6 @@ from quorate.learning.adapters._image_tower import with_faster_attention
 from quorate.learning.linear.frozen_probe import PENALTY, Probe
 from quorate.learning.method import Examples
 from quorate.learning.methods.lora import WEIGHT, FederatedLora, lr_factor
-from quorate.learning.optimiser import Adam
 from quorate.orchestrator.engine.attendance import Attendance
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.loader import plan
@@ -174,28 +173,8 @@ def test_the_time_left_follows_the_last_rounds_and_counts_down():
     assert [left.text(10, now) for now in (5120, 5180, 9999)] == [f"about {n} min left" for n in (20, 19, 18)]
 
 
-def test_adam_goes_on_from_its_moments_as_if_it_had_not_stopped():
-    def after(*lengths):
-        weight, moments = torch.arange(6.0).view(2, 3).requires_grad_(), {}
-        for steps in lengths:
-            optimiser = Adam([weight], lr=0.5)
-            if moments:
-                optimiser.resume(moments)
-            for _ in range(steps):
-                weight.grad = weight.detach().sin()
-                optimiser.step()
-            moments = optimiser.moments()
-        return weight
-
-    assert torch.equal(after(2, 3), after(5))
-
-
-def test_an_owner_uses_its_kept_moments_only_with_the_newer_defaults():
-    assert (resolved().method.params, resolved(defaults="0.32").method.params) == ({}, {"keep_moments": True})
-    method = FederatedLora(FederatedLora.Params(keep_moments=True))
-    client = toys.client(SETTING, "a", version_1(OWNERS), base=3, train=toys.pictured(OWNERS[0]))
-    first = method.train(client)
-    assert method.train(replace(client, private=first.private)).private["steps"] == 2 * first.private["steps"] > 0
+def test_older_files_keep_the_rounding_of_their_attention():
+    assert (resolved().method.params, resolved(defaults="0.32").method.params) == ({}, {"fast_attention": True})
 
 
 def test_frozen_attention_makes_one_product_for_all_tokens():

@@ -20,7 +20,6 @@ from quorate.learning.adapters.lora import Lora, LowRank
 from quorate.learning.linear import frozen_probe
 from quorate.learning.linear.frozen_probe import PROBE, Moments, empty_moments, mean_moments
 from quorate.learning.method import ONCE, SOLVER, Client, Method, State, Traits, Update
-from quorate.learning.optimiser import Adam
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe, TargetLoss, epoch, logits_of, one_thread
 from quorate.schemas.messages import ALL
@@ -70,7 +69,8 @@ class FederatedLora(Method):
         lr: the learning rate before warm-up and decay. epochs: passes over an owner's images in each round.
         batch: images per step; null is 8, and up to 32 for a large owner.
         class_weight: with `balanced`, an owner draws the images of each of its classes equally often.
-        keep_moments: an owner keeps Adam's moments from round to round. It is on with `defaults: "0.32"`.
+        fast_attention: speeds up towers with torch's attention, such as ViT-B/32, and changes only the rounding. It is
+        on with `defaults: "0.32"`.
         """
 
         rank: PositiveInt = 8
@@ -80,7 +80,7 @@ class FederatedLora(Method):
         epochs: PositiveInt = 1
         batch: PositiveInt | None = None
         class_weight: Literal["none", "balanced"] = "none"
-        keep_moments: bool | None = Field(default=None, exclude_if=lambda keeps: keeps is None)
+        fast_attention: bool | None = Field(default=None, exclude_if=lambda fast: fast is None)
 
     params: Params
 
@@ -112,17 +112,12 @@ class FederatedLora(Method):
         unchanged = {name: torch.zeros_like(t) for name, t in client.incoming.items()}
         if not client.base:
             return Update(unchanged | _moments(client, model), images)
-        if self.params.keep_moments is not None:  # experiments from before that parameter keep their rounding
+        if self.params.fast_attention:
             faster = with_faster_attention(image_tower(client.setting))
             cast(LowRank, model).tower = lambda: faster
-        lr = self.params.lr * lr_factor(client.base, client.setting.experiment.rounds.versions)
-        optimiser = Adam(model.parameters(), lr=lr)
-        if client.private:
-            optimiser.resume(client.private)
-        loss = self._fit(model, optimiser, client)
-        kept = optimiser.moments() if self.params.keep_moments else {}
+        loss = self._fit(model, client)
         changed = {name: t - client.incoming[name] for name, t in model.state_dict().items()}
-        return Update(unchanged | changed, images, {"loss": loss} if math.isfinite(loss) else {}, kept)
+        return Update(unchanged | changed, images, {"loss": loss} if math.isfinite(loss) else {})
 
     def implausible(self, update: Tensors, model: Tensors) -> str:
         """Features have length 1, so no mean moment is larger."""
@@ -144,16 +139,18 @@ class FederatedLora(Method):
         """Return how an owner with so many images trains. Its batches have equal sizes."""
         batch = self.params.batch or min(max(SMALLEST_BATCH, images // ENOUGH_STEPS), LARGEST_BATCH)
         named = self.params.model_dump(include={"lr", "epochs", "class_weight"})
-        return Recipe(batch=batch, **named).conditioned()
+        return Recipe(betas=(0.9, 0.999), eps=1e-8, batch=batch, **named).conditioned()
 
     def _adapter_params(self, setting: Setting) -> Lora.Params:
         has_mlps = any("mlp" in name for name in matrices(image_tower(setting)))
         return self.params.model_copy(update={"targets": self.params.targets or (("mlp",) if has_mlps else ())})
 
-    def _fit(self, model: nn.Module, optimiser: Adam, client: Client) -> float:
+    def _fit(self, model: nn.Module, client: Client) -> float:
         """Train in place, and return the mean loss."""
         keep_freed_memory()
         train, recipe, draw = client.train, self.recipe_of(len(client.train)), client.generator("batches")
+        optimiser = recipe.optimise(model.parameters())
+        optimiser.lr *= lr_factor(client.base, client.setting.experiment.rounds.versions)
         batch_loss = TargetLoss(model, partial(functional.cross_entropy, label_smoothing=SMOOTHING))
         batches, losses = [batch for _ in range(recipe.epochs) for batch in epoch(train, recipe, draw)], []
         for batch in activity.counting("training", batches, len(batches)):

@@ -27,13 +27,13 @@ COUNTS, OFFSETS, GRADIENT, VELOCITY = "counts", "offsets", "gradient", "velocity
 MOST_CENTRING, CENTRING_SHARE = 4, 0.35
 FEWEST_ROUNDS = 3
 """One for each stage."""
-OFFSET, SQUARE = 0.95, 0.3
-"""The weights of an offset from the centre and of its squared length, in a row of a centring round."""
+LEAST_RADIUS = 0.25
+"""Of a part with length 1, around its true centre."""
 ALONG, BIAS = 0.98, 0.2
-"""The weights of that offset and of the bias, in a row of a gradient."""
-MOMENTUM, DISTANCE, MOST_DISTANCE = 0.6, 120.0, 1200.0
+"""The weights of an offset from the centre and of the bias, in a row of a gradient."""
+MOMENTUM, DISTANCE, MOST_DISTANCE = 0.4, 100.0, 1200.0
 """The sum of all step sizes is DISTANCE for 100 units per standard deviation of the whole run's noise."""
-BLOCKS_FROM, BLOCKS_FROM_PER_CLASS = 200, 50
+BLOCKS_FROM, BLOCKS_FROM_PER_CLASS = 200, 40
 """From so many units per such deviation on, inner blocks gain more than their noise costs."""
 ADJUSTMENT = 1.5
 """The factor of the log-counts that balance the classes. It is above 1, because clipping favours common classes too."""
@@ -124,9 +124,9 @@ def first_solver(setting: Setting, rounds: int, *, is_balanced: bool) -> Solver:
 def form(model: Tensors) -> Tensors:
     """Return the sums of all stages. Those that a round does not need are zero, which costs no privacy."""
     solver = Solver.of(model)
-    parts, width = solver.parts.shape
+    width = len(solver.centre)
     lines = {COUNTS: len(solver.counts), OFFSETS: MOST_CENTRING, GRADIENT: len(model["weight"])}
-    lengths = {COUNTS: 1, OFFSETS: width + parts, GRADIENT: width + 1}
+    lengths = {COUNTS: 1, OFFSETS: width, GRADIENT: width + 1}
     return {name: torch.empty(lines[name], lengths[name], device="meta") for name in lines}
 
 
@@ -154,13 +154,11 @@ def _unit_shares(client: Client) -> torch.Tensor:
 
 def _offsets(client: Client, solver: Solver) -> torch.Tensor:
     x = client.train.x if client.setting.statistics else functional.normalize(client.train.x, dim=1)
-    return x[:, solver.columns.long()] - solver.centre
+    return (x[:, solver.columns.long()] - solver.centre) * solver.factors
 
 
 def _summed_offsets(client: Client, solver: Solver) -> torch.Tensor:
-    offsets = _offsets(client, solver)
-    squares = offsets.square() @ solver.parts.T / solver.radius.square()
-    rows = torch.cat([OFFSET * solver.factors * offsets, SQUARE * solver.shares.sqrt() * squares], dim=1)
+    rows = _offsets(client, solver)
     return clipped_sum(_unit_shares(client), rows / rows.norm(dim=1, keepdim=True).clamp(min=1), client.groups)[0]
 
 
@@ -169,7 +167,7 @@ def _summed_gradients(client: Client, solver: Solver, model: nn.Module) -> torch
     privacy, y = client.setting.experiment.privacy, client.train.y
     logits = model(client.train.x) + ADJUSTMENT * solver.counts.log()
     errors = (logits.softmax(dim=1) - functional.one_hot(y, logits.shape[1])) / (privacy.clip if privacy else UNIT_CLIP)
-    rows = functional.pad(ALONG * solver.factors * _offsets(client, solver), (0, 1), value=BIAS)
+    rows = functional.pad(ALONG * _offsets(client, solver), (0, 1), value=BIAS)
     return clipped_sum(errors, rows, client.groups)
 
 
@@ -202,17 +200,16 @@ def _counted(solver: Solver, counts: torch.Tensor, noise: float, classes: int) -
 
 
 def _centred(solver: Solver, total: torch.Tensor, noise: float) -> Solver:
-    """Move each part's centre, less far the more of the shift is noise, and estimate the radius around it."""
-    units, width, radius = solver.units, len(solver.centre), solver.radius
+    """Move each part's centre, less far the more of the shift is noise. Parts have length 1, which gives the radius."""
     is_used = solver.shares > 0
-    per_unit = 1 / (units * solver.shares.where(is_used, 1).sqrt())
-    shift = total[:width] * ((per_unit * radius / OFFSET) @ solver.parts)
-    blur = (noise * per_unit * radius / OFFSET).square() * solver.parts.sum(dim=1) + 1e-20
-    error = (solver.parts @ shift.square() - blur).clamp(min=0.1 * blur)
+    per_unit = solver.radius / (solver.units * solver.shares.where(is_used, 1).sqrt())
+    shift = total * (per_unit @ solver.parts)
+    blur = (noise * per_unit).square() * solver.parts.sum(dim=1) + 1e-20
+    error = (solver.parts @ shift.square() - blur).clamp(min=0.02 * blur).clamp(max=solver.radius.square())
     gain = is_used * error / (error + blur)
-    spread = (total[width:] * per_unit / SQUARE).clamp(0.3, 1.5) * radius.square() - gain * error
-    radius = spread.clamp(min=(1 - gain) * error).sqrt().clamp(min=0.3 * radius, max=torch.ones(()))
-    return replace(solver, centre=solver.centre + (gain @ solver.parts) * shift, radius=radius)
+    centre = solver.centre + (gain @ solver.parts) * shift
+    spread = (1 - solver.parts @ centre.square()).clamp(min=LEAST_RADIUS**2 + (1 - gain) * error)
+    return replace(solver, centre=centre, radius=spread.sqrt())
 
 
 def _moved(model: Tensors, solver: Solver, step: torch.Tensor) -> Tensors:
