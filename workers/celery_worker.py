@@ -281,9 +281,7 @@ def main(
         checked, classes, objective, has_groups = _with_classes(data, site, settings.cache)
         Ledger(checked.private).check()
         claim = claimed(state, site, checked.data, site_secret(checked.private))
-    process = Process(node or default_node(site, data), site, data.absolute() if data else None)
-    process.is_confined = site is not None and worker_key(site) is not None
-    process.log()
+    process = _logging_process(node, site, data)
     process.share_out(visible_gpus(), concurrency, settings.worker_gpu)
     load()
     from quorate.infra.celery_app import make_app, run_worker  # noqa: PLC0415
@@ -299,6 +297,13 @@ def main(
             process.terms = TermsAnnouncer(site, checked, has_groups=has_groups)
             process.terms.announce(settings.state_url)
         return run_worker(app, name=process.node, queue=queue(site), processes=process.processes)
+
+
+def _logging_process(node: str | None, site: str | None, data: Path | None) -> Process:
+    process = Process(node or default_node(site, data), site, data.absolute() if data else None)
+    process.is_confined = site is not None and worker_key(site) is not None
+    process.log()
+    return process
 
 
 def default_node(site: str | None, data: Path | None = None) -> str:

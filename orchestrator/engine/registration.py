@@ -18,18 +18,16 @@ from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.events import site_facts
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules
-from quorate.orchestrator.privacy import key_holder_client
+from quorate.orchestrator.privacy.mechanism import tried_at_key_holder
 from quorate.orchestrator.storage import keys
 from quorate.schemas._site_classes import unknown_class
 from quorate.schemas.decisions import Joined, Postponed
-from quorate.schemas.errors import BlobCorrupt, BlobMissing, MaskRefused
-from quorate.schemas.experiment import Experiment, Setting
+from quorate.schemas.errors import BlobCorrupt, BlobMissing
+from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef, Description, Manifest, TaskFailure
 from quorate.schemas.names import alike, difference, reading
-from quorate.schemas.privacy import MaskRequest
 from quorate.schemas.run_records import Commit, Event, OpenTask
 from quorate.schemas.zero_shot_share import may_unmix
-from quorate.workers.privacy.protected_update import mask_terms
 
 PAUSE_S, LONGEST_PAUSE_S = 5.0, 30.0
 """The pause before a site that is not ready is asked again, by which each further one is longer; and the longest."""
@@ -149,17 +147,6 @@ def received(blobs: BlobStore, run: str, task: OpenTask, manifest: Manifest) -> 
     if blob is None or manifest.run != run or not keys.is_output(blob, run, task):
         return "no description under a key that was granted"
     return read_description(blobs, task, blob)
-
-
-def tried_at_key_holder(found: Description, experiment: Experiment, run: str, key_holder: str) -> Description | str:
-    """The description without its trial seeds, or why the key holder refuses them. Raises StoreError."""
-    if found.trial_seeds and experiment.secure_aggregation:
-        request = MaskRequest(terms=mask_terms(experiment, run, 0), seeds=found.trial_seeds)
-        try:
-            key_holder_client.connect(key_holder).check(request)
-        except MaskRefused as e:
-            return e.message
-    return found.model_copy(update={"trial_seeds": ()})
 
 
 def read_description(blobs: BlobStore, task: OpenTask, blob: BlobRef) -> Description | str:

@@ -24,7 +24,6 @@ from quorate.orchestrator.engine.registration import (
     check_descriptions,
     classes_of,
     read_description,
-    tried_at_key_holder,
 )
 from quorate.orchestrator.engine.site_monitor import gives_up_offline_sites
 from quorate.orchestrator.engine.startup_tasks import StartupTasks
@@ -33,6 +32,7 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import needs_all_sites, too_few_owners
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.renamed_classes import Renames
+from quorate.orchestrator.privacy.mechanism import tried_at_key_holder
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal

@@ -19,7 +19,7 @@ from quorate.orchestrator.privacy.budget import Budget
 from quorate.orchestrator.privacy.masked_sum import Sent, masked_form, sealed_seed, unmasked_sum
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import Rejected
+from quorate.schemas.messages import Description, Rejected
 from quorate.schemas.privacy import MaskRequest, Protection, Terms
 from quorate.workers.privacy.protected_update import MASKED, client_noise, mask_terms, max_value
 
@@ -117,6 +117,17 @@ class Mechanism:
 
     def _terms(self, length: int) -> Terms:
         return mask_terms(self.experiment, self.run, length)
+
+
+def tried_at_key_holder(found: Description, experiment: Experiment, run: str, key_holder: str) -> Description | str:
+    """The description without its trial seeds, or why the key holder refuses them. Raises StoreError."""
+    if found.trial_seeds and experiment.secure_aggregation:
+        request = MaskRequest(terms=mask_terms(experiment, run, 0), seeds=found.trial_seeds)
+        try:
+            key_holder_client.connect(key_holder).check(request)
+        except MaskRefused as e:
+            return e.message
+    return found.model_copy(update={"trial_seeds": ()})
 
 
 def _length(form: Tensors) -> int:

@@ -62,14 +62,12 @@ def init(
     """An experiment for a folder of images or a table of labels, as a dict for `run`.
 
     layout, exclude, columns, root, encoding: as in the data sets `folder` and `csv`, if they should not be guessed.
-    rename: other names for classes, such as `{"cats": "cat"}`.
-    roles: the [fields](../data.md#choose-the-roles) of `class`, `owner`, `group` and `split`, such as
-    `{"class": "folder2", "group": "name:1", "owner": None}`. html: a file for the page with the pictures.
+    rename: other names for classes, such as `{"cats": "cat"}`. html: a file for the page with the pictures.
+    roles: the [fields](../data.md#choose-the-roles) of `class`, `owner`, `group`, `split`, as in `{"group": "name:1"}`.
     unknown: what [unknown labels](../labels.md#a-column-for-each-label) mean: "absent", or `{"uncertain": "present"}`.
     method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
-    defaults: with "0.32" you get what `quorate init` writes. With "0.4" the dict spells out the method's settings.
-    epsilon: write a [private run](../private-runs.md) with this budget. It always has the newest defaults.
-    verbose: print on stderr what was found and left out. fields: list them too. Raises DataError, ConfigError.
+    defaults: "0.32" gives what `quorate init` writes, and "0.4" spells the settings out. epsilon: a privacy budget,
+    which implies "0.32". verbose: print what was found on stderr. fields: list them too. Raises DataError, ConfigError.
     """
     logs.set_up_library()
     from quorate.api.confirmation_page import propose_with_page  # noqa: PLC0415

@@ -40,11 +40,7 @@ def write_experiment(
     members = KeyFolder(Path(environment.keys)).sites()
     members = {name: member for name, member in members.items() if not only or name in only}
     joined = {name: member for name, member in members.items() if _has_joined(member)}
-    sites = [name for name, member in joined.items() if member.invited_as != "key-holder"]
-    if not sites:
-        raise ConfigError("no site has joined yet", hint="`quorate site list` shows who is invited")
-    if epsilon and len(sites) == 1:
-        raise ConfigError(f"{sites[0]} would spend its privacy budget alone", hint="wait until another site has joined")
+    sites = _sites_among(joined, is_private=bool(epsilon))
     no_masks = _why_no_masks(environment, joined, len(sites))
     terms = announced_terms(environment, sites) if epsilon else {}
     private = PrivateRun.of_sites(epsilon, sites, terms) if epsilon else None
@@ -68,6 +64,16 @@ def write_experiment(
     chosen = private.notes(method, has_masks=not no_masks) if private else ()
     print_lines(stdout(), "\n".join([*chosen, *_notes(experiment, no_masks, left_out)]), wrap=True)
     click.echo(plain(f"next: quorate check {target}, then quorate submit {target}"))
+
+
+def _sites_among(joined: Mapping[str, Member], *, is_private: bool) -> list[str]:
+    """Raises ConfigError if they are too few."""
+    sites = [name for name, member in joined.items() if member.invited_as != "key-holder"]
+    if not sites:
+        raise ConfigError("no site has joined yet", hint="`quorate site list` shows who is invited")
+    if is_private and len(sites) == 1:
+        raise ConfigError(f"{sites[0]} would spend its privacy budget alone", hint="wait until another site has joined")
+    return sites
 
 
 def _has_joined(member: Member) -> bool:

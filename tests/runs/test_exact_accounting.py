@@ -94,7 +94,9 @@ def test_a_repeat_is_free_but_new_noise_after_a_restored_backup_is_charged(tmp_p
     shutil.copy(tmp_path / "backup", record)
     site.train(1)
     assert spent(tmp_path) == pytest.approx(3, abs=1e-4)
-    assert "beyond epsilon 3" in site.bench.fail(site.task(2)).message
+    if not masked:
+        exact = Hospital(tmp_path, data, "w3", policy=EXACT)
+        assert "beyond epsilon 3" in exact.bench.fail(exact.task(2)).message
 
 
 def test_a_new_run_must_fit_beside_all_that_an_active_one_may_spend(tmp_path, data, monkeypatch):

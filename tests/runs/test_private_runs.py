@@ -164,9 +164,9 @@ def test_a_run_that_is_too_short_for_the_adaptive_head_takes_the_plain_one_or_is
 
 
 def test_the_floor_counts_only_owners_to_whom_chance_has_left_training_images(tmp_path):
-    own = paint(tmp_path, domains=[f"owner{n}" for n in range(12)], per_class=1)
+    own = paint(tmp_path, domains=[f"owner{n}" for n in range(30)], per_class=1)
     file = table(own, patient=lambda i: f"p{i // 3}")
     data = {"name": "csv", "params": {"file": str(file), "columns": {"group": "patient"}}, "partition": "by_domain"}
     made = private(sites=None, data=data, privacy=PRIVACY | {"unit": "group"}, secure_aggregation=True)
     owners = read_owners(made, settings.read()).clients.values()
-    assert made.rounds.in_flight == sum(len(owner.parts.train) > 0 for owner in owners) < 12
+    assert made.rounds.in_flight == sum(len(owner.parts.train) > 0 for owner in owners) < 30

@@ -127,7 +127,7 @@ class Gate:
                 return NoisyCounts.model_validate(
                     earlier.content | ({} if policy.allows_all_counts else {"classes": ()})
                 )
-            if (cost := run.training_cost - run.test_cost) < LEAST_COST:
+            if (cost := min(run.training_cost, run.completed().training_cost) - run.test_cost) < LEAST_COST:
                 return None
             multiplier = max(cost**-0.5, BLURRING if policy.min_count > 1 else 0.0)
             counts = exact.noised(multiplier, per_class=policy.allows_all_counts)
@@ -181,7 +181,7 @@ class Gate:
 
     def _check_update(self, record: SentRecord) -> None:
         self._check_budget(self._experiment)
-        if record.release and (privacy := self._experiment.privacy):
+        if self.site.policy.accounting == "exact" and (privacy := self._experiment.privacy):
             refusals.raise_first(refusals.of_release(self._ledger.spending(), record, privacy))
 
     def _check_budget(self, experiment: Experiment) -> None:

@@ -72,7 +72,7 @@ class ClippedLogistic(Method):
 
     when = "It takes the place of `logistic` with `privacy.unit: image` or `group`. Without `privacy` it adds no noise."
     costs = "Owners: one pass over their features per update."
-    sends = "Up: clipped sums of counts and features, later of gradients. Down: the head and the mean feature."
+    sends = "Up: a clipped sum of counts or features, later of the gradients. Down: the head and the mean feature."
     paper = "Abadi et al., Deep Learning with Differential Privacy, arXiv 1607.00133"
     deviations = ("every step uses all images", "the first rounds centre the features")
     traits = Traits(lossy=False, discounted=False, aggregates=False, clips=True)
