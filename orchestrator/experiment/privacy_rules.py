@@ -17,6 +17,8 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import IN_WORDS
 
 MAX_IN_FLIGHT = 1000
+FEW_VERSIONS = 10
+"""With fewer, the steps of a private head are so long that they may overshoot."""
 LOUD = 0.05
 """Noise per number of a step, in clipping norms. On icons 0.03 beat zero-shot and 0.08 did not (study `private`)."""
 
@@ -59,6 +61,8 @@ def privacy_warnings(plan: Plan) -> Iterator[str]:
     if budget and len(plan.experiment.sites or ()) == 1 and budget.spec.is_per_unit:
         yield "the only site spends its privacy budget on a model of its own images (add a site)"
     if budget and budget.spec.is_per_unit:
+        if plan.experiment.has_defaults_of("0.32") and 0 < plan.versions < FEW_VERSIONS:
+            yield "so few versions cost the same epsilon, and can spoil the model (leave out rounds.versions)"
         yield from _needless_noise(plan.experiment)
         return
     if budget and budget.noise_multiplier / quorum > LOUD:

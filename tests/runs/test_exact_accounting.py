@@ -156,3 +156,11 @@ def test_no_counts_leave_once_the_training_images_have_changed(tmp_path):
     images = paint(tmp_path / "own")
     Hospital(tmp_path, folder(images / "flat"), evaluate=SCORED).train()
     assert counts(Hospital(tmp_path, folder(images / "noisy"), "w2", evaluate=SCORED)) is None
+
+
+def test_no_other_images_are_trained_on_once_counts_have_left(tmp_path):
+    images = paint(tmp_path / "own")
+    site = Hospital(tmp_path, folder(images / "flat"), evaluate=SCORED)
+    assert site.train() and counts(site)
+    changed = Hospital(tmp_path, folder(images / "noisy"), "w2", evaluate=SCORED)
+    assert "changed since it sent the scores" in changed.bench.fail(changed.task(1)).message

@@ -85,13 +85,15 @@ def type_line(line: str) -> None:
 
 
 def shortened(document: Document, folder: Path) -> Resolved:
-    """The experiment with two versions, few images, and a bundled CLIP in place of a download."""
+    """The experiment with few versions, few images, and a bundled CLIP in place of a download."""
     resolved = resolve_document(document, folder)
     experiment = resolved.experiment
     rounds, model, data = experiment.rounds, experiment.model, experiment.data
     if model.backbone.params.keys() & {"pretrained", "repo"}:
         model = model.model_copy(update={"backbone": Choice(name="small")})
-    rounds = rounds.model_copy(update={"versions": min(2, rounds.versions)})
+    rounds = rounds.model_copy(
+        update={"versions": min(3 if experiment.method.params.get("adaptive") else 2, rounds.versions)}
+    )
     if data and data.name == "icons":  # drawn images are fewer
         owners = Choice(name="by_domain", params={"clients_per_domain": 4})
         data = Data(name="shapes", partition=owners, hold_out=("sketch",))

@@ -43,6 +43,8 @@ class Answers:
                 return self._repeated(*earlier)
             if not db.execute("SELECT 1 FROM answers WHERE run = ?", (self.run,)).fetchone():
                 self._check_new_run()
+            if db.execute(f"SELECT 1 {OWN} AND contents != ?", (*own, self.contents)).fetchone():
+                self._check_no_counts()
             self._check([noise_multiplier, *(z for (z,) in db.execute(f"SELECT noise_multiplier {OWN}", own))])
             answer = make()
             row = (*own, question, self.contents, noise_multiplier, pack(answer))
@@ -64,6 +66,11 @@ class Answers:
         """The ledger charges a run only once, so the loss of this record must not renew the budget."""
         if any(run == self.run for run, _ in Ledger(self.private).charges()):
             raise Refused(f"this site has no record of what is left of the budget of run {self.run}", hint=NEW_NAME)
+
+    def _check_no_counts(self) -> None:
+        """Other training data may hold an image or a group that has paid for noisy counts already."""
+        if any(run == self.run and own.scores for (run, _), own in Ledger(self.private).spending().runs.items()):
+            raise Refused(f"this site's data have changed since it sent the scores of run {self.run}", hint=NEW_NAME)
 
     def _check(self, multipliers: list[float]) -> None:
         least = least_noise(self.budget.epsilon, self.budget.delta)
