@@ -1,7 +1,7 @@
 """The metadata of an adapter file (`adapter.safetensors`). Each field is stored as JSON under its name."""
 
 import operator
-from typing import Self, get_args
+from typing import Literal, Self, get_args
 
 from pydantic import Field, NonNegativeInt, model_validator
 
@@ -27,7 +27,8 @@ class AdapterFacts(Frozen):
     client of a personal model, whose private state has the prefix PRIVATE. sha256: of the tensors.
     thresholds: for each class, the probability above which an image gets it as a label; without them one half.
     inner_blocks: the model also takes statistics of the backbone's inner blocks.
-    zero_shot_for_visitors: as in the experiment. zero_shot_share: the share of zero-shot in this model's own logits.
+    zero_shot_for_visitors: as the run chose it. zero_shot_share: the share of zero-shot in this model's own logits.
+    visitors_get: `main` if the model for visitors has all tensors of this one and no mix; `this` in that model.
     doubt: the temperature of the probabilities, and where the flags begin.
     adaptations: the steps of `quorate adapt` that have changed the model of the run, the first one first.
     """
@@ -49,6 +50,7 @@ class AdapterFacts(Frozen):
     inner_blocks: bool = Field(default=False, exclude_if=operator.not_)
     zero_shot_for_visitors: Share = Field(default=0.0, exclude_if=operator.not_)
     zero_shot_share: Share = Field(default=0.0, exclude_if=operator.not_)
+    visitors_get: Literal["main", "this"] | None = Field(default=None, exclude_if=operator.not_)
     doubt: Doubt | None = Field(default=None, exclude_if=operator.not_)
     adaptations: tuple[Adaptation, ...] = Field(default=(), exclude_if=operator.not_)
 
@@ -60,8 +62,8 @@ class AdapterFacts(Frozen):
     @property
     def has_visitors(self) -> bool:
         """Whether this is the main model of a run, from which another one for new owners follows."""
-        is_main = not (self.client or self.adaptations or self.zero_shot_share)
-        return is_main and bool(self.inner_blocks or self.zero_shot_for_visitors)
+        is_main = not (self.client or self.adaptations or self.zero_shot_share or self.visitors_get == "this")
+        return is_main and bool(self.inner_blocks or self.zero_shot_for_visitors or self.visitors_get)
 
     @property
     def fit(self) -> Fit | None:

@@ -14,6 +14,7 @@ from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
 from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import keeps_scores
+from quorate.schemas.zero_shot_share import ACCURACIES
 
 Model = TypeVar("Model", bound=BaseModel)
 
@@ -56,6 +57,10 @@ def _has_labels(experiment: ExperimentJson) -> bool:
 
 def _sends_moments(experiment: ExperimentJson) -> bool:
     return has_narrow_preset(experiment.get("method", {}).get("params", {})) and not experiment.get("privacy")
+
+
+def _has_visitors(experiment: ExperimentJson) -> bool:
+    return any(map(experiment.get("model", {}).get, ("inner_blocks", "zero_shot_for_visitors")))
 
 
 def _is_unprotected(experiment: ExperimentJson) -> bool:
@@ -135,7 +140,7 @@ DOUBT = Disclosure(
     "images and, with `evaluate.error_rate`, of how clear the right and the wrong answers are",
     {
         "ClientResult": "doubt margins",
-        "PooledDoubt": "validation test distances test_distances certifying repeats",
+        "PooledDoubt": "validation folds test distances test_distances certifying repeats",
         "Confidence": "images right sums grouped_pairs",
         "Margins": "right wrong",
     },
@@ -143,7 +148,13 @@ DOUBT = Disclosure(
     is_sent=lambda experiment: _sends_per_class(experiment) and not experiment.get("privacy"),
     is_allowed=lambda policy: policy.allows_all_counts,
 )
-
+VISITOR_COUNTS = Disclosure(
+    "how many test and validation images each class has, and how many the main model and that for visitors find",
+    {"ClientResult": "visitors", "MixCounts": "images grouped_pairs main mixed"},
+    when="with a model for visitors and `evaluate.per_class`, and never with `privacy` or a `min_count`",
+    is_sent=lambda experiment: _has_visitors(experiment) and DOUBT.is_sent(experiment),
+    is_allowed=DOUBT.is_allowed,
+)
 NOISY_COUNTS = Disclosure(
     "noisy counts of the last model's and zero-shot's right and wrong answers, which epsilon covers",
     {"ClientResult": "noisy_counts", "NoisyCounts": "outcomes classes noise"},
@@ -220,7 +231,7 @@ DISCLOSURES = (
     TRAINING,
     Disclosure(
         "each owner's exact accuracies, and about how many patients or other groups its test images are of",
-        {"metrics": "accuracy unmixed_accuracy validation zero_shot examples grouped_pairs"},
+        {"metrics": f"{' '.join(ACCURACIES)} validation zero_shot examples grouped_pairs"},
         when=f"{_WITH_SCORES}, which also rules out all matrices and histograms",
         is_sent=_sends_scores,
     ),
@@ -243,6 +254,7 @@ DISCLOSURES = (
         is_allowed=lambda policy: policy.allows_all_counts,
     ),
     DOUBT,
+    VISITOR_COUNTS,
     Disclosure(
         "confusion matrices and histograms of the validation images, which show the numbers per class too",
         {"ClientResult": "validation_predictions"},
@@ -316,6 +328,7 @@ MOST_REVEALING: ExperimentJson = {
     "objective": "multi_label",
     "start_from": True,
     "method": {"params": {"preset": "narrow"}},
+    "model": {"inner_blocks": True},
     "use_all_labels": True,
     "evaluate": {"score": "auc", "thresholds": "auto", "noisy_scores": True},
 }

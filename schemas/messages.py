@@ -22,6 +22,7 @@ from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.schemas.scores.review import ReviewCounts
 from quorate.schemas.scores.thresholds import ThresholdTest
 from quorate.schemas.scores.untested import Gaps
+from quorate.schemas.scores.visitors import MixCounts
 from quorate.schemas.splits import FOLDS, SplitChanges, SplitRecord
 
 Kind = Literal["describe", "init", "encode", "train", "evaluate", "merge"]
@@ -217,6 +218,7 @@ class ClientResult(Frozen):
     margins: with `evaluate.error_rate`, of the client's test images.
     thresholds: with `evaluate.thresholds: auto`, for all clients of the task; only the first client has them.
     noisy_counts: with `evaluate.noisy_scores`, of the last version.
+    visitors: by class, what the model for visitors finds at all clients of the task; only the first client has them.
     """
 
     client: Name
@@ -240,6 +242,7 @@ class ClientResult(Frozen):
     margins: Margins | None = Field(default=None, exclude_if=operator.not_)
     thresholds: tuple[ThresholdTest, ...] = Field(default=(), max_length=1 + FOLDS, exclude_if=operator.not_)
     noisy_counts: NoisyCounts | None = Field(default=None, exclude_if=operator.not_)
+    visitors: dict[ClassNumber, MixCounts] = Field(default_factory=dict, exclude_if=operator.not_)
 
 
 class Manifest(Frozen):
@@ -291,12 +294,15 @@ def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
     new: dict[str, Any] = {}
     of_results: dict[str, Any] = {}
     unknown = {"labels": {"__all__": {"unknown"}}}
+    if not _is_since(sender, 33):
+        of_results = {"doubt": {"folds"}, "visitors": True}
     if not _is_since(sender, 19):
         counts = ("predictions", "zero_shot_predictions", "validation_predictions", "personal_predictions")
-        of_results = dict.fromkeys(counts, unknown)
+        of_results |= dict.fromkeys(counts, unknown)
         of_results["comparisons"] = set(BY_AUC.values())
     if not _is_since(sender, 10):
-        of_results["doubt"] = {"repeats": True, "validation": {"grouped_pairs"}, "test": {"grouped_pairs"}}
+        pairs = {"grouped_pairs"}
+        of_results["doubt"] = {"folds": True, "repeats": True, "validation": pairs, "test": pairs}
     if not _is_since(sender, 9):
         of_results |= {"doubt": True, "margins": True}
     is_before_0_3 = sender == "" or (sender or "").startswith("0.2.")

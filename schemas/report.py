@@ -16,9 +16,11 @@ from quorate.schemas.scores._trust import Trust
 from quorate.schemas.scores.benefit import Benefit, Change, Question
 from quorate.schemas.scores.class_scores import Cell, ClassScores, Scores
 from quorate.schemas.scores.noisy import NoisyScores
+from quorate.schemas.scores.overall import Overall
 from quorate.schemas.scores.ranking import Ranking
 from quorate.schemas.scores.review import Review
 from quorate.schemas.scores.untested import Untested
+from quorate.schemas.scores.visitors import Visitors
 
 Accuracy = float | None
 """The share of images that are classified correctly, 0 to 1; null if it is unknown."""
@@ -140,6 +142,7 @@ class Report(Frozen):
     virtual_seconds: float | None = Field(None, description="virtual seconds; null for a run on the wall clock")
     objective: StoredObjective = Field("single_label", description="decides what accuracy means (docs/labels.md)")
     accuracy: Accuracies
+    overall: Overall | None = Field(None, exclude_if=operator.not_, description="accuracy over all test images")
     ranking: Ranking | None = Field(None, exclude_if=operator.not_, description="if multi-label: the AUC")
     missing: tuple[Absence, ...] = Field((), exclude_if=operator.not_, description="who missed versions or scores")
     pace: tuple[Pace, ...] = Field((), exclude_if=operator.not_, description="if a site cost much time")
@@ -162,6 +165,7 @@ class Report(Frozen):
     confusion: tuple[Cell, ...] = Field(
         (), description="[class, predicted class, number of images], as positions in `classes`, without zeros"
     )
+    visitors: Visitors | None = Field(None, exclude_if=operator.not_, description="the model for new owners")
     reliability: Reliability | None = Field(None, exclude_if=operator.not_, description="calibration and flags")
     best: Best | None = Field(None, exclude_if=operator.not_, description="the best version by validation")
     privacy: PrivacySpent | None = Field(None, exclude_if=operator.not_, description="up to the last version")

@@ -1,12 +1,21 @@
-"""When a run does without `model.zero_shot_for_visitors`: for some methods, older sites and meaningless class names."""
+"""The shares that a run tries for `model.zero_shot_for_visitors`, and when it does without that key."""
 
 from quorate.schemas.experiment import Experiment
 
 UNMIXED = "unmixed_accuracy"
-"""The metric of a held-out owner for its model without zero-shot. Its worker cannot know which of the two counts."""
+"""The metric of a held-out owner for its model without zero-shot. Its worker cannot know which share will count."""
+
+ACCURACIES = (UNMIXED, "third_mixed_accuracy", "two_thirds_mixed_accuracy", "accuracy")
+"""Its metric for each of the `shares`."""
+STEPS = len(ACCURACIES)
 
 LEAST_SKILL = 0.1
 """How much of the way from chance to no errors zero-shot must go. Below that it only adds a bias to the logits."""
+
+
+def shares(asked: float) -> list[float]:
+    """The shares from which a run chooses, from none up to that of the experiment."""
+    return [*(round(asked * step / (STEPS - 1), 3) for step in range(STEPS - 1)), asked]
 
 
 def has_skill(balanced_accuracy: float, classes: int) -> bool:

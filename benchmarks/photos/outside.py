@@ -23,6 +23,7 @@ from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.names import reading
 
 FOLDS = 5
+SUFFIXES = ("", ", as reported", ", rounds", ", confidence gap", ", gap of a run")
 
 
 @click.command()
@@ -39,25 +40,32 @@ def main(sets: tuple[Path, ...], methods: tuple[str, ...], defaults: str, change
         rows[root.name] = [figure for method in methods for figure in measure(root, method, defaults, **keys)]
         click.echo(f"{root.name}: {rows[root.name]}", err=True)
     rows["mean"] = [fmean(column) for column in zip(*rows.values(), strict=True)]
-    head = [f"{method}{suffix}" for method in methods for suffix in ("", ", as reported", ", rounds")]
+    head = [f"{method}{suffix}" for method in methods for suffix in SUFFIXES]
     cells = [[name, *(f"{value:.1f}" for value in row)] for name, row in rows.items()]
     click.echo(markdown.table(["set", *head], cells))
 
 
-def measure(root: Path, method: str, defaults: str, **changes: Any) -> tuple[float, float, float]:
-    """The owners' mean accuracy on the images that were left out, the reported one, and the rounds of a run."""
+def measure(root: Path, method: str, defaults: str, **changes: Any) -> tuple[float, ...]:
+    """The owners' mean accuracy on the images that were left out, the reported one, and the rounds of a run.
+
+    Then comes the confidence minus the accuracy on these images: over all runs, and without its sign in a single run.
+    """
     files = sorted(path for path in root.rglob("*") if path.is_file())
     order = np.random.default_rng(0).permutation(len(files))
-    right, reported, rounds = defaultdict[Path, list[bool]](list), [], []
+    right, reported, rounds, gaps = defaultdict[Path, list[bool]](list), [], [], []
     for fold in range(FOLDS):
         outside = [files[place] for place in order[fold::FOLDS]]
         with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
             result = _run(root, set(files) - set(outside), method, defaults, seed=fold, **changes)
-            for file, answer in zip(outside, result.predict(outside), strict=True):
-                right[file.parents[1]].append(reading(str(answer)) == reading(file.parent.name))
+            answers = zip(outside, result.predict(outside), strict=True)
+            hits = {file: reading(str(answer)) == reading(file.parent.name) for file, answer in answers}
+            for file, is_right in hits.items():
+                right[file.parents[1]].append(is_right)
+            gaps.append(100 * (fmean(result.predict_proba(outside).max(axis=1)) - fmean(hits.values())))
             reported.append(result.accuracy or 0.0)
             rounds.append(result.details.version)
-    return 100 * fmean(map(fmean, right.values())), 100 * fmean(reported), fmean(rounds)
+    accuracy = fmean(map(fmean, right.values()))
+    return 100 * accuracy, 100 * fmean(reported), fmean(rounds), fmean(gaps), fmean(map(abs, gaps))
 
 
 def _run(root: Path, files: set[Path], method: str, defaults: str, **changes: Any) -> quorate.Result:

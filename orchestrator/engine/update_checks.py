@@ -17,7 +17,7 @@ from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError
 from quorate.schemas.messages import OWN, BlobRef, ClientResult, Description, Rejected, Split
 from quorate.schemas.run_records import OpenTask
 from quorate.schemas.scores.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC
-from quorate.schemas.zero_shot_share import UNMIXED
+from quorate.schemas.zero_shot_share import ACCURACIES
 
 REASONS = {BlobMissing: "absent", BlobCorrupt: "corrupt", CodecError: "unreadable"}
 
@@ -75,7 +75,7 @@ def mismatch_with_task(result: ClientResult, task: OpenTask, run: str) -> Reject
 def implausible(result: ClientResult) -> str:
     """Why the scores of an evaluation cannot be true; empty if they can."""
     shares = ("accuracy", "zero_shot", "tail", "tail_zero_shot", "validation", AUC, AUC_VARIANCE, ZERO_SHOT_AUC)
-    wrong = [name for name in (*shares, UNMIXED) if not 0 <= result.metrics.get(name, 0) <= 1]
+    wrong = [name for name in (*shares, *ACCURACIES) if not 0 <= result.metrics.get(name, 0) <= 1]
     if wrong:
         return f"{wrong[0]} is not between 0 and 1"
     images = {p.total for p in (result.predictions, result.zero_shot_predictions, result.personal_predictions) if p}
@@ -92,11 +92,12 @@ def _impossible_doubt(
         return ""
     of_site = [d.clients for d in descriptions if d.site == task.site]
     described = [clients[c] for clients in of_site for c in task.clients if c in clients]
-    counted = max(sums.validation.images, sums.certifying.answered(), sum(sums.distances.values()))
+    folds = sums.folds or sums.validation
+    counted = max(sums.validation.images, folds.images, sums.certifying.answered(), sum(sums.distances.values()))
     most = 2 * _calibrating(described, by_test)  # a site that cannot record its split may find new images
     if counted > most:
         return "the sums are of more validation images than the owners have"
-    pairs = sums.validation.grouped_pairs
+    pairs = max(sums.validation.grouped_pairs, folds.grouped_pairs)
     if pairs and pairs > 2 * counted * sum(_calibrating(clients.values(), by_test) for clients in of_site):
         return "the sums are of more pairs of validation images than the owners have"
     return ""

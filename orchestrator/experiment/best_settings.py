@@ -20,7 +20,7 @@ NARROW_GATE = {f"method.params.{name}": value for name, value in NARROW_PARAMS.i
 NARROW_ENDING = {"rounds.tolerance": 0.015, "rounds.min_updates": 6}
 """What FedCLIP's preset `narrow` adds since the defaults of 0.31: it ends when it has learned its training images."""
 
-LORA = {
+LORA: dict[str, Any] = {
     "augment": ("crop",),
     "rounds.versions": 15,
     "rounds.task_s": LONGEST_TASK_S,

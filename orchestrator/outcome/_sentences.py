@@ -1,14 +1,16 @@
 """Says in plain sentences where joining has helped or hurt, where the model fails, and what a run has changed."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from math import sqrt
+from collections.abc import Iterator, Mapping, Sequence
+from math import inf, sqrt
 
 from quorate.infra.terminal.formatting import counted, listed, percent
+from quorate.orchestrator.outcome import weak_classes
 from quorate.orchestrator.outcome._topics import Topic, earlier, topics
 from quorate.schemas.report import Report
 from quorate.schemas.scores._paired import Difference
 from quorate.schemas.scores.benefit import Change, Gain, Question
 from quorate.schemas.scores.class_changes import ClassChanges
+from quorate.schemas.scores.overall import FEWEST_OF_CLASS, FEWEST_OF_OWNER
 
 MOST_NAMED = 4
 
@@ -55,24 +57,9 @@ def failures(report: Report) -> Iterator[str]:
     yield from _worse_than_untrained(report)
     if report.ranking is None:
         yield from _commonest_class(report)
-        yield from _never_found(report)
-    if report.benefit and (missed := _learned(report, report.benefit.never_found)):
-        what = counted(len(missed), "label" if report.ranking else "class")
-        at = " at their threshold of 50 %" if report.ranking else ""
-        yield f"personal models never find {what}{at}: {listed(missed, MOST_NAMED)}"
+        yield from weak_classes.of_joint_model(report)
+    yield from weak_classes.of_personal_models(report)
     yield from _hidden_by_personal_models(report)
-
-
-def _never_found(report: Report) -> Iterator[str]:
-    model = "the joint model" if report.benefit and report.benefit.mean.personal is not None else "the model"
-    if missed := _learned(report, (c.name for c in report.classes if c.images and not c.recall)):
-        yield f"{model} never finds {counted(len(missed), 'class')}: {listed(missed, MOST_NAMED)}"
-
-
-def _learned(report: Report, names: Iterable[str]) -> list[str]:
-    """Those of the classes that the test could have found."""
-    unlearned = report.unlearned
-    return [name for name in names if name not in unlearned]
 
 
 def headline(report: Report) -> tuple[float | None, float | None]:
@@ -80,17 +67,27 @@ def headline(report: Report) -> tuple[float | None, float | None]:
     return (report.ranking.zero_shot, report.ranking.auc.value) if report.ranking else report.accuracy.change()
 
 
-def _chance(report: Report, before: float, after: float) -> float:
-    """About two standard errors of the difference. Without scores per class, the number of test images is unknown."""
+def _against_zero_shot(report: Report) -> tuple[float | None, float | None, float]:
+    """The scores without training and with it, and their independent images; 0 if these are unknown."""
+    if (overall := report.overall) is None:
+        return *headline(report), sum(c.images for c in report.classes)
+    if overall.is_mean_noisy:
+        return overall.zero_shot, overall.accuracy.value, overall.units_of_all
+    return *headline(report), overall.units_of_mean
+
+
+def _chance(report: Report, before: float, after: float, units: float) -> float:
+    """About two standard errors of the difference."""
     if report.ranking:
         return sqrt(2) * (report.ranking.auc.high - after)
-    images = sum(c.images for c in report.classes)
-    return 2 * sqrt((before * (1 - before) + after * (1 - after)) / images) if images else _FAR
+    if 0 < units < FEWEST_OF_OWNER:
+        return 1.0
+    return 2 * sqrt((before * (1 - before) + after * (1 - after)) / units) if units else _FAR
 
 
 def _worse_than_untrained(report: Report) -> Iterator[str]:
-    before, after = headline(report)
-    if before is None or after is None or before - after <= max(_NOTABLE, _chance(report, before, after)):
+    before, after, units = _against_zero_shot(report)
+    if before is None or after is None or before - after <= max(_NOTABLE, _chance(report, before, after, units)):
         return
     if report.trust and report.trust.contradictions:
         cure = "correct the labels first"
@@ -213,7 +210,7 @@ def against_earlier(report: Report) -> Iterator[str]:
     if len(change.owners) > 1 and (losers := _with_sign(change.owners, -1)):
         yield f"worse than the earlier model at {listed(losers, MOST_NAMED)}"
     if report.ranking is None:
-        yield from _changed_classes(change)
+        yield from _changed_classes(change, weak_classes.too_rare(report))
 
 
 def _other_classes(report: Report) -> Iterator[str]:
@@ -225,7 +222,7 @@ def _other_classes(report: Report) -> Iterator[str]:
         yield Answer(f"new in this model: {listed(added, MOST_NAMED)}")
 
 
-def _changed_classes(change: Change) -> Iterator[str]:
+def _changed_classes(change: Change, too_rare: set[str]) -> Iterator[str]:
     def with_recalls(names: list[str]) -> str:
         recalls = ((name, change.classes[name]) for name in names)
         return listed([f"{name} ({100 * d.before:.0f} to {100 * d.after:.0f} %)" for name, d in recalls])
@@ -234,7 +231,8 @@ def _changed_classes(change: Change) -> Iterator[str]:
         yield Detail("no class was compared with the earlier model: that needs scores per class")
     if worse := _with_sign(change.classes, -1):
         yield f"{counted(len(worse), 'class')} got worse: {with_recalls(worse)}"
-    if lower := [name for name in _with_sign(change.classes, 0) if change.classes[name].gain <= -_FAR]:
+    unclear = (name for name in _with_sign(change.classes, 0) if name not in too_rare)
+    if lower := [name for name in unclear if change.classes[name].gain <= -_FAR]:
         yield f"much lower, but that may be chance: {with_recalls(lower)}"
     if change.untested:
         classes = counted(len(change.untested), "class")
@@ -247,15 +245,23 @@ def _with_sign(differences: Mapping[str, Difference], sign: int) -> list[str]:
 
 
 def _commonest_class(report: Report) -> Iterator[str]:
-    """Over all test images, or else for single owners. Nothing can beat it where there is only one class."""
+    """Over all test images, or else for single owners."""
     images, benefit = sum(c.images for c in report.classes), report.benefit
     if images and report.confusion and not (benefit and benefit.balanced):
         commonest = max(report.classes, key=lambda c: c.images)
         right = sum(count for true, predicted, count in report.confusion if true == predicted)
-        if right <= commonest.images < images:
+        units = report.overall.units_of_all if report.overall else images
+        if right <= commonest.images and _can_be_beaten(commonest.images / images, units):
             share = percent(commonest.images / images)
             yield f"the joint model is no better than always naming the commonest class, {commonest.name} ({share})"
             return
     gains = benefit.clients if benefit else {}
-    if owners := [name for name, g in gains.items() if g.commonest is not None and g.federation <= g.commonest < 1]:
+    beaten = {name: g.commonest for name, g in gains.items() if g.commonest and g.federation <= g.commonest}
+    units_of = report.overall.units_of if report.overall else lambda _: inf
+    if owners := [name for name, share in beaten.items() if _can_be_beaten(share, units_of(name))]:
         yield f"no better than always naming the owner's commonest class: {listed(owners, MOST_NAMED)}"
+
+
+def _can_be_beaten(commonest: float, units: float) -> bool:
+    """Whether a test has enough independent images, also of the other classes, to show that a model is better."""
+    return commonest < 1 and units >= FEWEST_OF_OWNER and round((1 - commonest) * units, 3) >= FEWEST_OF_CLASS

@@ -17,6 +17,7 @@ from quorate.schemas.names import reading
 from quorate.schemas.report import Departure, RecallChange
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_scores import class_totals
+from quorate.schemas.scores.overall import FEWEST_OF_CLASS
 
 LEAST_FALL, STANDARD_ERRORS = 0.1, 2
 """A recall has fallen if it is lower by both of these."""
@@ -128,7 +129,7 @@ class _Classes:
 
 def _has_fallen(change: RecallChange) -> bool:
     mean = (change.before + change.after) / 2
-    return change.before - change.after >= max(
+    return change.images >= FEWEST_OF_CLASS and change.before - change.after >= max(
         LEAST_FALL, STANDARD_ERRORS * sqrt(2 * mean * (1 - mean) / change.images)
     )
 

@@ -5,6 +5,8 @@ from collections.abc import Iterator
 from quorate.infra.terminal.formatting import listed, percent
 from quorate.orchestrator.outcome.confidence_intervals import share_interval
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.scores.class_scores import _units
+from quorate.schemas.scores.overall import FEWEST_OF_OWNER
 
 MOST_NAMED = 3
 
@@ -13,24 +15,22 @@ def warnings(evaluations: Evaluations, version: int) -> Iterator[str]:
     """One warning that names them, if there are any. Several labels are judged by their AUC, and get none."""
     if evaluations.experiment.get("objective") == "multi_label":
         return
-    share = evaluations.experiment.get("model", {}).get("zero_shot_for_visitors")
-    if share and evaluations.held_out and not evaluations.zero_shot_share():
-        yield "zero-shot only guesses on these classes, so the model for visitors is not mixed with it"
+    share = evaluations.experiment.get("model", {}).get("zero_shot_for_visitors", 0.0)
     harmed = [
         f"{owner} ({percent(accuracy)} against {percent(evaluations.zero_shot[owner])})"
         for owner, accuracy in evaluations.at(version).held_out.items()
         if _is_below_zero_shot(evaluations, version, owner, accuracy)
     ]
     if harmed:
-        cure = "raise model.zero_shot_for_visitors" if share else "set model.zero_shot_for_visitors: 0.5"
-        yield (
-            f"the model is clearly worse than no training for the held-out {listed(harmed, MOST_NAMED)}; "
-            f"for such a new owner, use quorate adapt, or with logistic or fedclip {cure}"
-        )
+        mixing = "raise model.zero_shot_for_visitors" if share else "set model.zero_shot_for_visitors: 0.5"
+        would_help = evaluations.zero_shot_share(version) == share and not evaluations.experiment.get("privacy")
+        cure = "use quorate adapt" + (f", or with logistic or fedclip {mixing}" if would_help else "")
+        who = listed(harmed, MOST_NAMED)
+        yield f"the model is clearly worse than no training for the held-out {who}; for such a new owner, {cure}"
 
 
 def _is_below_zero_shot(evaluations: Evaluations, version: int, owner: str, accuracy: float) -> bool:
     """Whether zero-shot lies above the whole interval of the owner's accuracy, which counts patients and not images."""
-    images = evaluations.examples.get(owner, 0.0)
-    interval = share_interval(accuracy * images, images, evaluations.grouped_pairs(version, owner))
+    images, pairs = evaluations.examples.get(owner, 0.0), evaluations.grouped_pairs(version, owner)
+    interval = share_interval(accuracy * images, images, pairs) if _units(images, pairs) >= FEWEST_OF_OWNER else None
     return interval is not None and evaluations.zero_shot.get(owner, 0.0) > max(accuracy, interval.high)

@@ -4,9 +4,10 @@ from collections.abc import Iterator
 
 from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, Detail
+from quorate.orchestrator.outcome.weak_classes import is_weak
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.report import Report
-from quorate.schemas.scores.noisy import RARELY, NoisyCounts, NoisyScores, NoisyShare
+from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores, NoisyShare
 
 MEANING = (
     "The sites sent noisy counts of right and wrong answers on their test images, within the run's epsilon. The 95 % "
@@ -76,7 +77,7 @@ def _classes(scores: NoisyScores) -> Iterator[str]:
 def _exact_classes(report: Report, *, has_cure: bool) -> Iterator[str]:
     if not report.classes:
         yield "the noise can wipe out a rare class, and this run has checked none (set evaluate.per_class: true)"
-    weak = [f"{c.name} ({percent(c.recall)} found)" for c in report.classes if c.images and (c.recall or 0) < RARELY]
+    weak = [f"{c.name} ({percent(c.recall)} found)" for c in report.classes if is_weak(c)]
     if weak:
         yield f"the noise may have wiped out {listed(weak, MOST_NAMED)}" + (f"; {BALANCE}" if has_cure else "")
     if untested := [c.name for c in report.classes if not c.images]:

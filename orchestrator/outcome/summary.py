@@ -6,6 +6,7 @@ from typing import Any
 
 from quorate.orchestrator.outcome import absences, new_owners, pace, tuning
 from quorate.orchestrator.outcome._trust import trust_at
+from quorate.orchestrator.outcome.overall import overall_at
 from quorate.orchestrator.outcome.private_scores import noisy_scores_at
 from quorate.orchestrator.outcome.ranking import ranking_at
 from quorate.orchestrator.outcome.reviews import review_at
@@ -18,6 +19,7 @@ from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.from_events.totals import Totals
+from quorate.schemas.from_events.visitors import VisitorsChoice
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.report import Best, Report
 from quorate.schemas.run_records import Event, LedgerEntry
@@ -82,6 +84,7 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
     return {
         "version": version,
         "accuracy": evaluations.report(version),
+        "overall": overall_at(evaluations, version),
         "ranking": ranking_at(evaluations, version),
         "cross_validated": evaluations.cross_validated,
         "benefit": answers.benefit(),
@@ -95,6 +98,7 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
         "scores": evaluations.scores(version),
         "classes": evaluations.class_scores(version),
         "confusion": evaluations.confusion(version),
+        "visitors": VisitorsChoice(evaluations, version).for_report(),
         "reliability": ReportedDoubt(evaluations, version).for_report(),
     }
 

@@ -26,6 +26,7 @@ from quorate.schemas.events import DescribedEvent, StartedEvent, facts_of, first
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.from_events.visitors import VisitorsChoice
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Commit, Event, home
 from quorate.schemas.splits import SplitRecord
@@ -135,6 +136,7 @@ def adapter_file(
     described, tensors = first(events, DescribedEvent), flatten_groups(version.tensors)
     evaluations = Evaluations(events)
     classes = evaluations.class_scores(version.number) if experiment.get("evaluate", {}).get("thresholds") else ()
+    visitors = VisitorsChoice(evaluations, version.number)
     facts = AdapterFacts(
         **_chosen_in(experiment),
         objective=experiment.get("objective", "single_label"),
@@ -148,7 +150,8 @@ def adapter_file(
         sha256=fingerprint(tensors),
         thresholds=tuple(c.threshold.probability for c in classes if c.threshold),
         inner_blocks=bool(experiment["model"].get("inner_blocks")) and ModelTensors(tensors).has_inner_blocks,
-        zero_shot_for_visitors=evaluations.zero_shot_share(),
+        zero_shot_for_visitors=visitors.share,
+        visitors_get="main" if visitors.is_main_model else None,
         doubt=ReportedDoubt(evaluations, version.number).for_model(),
     )
     return facts, serialise(facts, tensors)

@@ -14,6 +14,7 @@ from quorate.schemas.base import derive
 
 PARTS: tuple[Part, ...] = get_args(Part)
 FIFTHS: tuple[Part, ...] = ("train", "train", "train", "val", "test")
+CHECKING_FOLD = 1
 
 
 @dataclass(frozen=True)
@@ -33,7 +34,7 @@ class Parts:
 
     @property
     def tuning(self) -> Indices:
-        """The images that calibrate the model, and tune the owner's own and personal ones."""
+        """The images that set the flags, tune the owner's own and personal models, and without folds calibrate."""
         return self.folds[0] if self.folds else self.former_val if len(self.former_val) else self.val
 
     @property
@@ -45,6 +46,16 @@ class Parts:
     def tested(self) -> Indices:
         """The images that the scores are about, fold after fold."""
         return np.concatenate([self.test, *self.test_folds])
+
+    @property
+    def calibrating_folds(self) -> Indices:
+        """The images of all folds, except those that check the calibration."""
+        return np.setdiff1d(_concatenate(list(self.folds)), self.checking)
+
+    @property
+    def checking(self) -> Indices:
+        """The images that check the calibration and the flags."""
+        return self.folds[CHECKING_FOLD] if self.test_folds else self.test
 
     def with_turn(self, val: Indices, test: Indices) -> "Parts":
         """The split in which these images validate and test, and the other training images train."""

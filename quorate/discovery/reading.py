@@ -2,17 +2,19 @@
 
 import os
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self
 
 from quorate.data.findings import Finding
+from quorate.data.images import Images
 from quorate.data.reading.layouts import check_layout
 from quorate.data.reading.old_keys import COLUMNS, TARGETS
 from quorate.data.reading.path_patterns import Exclusions, placeholders_in
 from quorate.data.reading.recipe import SELECTIONS, Recipe
 from quorate.data.reading.unknown_labels import Meanings, parse_meanings
+from quorate.data.splitting.owners import Owners
 from quorate.data.train_test_split import PARTS
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.errors import ConfigError, DataError
@@ -27,6 +29,8 @@ ROLES = (*COLUMN_OF, *SELECTIONS)
 
 RoleNames = Mapping[str, str | Sequence[str] | None]
 """The field of each role, as users give it. A role may have several; None or an empty text means none."""
+
+SplitOfRun = Callable[[Data, Images, Owners], Owners]
 
 
 @dataclass(frozen=True)
@@ -76,6 +80,7 @@ class Reading:
 class Choices:
     """What the user has decided. roles: the names of the fields for each role.
 
+    split: gives the owners the split of the chosen method; None keeps 60/20/20.
     The others mean the same as the parameters of the data sets `folder` and `csv`.
     """
 
@@ -87,6 +92,7 @@ class Choices:
     classes: Mapping[str, str] = field(default_factory=dict)
     roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     unknown_labels: Meanings = field(default_factory=dict)
+    split: SplitOfRun | None = None
 
     @property
     def names_classes(self) -> bool:

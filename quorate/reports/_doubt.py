@@ -8,6 +8,7 @@ from quorate.orchestrator.outcome._sentences import Answer
 from quorate.reports._tables import Row, Rows
 from quorate.schemas.scores._doubt import CERTAINTY, Answered, Reliability
 from quorate.schemas.scores.class_scores import _units
+from quorate.schemas.scores.overall import FEWEST_OF_OWNER
 
 LARGE_GAP = 0.05
 """Between confidence and accuracy. A run warns of a larger one, unless chance explains it."""
@@ -25,7 +26,7 @@ def sentences(found: Reliability) -> Iterator[str]:
     if found.confidence is not None and found.accuracy is not None:
         units = _units(found.images, found.grouped_pairs)
         chance = 2 * math.sqrt(max(share * (1 - share) for share in (found.confidence, found.accuracy)) / units)
-        if abs(found.confidence - found.accuracy) > max(LARGE_GAP, chance):
+        if units >= FEWEST_OF_OWNER and abs(found.confidence - found.accuracy) > max(LARGE_GAP, chance):
             yield (
                 f"the probabilities mislead: on the test images the confidence is {percent(found.confidence)} and the "
                 f"accuracy {percent(found.accuracy)}"

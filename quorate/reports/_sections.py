@@ -8,8 +8,18 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from quorate.infra.terminal.formatting import duration, listed
-from quorate.orchestrator.outcome import _sentences, _trust, absences, pace, private_scores, reviews, tuning, untested
-from quorate.reports import _doubt, _labels, _tables
+from quorate.orchestrator.outcome import (
+    _sentences,
+    _trust,
+    absences,
+    overall,
+    pace,
+    private_scores,
+    reviews,
+    tuning,
+    untested,
+)
+from quorate.reports import _doubt, _labels, _tables, visitors
 from quorate.reports._tables import Rows
 from quorate.schemas.from_events.measure import measure_of
 from quorate.schemas.report import Report
@@ -55,7 +65,7 @@ CROSS_VALIDATION = (
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
     of_scores = (_review, _missing, _untested, _folds, _distrust, _failures, _private, _each_label, _joining, _earlier)
-    made = (make(report, room) for make in (*of_scores, _tuning, _reliability, _pace))
+    made = (make(report, room) for make in (_overall, *of_scores, _tuning, _visitors, _reliability, _pace))
     return [section for section in made if section.sentences or section.table or section.details]
 
 
@@ -76,6 +86,11 @@ def warnings(report: Report, most: int) -> Iterator[str]:
     yield from (f"warning: {warning}" for warning in report.warnings[:most])
     if len(report.warnings) > most:
         yield f"report.json has all {len(report.warnings)} warnings"
+
+
+def _overall(report: Report, room: Room) -> Section:
+    sentences = overall.sentences(report.overall, report.accuracy.mean)
+    return Section("overall", "All test images together", [*map(_sentences.Detail, sentences)])
 
 
 def _review(report: Report, room: Room) -> Section:
@@ -141,6 +156,14 @@ def _private(report: Report, room: Room) -> Section:
 
 def _each_label(report: Report, room: Room) -> Section:
     return labels(report.ranking, room, report.unlearned)
+
+
+def _visitors(report: Report, room: Room) -> Section:
+    key, title = "visitors", "The model for visitors"
+    if (found := report.visitors) is None:
+        return Section(key, title)
+    details = list(visitors.details(found, room.rows))
+    return Section(key, title, [*visitors.sentences(found)], details=details, note=visitors.MEANING if details else "")
 
 
 def _reliability(report: Report, room: Room) -> Section:

@@ -16,7 +16,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from quorate.infra.terminal.formatting import dotted
-from quorate.orchestrator.outcome import absences, reviews
+from quorate.orchestrator.outcome import absences, overall, reviews
 from quorate.orchestrator.outcome.confidence_intervals import mean_interval
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
@@ -117,7 +117,8 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
     measure, shown = measured(totals.evaluations)
     aucs = shown.report(totals.version) if measure == "AUC" else None
     warned = reviews.warning(reviews.review_at(totals.evaluations, totals.version), measure)
-    notes = [*_absences(name, events, totals), *(f"{name}: {said}" for said in warned)]
+    pooled = overall.sentences(overall.overall_at(totals.evaluations, totals.version), line.mean)
+    notes = [*_absences(name, events, totals), *(f"{name}: {said}" for said in (*warned, *pooled[:1]))]
     return _Run(line, experiment, settings, ImageSet.of(experiment, events), notes, aucs)
 
 

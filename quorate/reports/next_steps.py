@@ -94,7 +94,7 @@ def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sam
         promises = report.reliability and report.reliability.error_rate  # only the joint model keeps that rate
         if is_dir(folder / "personal") and owner and not (promises or is_personal):
             yield Step("use a personal model", f"quorate predict {run} NEW_IMAGES --owner {owner}{plugins}")
-        if facts.keys() & {"inner_blocks", "zero_shot_for_visitors"}:
+        if facts.keys() & {"inner_blocks", "zero_shot_for_visitors"} and "visitors_get" not in facts:
             yield Step("for a new owner", f"quorate predict {run} NEW_IMAGES --variant visitors{plugins}")
 
 

@@ -12,6 +12,8 @@ def owner_interval(evaluations: Evaluations, version: int, owner: str, measure: 
     images, pairs = evaluations.examples.get(owner), evaluations.grouped_pairs(version, owner)
     facts = evaluations.facts.get(version, {}).get(owner, {})
     score = facts.get(AUC if measure == "AUC" else "accuracy")
+    if measure == "accuracy" and owner in evaluations.held_out:
+        score = evaluations.known_at(version).get(owner)
     if score is None or not images:
         return None
     if measure == "accuracy":

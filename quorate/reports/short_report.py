@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from quorate.infra.terminal.formatting import ago, counted, duration, listed, percent, plain, wrapped
-from quorate.orchestrator.outcome import private_scores, reviews, untested
+from quorate.orchestrator.outcome import overall, private_scores, reviews, untested
 from quorate.orchestrator.outcome._sentences import (
     MOST_NAMED,
     TOO_FEW,
@@ -60,18 +60,28 @@ def result(report: Report, method: str = "") -> Iterator[str]:
             start = f"{'Result: the' if report.status == 'finished' else 'Its last'} personal models have"
         yield f"{start} {_score(report)}{reviews.after_review(report.review)}."
         yield from _owners(accuracy, "AUC at" if report.ranking else "Mean of")
+        yield from _over_all_images(report)
     yield from _held_out(accuracy)
     yield from _chosen(report)
     if after is not None and (said := " ".join(meaning(report))):
         yield said
     answers = (s for section in _sections.sections(report) for s in section.sentences if isinstance(s, Answer))
-    yield from (f"{answer[0].upper()}{answer[1:]}." for answer in answers)
+    yield from map(_sentence, answers)
 
 
 def opening(report: Report, method: str = "") -> list[str]:
     """What a full report begins with: the answer, and the counts of a review that has shaped it."""
     warned = reviews.warning(report.review, measure_of(report))
-    return [next(result(report, method)), *(f"{text[0].upper()}{text[1:]}." for text in warned)]
+    return [next(result(report, method)), *map(_sentence, warned)]
+
+
+def _sentence(text: str) -> str:
+    return f"{text[0].upper()}{text[1:]}."
+
+
+def _over_all_images(report: Report) -> Iterator[str]:
+    if said := overall.sentences(report.overall, report.accuracy.mean):
+        yield " ".join(map(_sentence, said))
 
 
 def _why_no_score(report: Report) -> str:

@@ -150,7 +150,7 @@ def _notes(model: Classifier, wanted: Wanted) -> Iterator[str]:
     facts = model.facts
     if facts.adaptations:
         return
-    if facts.has_visitors and wanted.group != VISITORS:
+    if facts.has_visitors and not facts.visitors_get and wanted.group != VISITORS:
         cure = (
             "train a run with start_from"
             if facts.objective == "multi_label"

@@ -17,7 +17,8 @@ from quorate.schemas.scores._paired import (
     shared,
 )
 from quorate.schemas.scores.benefit import BASELINES, Baselines, Benefit, Change, Gain, Question, gains
-from quorate.schemas.scores.class_scores import Predictions, class_scores
+from quorate.schemas.scores.class_scores import Predictions, _units, class_scores, class_totals
+from quorate.schemas.scores.overall import has_lost
 
 if TYPE_CHECKING:
     from quorate.schemas.from_events.evaluations import Evaluations
@@ -58,7 +59,8 @@ class Answers:
         personal = self.question("personal") if "personal" in self._pairs else None
         gained = personal or self.question(self._first)
         overall, clients = gains(self.baselines, evaluations.examples)
-        predictions = [Predictions.model_validate(p) for p in self._reported("personal_predictions").values()]
+        predictions = {o: Predictions.model_validate(p) for o, p in self._reported("personal_predictions").items()}
+        together = class_scores(evaluations.classes, list(predictions.values()))
         return Benefit(
             baseline=evaluations.method if evaluations.method in BASELINES else "",
             balanced=self.is_balanced,
@@ -67,15 +69,22 @@ class Answers:
                 name: _with_margin(gain, gained.owners[name].margin if name in gained.owners else None)
                 for name, gain in clients.items()
             },
-            never_found=tuple(
-                c.name for c in class_scores(evaluations.classes, predictions) if c.images and not c.recall
-            ),
+            never_found=tuple(c.name for c in together if c.images and not c.recall),
+            lost={owner: lost for owner in sorted(predictions) if (lost := self._lost(owner, predictions[owner]))},
             own_images=self.question("own_images"),
             equal_classes=self.question("equal_classes"),
             other_owners=self.question("other_owners"),
             personal=personal,
             counting_images=tuple(sorted(self._of_earlier_releases)),
         )
+
+    def _lost(self, owner: str, personal: Predictions) -> tuple[str, ...]:
+        """The classes that an owner's personal model finds clearly less often than the joint model."""
+        joint = self.evaluations.predictions.get(self.version, {}).get(owner, Predictions())
+        (images, _, before), found = class_totals([joint]), class_totals([personal])[2]
+        worth = {c: _units(n, joint.grouped_pairs.get(c, 0)) / n for c, n in images.items() if n}
+        classes = enumerate(self.evaluations.classes)
+        return tuple(name for c, name in classes if c in worth and has_lost(found[c], before[c], worth[c]))
 
     def earlier(self) -> Question | None:
         """This version against the earlier model; None unless the run has started from another one."""

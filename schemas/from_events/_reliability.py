@@ -23,7 +23,7 @@ class ReportedDoubt:
         spec = self.evaluations.spec
         if not ((rate := error_rate or spec.get("error_rate")) or self._sums):
             return None
-        validation = Confidence.total([sums.validation for sums in self._sums])
+        validation = Confidence.total([sums.folds or sums.validation for sums in self._sums])
         doubt = Doubt(
             temperature=1.0 if spec.get("thresholds") else validation.temperature(),  # thresholds are chosen without it
             calibrating=0 if spec.get("thresholds") else validation.images,

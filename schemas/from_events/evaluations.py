@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from quorate.schemas.from_events._questions import Answers
+from quorate.schemas.from_events.visitors import VisitorsChoice
 from quorate.schemas.names import reading
 from quorate.schemas.privacy import keeps_scores
 from quorate.schemas.report import Accuracies, HeldOut
@@ -27,7 +28,6 @@ from quorate.schemas.scores.class_scores import (
 from quorate.schemas.scores.histograms import ROC_CORNER
 from quorate.schemas.scores.thresholds import Decisions, ThresholdTest, decisions
 from quorate.schemas.scores.untested import SiteTest
-from quorate.schemas.zero_shot_share import UNMIXED, has_skill
 
 T = TypeVar("T")
 
@@ -81,6 +81,7 @@ class Evaluations:
         self.experiment: Mapping[str, Any] = {}
         self.spec: Mapping[str, Any] = {}
         self.method = ""
+        self.code_version = ""
         self.sites: set[str] = set()
         self.keeps_scores = False
         self.start_differs = ""
@@ -98,6 +99,7 @@ class Evaluations:
         if event.event == "started":
             self.experiment = experiment = facts.get("experiment", {})
             self.spec, self.method = experiment.get("evaluate", {}), experiment.get("method", {}).get("name", "")
+            self.code_version = facts.get("code_version", "")
             self.keeps_scores = bool(experiment.get("sites")) and keeps_scores(experiment)
             self.sites = set() if facts.get("site") else set(experiment.get("sites") or ())
         if event.event == "invited":
@@ -157,20 +159,12 @@ class Evaluations:
 
     def known_at(self, version: int) -> dict[str, float]:
         """The known accuracies of clients and held-out owners at a version."""
-        known = {owner: a for owner, a in self.accuracies.get(version, {}).items() if a is not None}
-        facts = self.facts.get(version, {})
-        unmixed = {owner: facts[owner][UNMIXED] for owner in self.held_out if UNMIXED in facts.get(owner, {})}
-        return known | unmixed if unmixed and not self.zero_shot_share() else known
+        known = self.accuracies.get(version, {}) | VisitorsChoice(self, version).held_out()
+        return {owner: accuracy for owner, accuracy in known.items() if accuracy is not None}
 
-    def zero_shot_share(self) -> float:
-        """That of the model for visitors: as in the experiment, but 0 if zero-shot only guesses at the clients."""
-        share = float(self.experiment.get("model", {}).get("zero_shot_for_visitors", 0.0))
-        has_one_class = self.experiment.get("objective", "single_label") == "single_label"
-        if not (share and has_one_class) or self.spec.get("all_images"):
-            return share
-        counts = [p for owner, p in self.zero_shot_predictions.items() if owner in self.clients]
-        recall = mean_scores(self.classes, counts).recall
-        return share if recall is None or has_skill(recall, len(self.classes)) else 0.0
+    def zero_shot_share(self, version: int | None = None) -> float:
+        """That of the model for visitors, by default at the last evaluated version."""
+        return VisitorsChoice(self, max(self.facts, default=0) if version is None else version).share
 
     def site_of(self, owner: str) -> str:
         """The site that an owner is named after; empty for a simulated one."""

@@ -192,9 +192,11 @@ class PooledDoubt(Frozen):
     distances, test_distances: of the validation and the test images from the training images, if the model has them.
     certifying: with `evaluate.error_rate`, one image of each group that is set aside for it.
     repeats: the validation images besides the first of each unit.
+    folds: with cross-validation, these choose the temperature in place of `validation`, which is only the first fold.
     """
 
     validation: Confidence
+    folds: Confidence | None = Field(default=None, exclude_if=operator.not_)
     test: Confidence
     distances: Bins = {}
     test_distances: Bins = {}

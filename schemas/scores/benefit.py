@@ -89,6 +89,9 @@ class Benefit(Frozen):
     mean: Gain
     clients: dict[Name, Gain]
     never_found: tuple[Label, ...] = Field((), description="classes of which no personal model finds a test image")
+    lost: dict[Name, tuple[Label, ...]] = Field(
+        {}, exclude_if=operator.not_, description="classes that a personal model finds far less often than the joint"
+    )
     own_images: Question | None = Field(
         None, exclude_if=operator.not_, description="question 1: joint against alone on the owner's images as they are"
     )

@@ -1,5 +1,6 @@
 """`model.inner_blocks` from the tower to the export, with a small ViT on stripes that differ only in texture."""
 
+import re
 import runpy
 import sys
 import threading
@@ -118,6 +119,18 @@ def test_an_owner_that_took_no_part_gets_the_model_of_a_run_without_inner_blocks
     assert wide.details.accuracy.held_out["striped"].final == pytest.approx(share_right(visitors, "striped"))
 
 
+def test_the_run_names_the_textures_that_visitors_cannot_tell_apart(wide):
+    assert wide.details.visitors.lost and "the model for visitors finds far fewer" in str(wide.verdicts)
+
+
+@pytest.mark.slow
+def test_with_folds_the_model_for_visitors_is_checked_on_images_that_it_has_not_learned():
+    brief = {"use_all_labels": True, "evaluate": {"alone": False}}
+    wide, narrow = (run(model=model(inner_blocks), **brief).details for inner_blocks in (True, False))
+    found = {name: own.visitors / own.images for name, own in wide.visitors.classes.items()}
+    assert found == {c.name: c.recall for c in narrow.classes}
+
+
 def test_visitors_do_not_get_the_thresholds_that_were_chosen_for_the_owners(wide):
     adapter = read_adapter(wide.adapter_file)
     tuned = Adapter(adapter.facts.model_copy(update={"thresholds": (0.1, 0.2, 0.3)}), adapter.tensors)
@@ -218,6 +231,12 @@ def test_the_export_its_model_for_visitors_and_onnx_predict_the_same(wide, monke
     session = onnxruntime.InferenceSession(exported / "model.onnx")
     (found,) = session.run(["probabilities"], {"images": pixels.numpy()})
     np.testing.assert_allclose(found, wide.predict_proba(file), atol=5e-3)
+    (found,) = onnxruntime.InferenceSession(exported / "visitors/model.onnx").run(None, {"images": pixels.numpy()})
+    np.testing.assert_allclose(found, quorate.load(exported / "visitors").predict_proba(file), atol=5e-3)
+    promised = re.findall(r"^\| `(\S+)` \|", (exported / "README.md").read_text(), re.MULTILINE)
+    assert all((exported / name).exists() for name in promised)
+    own = {name for name in promised if not (exported / "visitors" / name).exists()}
+    assert own == {"flags.pt2", "backbone/", "visitors/"}
     np.testing.assert_allclose(wide.model(pixels), wide.predict_proba(file), atol=1e-3)
     assert "is for the owners that trained it" in (exported / "README.md").read_text()
     alone = quorate.load(wide.folder, group="visitors").export("for-visitors")

@@ -1,6 +1,8 @@
 """The temperature, the threshold of the error rate, and the outline of the training images."""
 
 import math
+from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -11,9 +13,13 @@ from torch.nn import functional
 
 from benchmarks.photos.doubt import membership
 from quorate.compute.tensors import generator
+from quorate.data.images import Images
+from quorate.data.splitting.owners import Owner
+from quorate.data.train_test_split import Parts
 from quorate.learning.inference._familiar import distance_of, outline
 from quorate.learning.inference._flags import Flags
 from quorate.learning.inference._temperature import confidence
+from quorate.learning.method import Examples
 from quorate.orchestrator.engine.update_checks import _impossible_doubt
 from quorate.reports._doubt import sentences
 from quorate.schemas.adapter import AdapterFacts
@@ -27,6 +33,7 @@ from quorate.schemas.scores._doubt import Confidence, Doubt, Margins, PooledDoub
 from quorate.use.export import _card_limits
 from quorate.workers.scoring._doubt_sums import _bins, _margins
 from quorate.workers.scoring.owner_scores import Scored
+from quorate.workers.scoring.scorer import Scorer
 
 
 def honest(images, seed=0, spread=4.0):
@@ -212,3 +219,22 @@ def test_an_older_loop_gets_no_sums(sender, is_sent):
     result = ClientResult(client="a", margins=Margins(right={0: 1}))
     manifest = Manifest(run="r", task_id="t", attempt=1, worker="w", seconds=1, results=(result,))
     assert ("margins" in to_loop(manifest, sender)) == is_sent
+
+
+def test_the_logits_of_each_fold_get_the_scale_of_the_delivered_model():
+    x, folds = torch.randn(20, 3, generator=torch.Generator().manual_seed(0)), np.arange(20).reshape(5, 4)
+    images = Images([Path(f"{i}.png") for i in range(20)], np.zeros(20, np.int64), ("",) * 20, ("a", "b", "c"))
+    owner = Owner("north", images, Parts(folds.ravel(), folds[0, :0], folds[0, :0], folds=tuple(folds)))
+    models = {(): torch.nn.Identity(), **{(fold,): Scaled(fold + 0.5) for fold in range(5)}}
+    scorer = Scorer(None, SimpleNamespace(texts=x), "all", {}, models)
+    found = scorer.like_delivered(owner, Examples(x, torch.from_numpy(images.labels)))
+    torch.testing.assert_close(torch.cat([fold.logits for fold in found]), x)
+
+
+class Scaled(torch.nn.Module):
+    def __init__(self, factor):
+        super().__init__()
+        self.factor = factor
+
+    def forward(self, x):
+        return self.factor * x

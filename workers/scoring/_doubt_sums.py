@@ -32,15 +32,17 @@ def _pooled(clients: Sequence[Evaluation], owners: Owners, experiment: Experimen
     val, test = [c.kept.val for c in clients], [part for c in clients for part in c.uncalibrated]
     asked = clients if experiment.evaluate.error_rate else ()
     certifying = [c.val._take(certifying_places(c.owner, owners, experiment)) for c in asked]
-    val_overlaps, test_overlaps = (
+    folds = [part for c in clients for part in c.calibrating] if any(c.folds for c in clients) else []
+    val_overlaps, fold_overlaps, test_overlaps = (
         [shared[c.owner.name] for c in clients if c.owner.name in shared]
-        for shared in (owners._overlaps["val"], owners._overlaps["test"])
+        for shared in (owners._overlaps["val"], owners._overlaps["folds"], owners._overlaps["test"])
     )
     if experiment.may_lack_validation and not any(len(part.y) for part in val):
         # The test images calibrate, so none are left to check that.
         val, val_overlaps, test, test_overlaps = test, test_overlaps, [], []
     return PooledDoubt(
         validation=confidence(*_joined(val), _pairs(val, val_overlaps)),
+        folds=confidence(*_joined(folds), _pairs(folds, fold_overlaps)) if folds else None,
         test=confidence(*_joined(test), _pairs(test, test_overlaps)),
         distances=_distances(val),
         test_distances=_distances(test),

@@ -6,7 +6,7 @@ with models trained alone.
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
@@ -18,13 +18,13 @@ from quorate.data.encoding.lazy_images import images_used
 from quorate.data.splitting.owners import Owner
 from quorate.infra import activity
 from quorate.learning.linear.frozen_probe import Probe
-from quorate.learning.linear.visitors import OnEmbedding, is_scored_as_visitor
+from quorate.learning.linear.visitors import OnEmbedding, can_mix, is_scored_as_visitor
 from quorate.learning.pipeline import (
     of_method,
 )
 from quorate.learning.readout import Cosine
 from quorate.learning.training import one_thread
-from quorate.schemas.disclosure import DOUBT
+from quorate.schemas.disclosure import DOUBT, VISITOR_COUNTS
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ClientResult, ClientSlot
@@ -41,6 +41,7 @@ from quorate.workers.scoring._questions import Questions
 from quorate.workers.scoring.earlier_model import earlier_scorer
 from quorate.workers.scoring.owner_scores import Evaluation, Scored, joined, pooled
 from quorate.workers.scoring.scorer import Scorer
+from quorate.workers.scoring.visitor_counts import VisitorCounts
 
 MOST_COMPARED = 100
 """Of a task with more clients, only a sample answers the three questions. All get their personal models."""
@@ -101,6 +102,8 @@ class Evaluator:
         train = examples.y[torch.from_numpy(owner.parts.train)]
         choosing = choosing_places(owner, inputs.owners, self._experiment)
         found = Evaluation(owner, train, val, test, zero_shot, earlier, choosing, turns)
+        if owner.parts.folds and self._measures_doubt:
+            found = replace(found, folds=tuple(scorer.like_delivered(owner, examples)))
         return self._result(slot, found, metrics, encodes + more_encodes), found
 
     def _zero_shot(self, owner: Owner) -> tuple[Scored, int]:
@@ -142,6 +145,7 @@ class Evaluator:
         if first := next(iter(clients), None):
             results[first] = pooled(results[first], list(clients.values()), experiment.evaluate)
             results[first] = self._with_thresholds(results[first], clients)
+            results[first] = self._with_visitors(results[first], clients)
         if self._measures_doubt:
             results.update(with_doubt(results, clients, inputs.owners, experiment))
         self._compare(clients, results)
@@ -165,6 +169,14 @@ class Evaluator:
             return result
         tests = [threshold_tests.of_owner(self._scorer, self.inputs.examples(c.owner)[0], c) for c in clients.values()]
         return result.model_copy(update={"thresholds": threshold_tests.summed(tests)})
+
+    def _with_visitors(self, result: ClientResult, clients: dict[str, Evaluation]) -> ClientResult:
+        experiment, inputs = self._experiment, self.inputs
+        is_asked = experiment.objective == "single_label" and VISITOR_COUNTS.is_sent(experiment.model_dump(mode="json"))
+        if not (is_asked and inputs.task.base and can_mix(inputs.method)):
+            return result
+        owners = ((found.owner, inputs.examples(found.owner)[0]) for found in clients.values())
+        return result.model_copy(update={"visitors": VisitorCounts(self._scorer).of(owners)})
 
     @property
     def _may_be_last(self) -> bool:

@@ -9,7 +9,7 @@ from typing import Any
 import torch
 
 from quorate.data.splitting.owners import Owner
-from quorate.data.train_test_split import Parts
+from quorate.data.train_test_split import CHECKING_FOLD, Parts
 from quorate.learning.linear.own_model import image_weights
 from quorate.learning.objectives import is_right, log_odds
 from quorate.learning.rare_classes import rare_classes
@@ -51,6 +51,11 @@ class Scored:
         """1 for each image that the model gets right, else 0."""
         return is_right(self.logits, self.y).float()
 
+    def right_when_mixed(self, other: "Scored", shares: Sequence[float]) -> torch.Tensor:
+        """Return `right` with each of these shares of another model's logits: (shares, N)."""
+        mixes = ((1 - share) * self.logits + share * other.logits for share in shares)
+        return torch.stack([is_right(logits, self.y).float() for logits in mixes])
+
     @property
     def predictions(self) -> Predictions:
         """Without histograms, which `pooled` makes for all clients of a task."""
@@ -81,6 +86,7 @@ class Evaluation:
     earlier: the model of `start_from` on the test images, at the end of a run. It gives minus infinity to new classes.
     _choosing: the places of the validation images that may choose the model; None for all.
     turns: with `use_all_labels`, first the one for the models that the owner keeps, and then one for each test fold.
+    folds: as `Scorer.like_delivered` scores them, if the model is calibrated.
     """
 
     owner: Owner
@@ -91,10 +97,11 @@ class Evaluation:
     earlier: Scored | None = None
     _choosing: torch.Tensor | None = None
     turns: tuple[Turn, ...] = ()
+    folds: tuple[Scored, ...] = ()
 
     @cached_property
     def kept(self) -> Turn:
-        """The turn in which the owner fits the models that it keeps. Its validation images also calibrate."""
+        """The turn in which the owner fits the models that it keeps. Its validation images also set the flags."""
         return self.turns[0] if self.turns else Turn(self.owner.parts, self.val, self.test)
 
     @property
@@ -105,7 +112,15 @@ class Evaluation:
     @property
     def uncalibrated(self) -> list[Scored]:
         """The test images that take no part in the calibration."""
-        return [turn.test for turn in self.turns[2:]] or [self.test]
+        if not (self.folds and self.turns[1:]):
+            return [self.test]
+        return [replace(self.tests[CHECKING_FOLD].test, logits=self.folds[CHECKING_FOLD].logits)]
+
+    @property
+    def calibrating(self) -> list[Scored]:
+        """The images that choose the temperature. A single fold would be too few."""
+        checking = CHECKING_FOLD if self.turns[1:] else None
+        return [fold for number, fold in enumerate(self.folds) if number != checking] or [self.kept.val]
 
     def paired(self, before: torch.Tensor, after: torch.Tensor, *, balanced: bool = False) -> Paired:
         """Two models on the test images. before, after: whether each gets an image right."""

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
+import numpy as np
 import torch
 from torch import nn
 
@@ -13,12 +14,12 @@ from quorate.data.images import Indices
 from quorate.data.splitting.owners import Owner
 from quorate.learning.inference._familiar import Distance, distance_of
 from quorate.learning.linear.folds import OUTSIDE_THE_OUTLINE, next_fold
-from quorate.learning.linear.visitors import visitors_model
+from quorate.learning.linear.visitors import OnEmbedding, visitors_model
 from quorate.learning.method import Examples, Method
 from quorate.learning.readout import WithZeroShot
 from quorate.learning.setting import Setting
 from quorate.learning.training import logits_of, one_thread
-from quorate.schemas.zero_shot_share import UNMIXED, may_unmix
+from quorate.schemas.zero_shot_share import ACCURACIES, may_unmix, shares
 from quorate.workers.execution.resources import select
 from quorate.workers.scoring._pairing import units_in
 from quorate.workers.scoring.owner_scores import Scored, Turn, joined
@@ -41,11 +42,14 @@ class Scorer:
         return self.method.personal(self.setting, self.group, self.incoming, private) if private else self._without()
 
     def for_visitor(self, owner: Owner, examples: Examples, metrics: Metrics) -> tuple[nn.Module, Metrics]:
-        """The model for visitors, and the metrics with the owner's accuracy before the mix, if there is one."""
+        """The model for visitors, and the metrics with the owner's accuracies at lower shares of zero-shot."""
         model = visitors_model(self.method, self.setting, self.group, self.incoming)
         if not (isinstance(model, WithZeroShot) and may_unmix(self.setting.experiment) and len(owner.parts.test)):
             return model, metrics
-        return model, metrics | {UNMIXED: float(self.logits(model.model, examples, owner.parts.test).right.mean())}
+        models = (model.model, OnEmbedding(model.zero_shot, self.setting.dim))
+        trained, zero_shot = (self.logits(own, examples, owner.parts.test) for own in models)
+        right = trained.right_when_mixed(zero_shot, shares(model.share)[:-1])
+        return model, metrics | dict(zip(ACCURACIES[:-1], right.mean(dim=1).tolist(), strict=True))
 
     @one_thread()
     def logits(self, model: nn.Module, examples: Examples, part: Indices) -> Scored:
@@ -86,6 +90,22 @@ class Scorer:
             other = next_fold(fold)
             yield Turn(parts.with_turn(parts.folds[other], tested), left_out(other, fold, other), left_out(fold, fold))
 
+    def like_delivered(self, owner: Owner, examples: Examples) -> list[Scored]:
+        """Each fold by the model that leaves it out, with logits that spread as widely as the delivered model's.
+
+        A temperature suits one scale of logits, and nothing makes the models of the folds share the delivered one's.
+        The scales are compared on the other folds, from which both models have learned.
+        """
+        folds, scaled = owner.parts.folds, list[Scored]()
+        everything = np.concatenate(folds)
+        numbers = torch.arange(len(folds)).repeat_interleave(torch.tensor(list(map(len, folds))))
+        delivered = self.logits(self._without(), examples, everything).logits
+        for fold, images in enumerate(folds):
+            found, is_own = self.logits(self._without(fold), examples, everything), numbers == fold
+            factor = (_spread(delivered[~is_own]) / _spread(found.logits[~is_own])).nan_to_num(1.0, 1.0)
+            scaled.append(Scored(factor * found.logits[is_own], found.y[is_own], units_in(owner, images)))
+        return scaled
+
     def _without(self, *folds: int) -> nn.Module:
         if folds not in self._models:
             tensors = self.method.without(self.incoming, folds) if folds else self.incoming
@@ -97,3 +117,7 @@ class Scorer:
         """From the training images, if the model has their outline."""
         distance = distance_of(self.incoming, (self.setting.dim, *self.setting.statistics))
         return distance.cpu() if distance else None
+
+
+def _spread(logits: torch.Tensor) -> torch.Tensor:
+    return (logits - logits.mean(dim=1, keepdim=True)).square().sum(dim=1).sqrt().sum()

@@ -10,7 +10,7 @@ import numpy as np
 
 from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
-from quorate.data.images import NO_DOMAIN, Images, Indices, Part
+from quorate.data.images import NO_DOMAIN, Images, Indices
 from quorate.data.reading.corrections import Corrections
 from quorate.data.reading.review_tables import unlisted_images, with_listed_review
 from quorate.data.splitting._shared_groups import Overlap, overlaps
@@ -100,14 +100,18 @@ class Owners:
         return {name: count for name, count in most.items() if count > 1}
 
     @cached_property
-    def _overlaps(self) -> dict[Part, dict[str, Overlap]]:
+    def _overlaps(self) -> dict[str, dict[str, Overlap]]:
         """The overlap of each client with groups, for the images that calibrate the model and those that test that."""
-        found: dict[Part, dict[str, list[str]]] = {"val": {}, "test": {}}
+        found: dict[str, dict[str, list[str]]] = {"val": {}, "folds": {}, "test": {}}
         for name, owner in self.clients.items():
             if groups := owner.images.groups:
-                val = owner.parts.tuning
-                found["val"][name] = [groups[i] for i in val.tolist()]
-                found["test"][name] = [groups[i] for i in np.setdiff1d(owner.parts.tested, val).tolist()]
+                parts = {
+                    "val": owner.parts.tuning,
+                    "folds": owner.parts.calibrating_folds,
+                    "test": owner.parts.checking,
+                }
+                for part, images in parts.items():
+                    found[part][name] = [groups[i] for i in images.tolist()]
         return {part: overlaps(groups) for part, groups in found.items()}
 
     @cached_property

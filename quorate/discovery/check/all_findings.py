@@ -31,7 +31,7 @@ def all_findings(trial: Trial, files: Files, pairs: Sequence[Pair]) -> list[Find
         *_unused_meanings(recipe, files),
         *_without_a_row(recipe, files),
         *table_findings(recipe, files),
-        *data_findings(images, trial.owners),
+        *data_findings(images, trial.tested_owners),
         *trial.doubts,
         *shared_groups(list(trial.owners.clients.values())),
         *name_findings(images.classes),

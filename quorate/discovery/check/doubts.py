@@ -19,12 +19,16 @@ from quorate.discovery.propose.levels import way_to_store
 from quorate.discovery.propose.search import MOSTLY
 from quorate.discovery.twins import Twins, signature
 from quorate.infra.terminal.formatting import counted, listed, path_text
+from quorate.schemas.scores.overall import FEWEST_OF_CLASS
 
 ENOUGH = 20
 """Fewer images are a trial, and no evidence of a wrong reading."""
 
 PURE = 0.95
 """An owner with this share of one class gives that class away."""
+
+APART = 0.25
+"""The share of the other classes' images that such owners may have."""
 
 STRAY = 0.01
 """The share of all images up to which other owners may be illustrations."""
@@ -125,7 +129,9 @@ def _by_owner(owners: Sequence[str], labels: Sequence[str]) -> Iterator[Finding]
     """Warn of a few pictures of other classes beside the only real owner, or of owners that give the class away."""
     sizes = Counter(owners)
     ((largest, size),) = sizes.most_common(1)
-    strays = set(labels) - {label for owner, label in zip(owners, labels, strict=True) if owner == largest}
+    pairs = set(zip(owners, labels, strict=True))
+    related = {owner for owner, label in pairs if (largest, label) in pairs}
+    strays = set(labels) - {label for owner, label in pairs if owner in related}
     if strays and len(labels) - size <= STRAY * len(labels):
         others = listed(sorted(sizes.keys() - {largest}), 4)
         text = f"the few images in {others} do not seem to belong to those in {largest}"
@@ -137,10 +143,12 @@ def _by_owner(owners: Sequence[str], labels: Sequence[str]) -> Iterator[Finding]
 def _given_away(owners: Sequence[str], labels: Sequence[str]) -> Iterator[Finding]:
     """Warn of classes that come from owners who have nothing else, so that a model may learn the camera."""
     pairs, sizes, classes = Counter(zip(owners, labels, strict=True)), Counter(owners), Counter(labels)
-    pure = Counter[str]()
+    pure, beside = Counter[str](), Counter[str]()
     for (owner, label), count in pairs.items():
-        pure[label] += count * (count >= PURE * sizes[owner])
-    given = sorted(label for label, count in classes.items() if pure[label] >= PURE * count and count < len(labels))
+        if count >= PURE * sizes[owner]:
+            pure[label] += count
+            beside[label] += sizes[owner] - count
+    given = sorted(c for c, count in classes.items() if _is_apart(count, pure[c], len(labels) - count, beside[c]))
     if len(pairs) == len(classes):  # the folders are a hierarchy, whose lower level may well be the classes
         condition = "if the folders are classes with patients or parts in them"
         fix = condition + ', set `layout: "{class}/{group}/*"`'
@@ -150,6 +158,14 @@ def _given_away(owners: Sequence[str], labels: Sequence[str]) -> Iterator[Findin
         text = f"the owner gives the class away: {listed(given, 4)} only from owners without another class"
         is_grave = len(given) == len(classes) and len(labels) >= ENOUGH
         yield Finding("gives away", f"{text}, so a model may learn the camera instead", role="owner", is_grave=is_grave)
+
+
+def _is_apart(own: int, pure: int, others: int, beside: int) -> bool:
+    """Whether some owners have nearly all images of a class, and few of the other classes, however rare these are.
+
+    own, others: all images of the class, and of the other classes. pure, beside: how many of each those owners have.
+    """
+    return min(own, others) >= FEWEST_OF_CLASS and pure >= PURE * own and beside <= APART * others
 
 
 def _spellings(images: Images) -> Iterator[Finding]:

@@ -16,7 +16,7 @@ from quorate.discovery.check.odd_cells import odd_cells
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.groups import with_named_groups
 from quorate.discovery.propose.renames import rename_patterns, with_patterns_applied
-from quorate.discovery.reading import Choices, Reading
+from quorate.discovery.reading import Choices, Reading, SplitOfRun
 from quorate.discovery.twins import Twins
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
@@ -38,6 +38,12 @@ class Trial:
     images: Images
     owners: Owners
     note: str
+    split: SplitOfRun | None = None
+
+    @cached_property
+    def tested_owners(self) -> Owners:
+        """The owners with the split of the run, as far as that decides who has a score."""
+        return self.split(self.data, self.images, self.owners) if self.split else self.owners
 
     @cached_property
     def twins(self) -> Twins:
@@ -48,7 +54,7 @@ class Trial:
     def doubts(self) -> list[Finding]:
         """What suggests that the reading is wrong."""
         drops = dropped(self.images, self.reading.recipe.root or Path(), self.reading.dropped)
-        return [*drops, *doubts_of(self.images, self.owners, self.twins)]
+        return [*drops, *doubts_of(self.images, self.tested_owners, self.twins)]
 
     @property
     def has_simulated_owners(self) -> bool:
@@ -66,9 +72,11 @@ def try_reading(reading: Reading, files: Files, cache: Path, *, is_site: bool) -
         message = f"{where} has a single class, {images.classes[0]!r}{besides}"
         raise DataError(f"{message}: a classifier needs two")
     if is_site:
-        return Trial(reading, data, images, owners_of(images, data, seed=0, site="site"), "this site")
+        return Trial(
+            reading, data, images, owners_of(images, data, seed=0, site="site"), "this site", files.choices.split
+        )
     data, owners, note = _with_owners(data, images, by_domain=reading.are_domains_owners)
-    return Trial(reading, data, images, owners, note)
+    return Trial(reading, data, images, owners, note, files.choices.split)
 
 
 def read(reading: Reading, cache: Path) -> tuple[Data, Images]:

@@ -4,8 +4,8 @@ from typing import Any
 
 import yaml
 
-from quorate.discovery.show.new_experiment import Proposal, averages_models
-from quorate.orchestrator.experiment.best_settings import Setup, Size, best_counts, best_settings
+from quorate.discovery.show.new_experiment import Proposal, averages_models, size_of
+from quorate.orchestrator.experiment.best_settings import Setup, best_counts, best_settings
 from quorate.schemas.base import Choice
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS, WITH_METHOD_DEFAULTS
 from quorate.schemas.errors import ConfigError
@@ -37,8 +37,7 @@ def _spelled_out(proposal: Proposal) -> dict[str, Any]:
     values, owners = _as_written(proposal), proposal.owners
     del values["defaults"]
     method, backbone = Choice(**values["method"]), Choice(**values["model"]["backbone"])
-    images = sum(len(owner.images) for owner in (owners.clients | owners.held_out).values())
-    size = Size(len(owners.clients), images, len(owners.classes))
+    size = size_of(owners)
     setup = Setup(method, averages_models(method.name), backbone, owners.objective, size)
     for key, value in best_settings(setup).items():
         _put(values, key, value)

@@ -5,7 +5,8 @@ import os
 import re
 import textwrap
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, get_args
 
@@ -17,6 +18,8 @@ from quorate.data.findings import Finding
 from quorate.data.images import Images, without_garbage_collection
 from quorate.data.reading.recipe import Role
 from quorate.data.splitting.owners import Owners
+from quorate.data.splitting.run_split import Splitter
+from quorate.data.splitting.split_gaps import find_gaps
 from quorate.discovery.check.data_warnings import share_no_class
 from quorate.discovery.check.icons import (
     COLOURS,
@@ -42,7 +45,7 @@ from quorate.infra.plugins import load
 from quorate.infra.terminal.formatting import MOST_NAMES, counted, listed
 from quorate.models._recommended import pinned
 from quorate.old_paths import keep_released_names
-from quorate.orchestrator.experiment.best_settings import MASKS_FROM
+from quorate.orchestrator.experiment.best_settings import LORA, MASKS_FROM, Setup, Size, best_settings
 from quorate.schemas.base import Choice
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError
@@ -107,6 +110,36 @@ class Training:
             hint = f"use --method fedavg, then write `method: {self.method}` and a data set for `public` in the file"
             raise ConfigError(f"method {self.method} needs public images", hint=hint)
 
+    def method_for(self, objective: Objective) -> str:
+        """Return the named method, or the default."""
+        return self.method or ("fedavg" if objective == "captions" else "logistic")
+
+    def split(self, data: Data, images: Images, owners: Owners, site: str | None = None) -> Owners:
+        """Return the owners with the split of the run, as far as that decides who gets a score.
+
+        Drawing folds reads all files, so it is skipped if everybody has test images anyway.
+        """
+        method = Choice(name=self.method_for(owners.objective))
+        if self.epsilon:
+            return Splitter(data, 0, independent=True, uses_all_labels=True).owners(images, None)
+        if method.name == "lora":
+            return Splitter(data, 0, test_share=LORA["evaluate.test_share"]).owners(images, None)
+        if all(len(owner.parts.test) for owner in owners.clients.values()):
+            return owners
+        backbone = _choice(self.backbone or _backbone(owners)[0])
+        if not best_settings(Setup(method, False, backbone, owners.objective, size_of(owners))).get("use_all_labels"):
+            return owners
+        splitter = Splitter(data, 0, site, uses_all_labels=True)
+        folded = splitter.owners(images, splitter.decide(images)[0])
+        can_test = site or len(find_gaps(folded).one_fold) < len(owners.classes)
+        return folded if can_test else owners
+
+
+def size_of(owners: Owners) -> Size:
+    """Return the numbers on which the best settings depend."""
+    images = sum(len(owner.images) for owner in (owners.clients | owners.held_out).values())
+    return Size(len(owners.clients), images, len(owners.classes))
+
 
 @dataclass(frozen=True)
 class Proposal:
@@ -139,10 +172,11 @@ def propose(
     images: Path, root: str, name: str, cache: Path, choices: Choices | None = None, *, training: Training | None = None
 ) -> Proposal:
     """An experiment for a folder or a table. root: that path as the file names it. Raises DataError, ConfigError."""
-    decision = decide(source := Path(os.path.abspath(images)), choices or Choices(), cache)
-    data, found, owners, note = decision.trial.data, decision.trial.images, decision.trial.owners, decision.trial.note
     training = training or Training()
-    method = training.method or ("fedavg" if found.objective == "captions" else "logistic")
+    choices = replace(choices or Choices(), split=training.split)
+    decision = decide(source := Path(os.path.abspath(images)), choices, cache)
+    data, found, owners, note = decision.trial.data, decision.trial.images, decision.trial.owners, decision.trial.note
+    method = training.method_for(found.objective)
     backbone, reason = (training.backbone, _origin(training.backbone)) if training.backbone else _backbone(owners)
     fit, why = choose_fit(found.paths, _choice(backbone))
     private = PrivateRun.of_owners(training.epsilon, owners) if training.epsilon else None
@@ -171,7 +205,7 @@ def propose(
 @without_garbage_collection()
 def propose_site(images: Path, root: str, cache: Path, choices: Choices | None = None) -> Proposal:
     """The same for the file of a site, which is one client. Raises DataError, ConfigError."""
-    choices = choices or Choices()
+    choices = replace(choices or Choices(), split=partial(Training(backbone=PHOTOS).split, site="site"))
     decision = decide(source := Path(os.path.abspath(images)), choices, cache, is_site=True)
     data, found = decision.trial.data, decision.trial.images
     if data.name == "folder" and not choices.names_classes and share_no_class(found):

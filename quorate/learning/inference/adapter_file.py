@@ -84,9 +84,11 @@ def of_group(adapter: Adapter, group: str | None) -> Adapter:
 def _for_visitors(adapter: Adapter) -> Adapter:
     """As `visitors_model` builds it. The thresholds, the calibration and the flags hold only for the main model."""
     facts, model = adapter.facts, ModelTensors(adapter.tensors)
-    tensors = model.on_embedding() if model.has_model_on_embedding else model.all
+    is_narrower = model.has_model_on_embedding and not facts.visitors_get
+    tensors = model.on_embedding() if is_narrower else model.all
     changes = {
-        "inner_blocks": facts.inner_blocks and not model.has_model_on_embedding,
+        "inner_blocks": facts.inner_blocks and not is_narrower,
+        "visitors_get": "this" if facts.visitors_get else None,
         "zero_shot_for_visitors": 0.0,
         "zero_shot_share": facts.zero_shot_for_visitors,
         "sha256": fingerprint(tensors),

@@ -7,7 +7,7 @@ model that it tests. Model 0 gets the settings that are best on all folds.
 
 All models share the second moments of the features, which scale the penalties, and the numbers of images per class.
 
-The first fold also sets the temperature, which the others test. An owner's own model for a fold is tuned on the next
+Four folds also set the temperature, which the second one tests. An owner's own model for a fold is tuned on the next
 fold, and then fitted on all four others. The personal model that it keeps is tuned on all folds. The own model that a
 site shares has learned from all its images, which favours it a little.
 

@@ -2,9 +2,8 @@
 
 A model also learns its owners' cameras. So this one leaves out the inner blocks if it can, and is mixed with zero-shot.
 
-The mixing changes neither the training nor the main model. It is left out if zero-shot only guesses
-(`schemas.zero_shot_share`). That test needs `evaluate.per_class`, and for a site's own copy of the model it uses only
-that site's images.
+The mixing changes neither the training nor the main model. `schemas.from_events.visitors` chooses its share. For a
+site's own copy of the model, only that site's images count in that choice.
 """
 
 from dataclasses import replace
@@ -34,12 +33,16 @@ class OnEmbedding(nn.Module):
 
 def visitors_model(method: Method, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
     """The model for visitors, as one that takes the features of the run."""
-    if (both := ModelTensors(tensors)).has_model_on_embedding:
-        narrow = method.restore(replace(setting, statistics=()), group, both.on_embedding())
-        model: nn.Module = OnEmbedding(narrow, setting.dim)
-    else:
-        model = method.restore(setting, group, tensors)
+    model = unmixed_model(method, setting, group, tensors)
     return with_zero_shot(model, setting, setting.experiment.model.zero_shot_for_visitors)
+
+
+def unmixed_model(method: Method, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
+    """The same without zero-shot. A private run checks only its main model by class, and so delivers no other."""
+    experiment, both = setting.experiment, ModelTensors(tensors)
+    if not both.has_model_on_embedding or (experiment.privacy and experiment.objective == "single_label"):
+        return method.restore(setting, group, tensors)
+    return OnEmbedding(method.restore(replace(setting, statistics=()), group, both.on_embedding()), setting.dim)
 
 
 def with_zero_shot(model: nn.Module, setting: Setting, share: float) -> nn.Module:

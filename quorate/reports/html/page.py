@@ -86,7 +86,9 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
 
 
 def _is_worry(section: Section) -> bool:
-    is_doubt = section.key == "private" and not all(isinstance(said, Detail) for said in section.sentences)
+    is_doubt = section.key in ("private", "visitors") and not all(
+        isinstance(said, Detail) for said in section.sentences
+    )
     return is_doubt or section.key in _WORRIES
 
 
@@ -130,6 +132,8 @@ def _scores(data: PageData) -> Iterator[tuple[str, float | None, float | None]]:
         yield f"AUC, mean{unscored}", data.ranking.zero_shot, data.ranking.auc.value
     else:
         yield f"accuracy{', mean' if len(accuracy.final) > 1 else ''}{lacking}", *accuracy.change()
+    if (report := data.timeline.report) and report.overall and report.overall.is_mean_swayed:
+        yield f"accuracy, all images{unscored}", report.overall.zero_shot, report.overall.accuracy.value
     if len(accuracy.final) > 1:
         yield f"worst owner{lacking}", *accuracy.change(min)
     for name, value in ranking_scores(data.scores).items():

@@ -7,15 +7,21 @@ FOR_OWNERS = (
     "**This model is for the owners that trained it.**{inner_blocks} A new owner should label a few images and run "
     "`quorate adapt`. Without labels it can use the model for visitors (`--variant visitors`)."
 )
+FOR_ALL = (
+    "**In this run, the model for visitors names the same classes as the main model.** A new owner may get a far "
+    "lower accuracy, and should label a few images and run `quorate adapt`."
+)
 FOR_VISITORS = (
     "**This model is for new owners without labels.**{embedding}{zero_shot} The figures below for owners that trained "
-    "are those of the main model. With a few labels, adapt that one."
+    "are those of the main model, unless they name this one. With a few labels, adapt that one."
 )
 
 
 def for_whom(facts: AdapterFacts, *, is_for_visitors: bool, has_held_out: bool = False) -> list[str]:
     """One paragraph, or none if the run has a single model for everybody."""
     held_out = " The figures for held-out owners below are those of the model for visitors." if has_held_out else ""
+    if facts.visitors_get and not facts.client:
+        return [FOR_ALL]
     if is_for_visitors:
         embedding = "" if facts.inner_blocks else " It reads only the embedding."
         zero_shot = (

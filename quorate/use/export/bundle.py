@@ -36,6 +36,7 @@ from quorate.use import backbone_copy
 from quorate.use.client_model import CLIENTS, has_personal_models, personal_adapters
 from quorate.use.export import _card_privacy, _self_check, decoding_copy, model_card
 from quorate.use.export.export_copy import copy_export
+from quorate.use.export.onnx_files import write_onnx
 from quorate.use.open_model import Opened, open_file, site_weights, threshold_notes
 from quorate.use.result_lookup import find_result
 
@@ -189,7 +190,7 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
     _refuse_other_backbones(adapter, clients)
     lineage = [run.model_dump(mode="json") for run in _lineage.lineage(report.run, adapter.facts.version, events)]
     with new_export(opened, to, lineage, clients) as part:
-        difference = onnx_model.write(model, part / "model.onnx", single_output=single_output) if onnx else None
+        difference = write_onnx(opened, part, single_output=single_output) if onnx else None
         card = model_card.CardData(
             _shown(adapter.facts), report, tuple(events), tag, size(adapter.tensors), is_personal, tuple(clients),
             model.module.cached, difference, fit_of(_export.preprocessing(model.features.backbone)),

@@ -4,14 +4,14 @@ import shutil
 from pathlib import Path
 
 from quorate.infra.disk.file_status import exists, is_dir, is_file, resolve
-from quorate.learning.inference import onnx_model
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
 from quorate.use.export._card_privacy import EXACT_AT_SITE
 from quorate.use.export.model_card import onnx_content
+from quorate.use.export.onnx_files import ONNX, write_onnx
 from quorate.use.open_model import Opened
 
-CARD, ONNX = "README.md", "model.onnx"
+CARD = "README.md"
 PARTS = (
     *(CARD, "load.py", "config.json", run_folder.ADAPTER, "adapter.pt2", "flags.pt2", "encoder.py"),
     *("towers.py", "decoding", "backbone", "visitors", "clients"),
@@ -38,7 +38,7 @@ def copy_export(opened: Opened, to: Path, *, onnx: bool, single_output: bool) ->
             copy = shutil.copytree if is_dir(path) else shutil.copyfile
             copy(path, part / path.name)
         if onnx:
-            difference = onnx_model.write(opened.classifier, part / ONNX, single_output=single_output)
+            difference = write_onnx(opened, part, single_output=single_output)
             flags = () if single_output else opened.classifier._flags.names
             _add_row(part / CARD, f"{ONNX_ROW} {onnx_content(facts, flags, difference)} |")
     return EXACT_AT_SITE if EXACT_AT_SITE.encode() in (to / CARD).read_bytes() else ""

@@ -42,6 +42,12 @@ PERSONAL_INCLUDED = (
 PERSONAL_MISSING = "The owners' personal models are not included: their private state is not in this store."
 PERSONAL_AT_SITE = "The personal models of this site are not included: `--owner` exports one."
 
+VISITORS_FILES = "the model for new owners without labels: the same files, but no flags, card or backbone of its own"
+PERSONAL_FILES = (
+    "the personal models of {} owners, each with its own `load.py`, adapter and config; for a card or ONNX, export one "
+    "with `--owner`"
+)
+
 NO_TEST = "The owners have no test images."
 
 LIBRARIES = ("torch", "open_clip_torch")
@@ -203,13 +209,13 @@ def _use(card: CardData, *, has_held_out: bool) -> list[str]:
     if (doubt := card.facts.doubt) and (doubt.unfamiliar_from is not None or doubt.error_rate):
         rows.append(("`flags.pt2`", "the input and the output of `adapter.pt2` to the model's flags, by name"))
     if card.facts.has_visitors:
-        rows.append(("`visitors/`", "the same files for the model for new owners without labels"))
+        rows.append(("`visitors/`", VISITORS_FILES))
     if card.onnx_difference is not None:
         rows.append(("`model.onnx`", onnx_content(card.facts, card.onnx_flags, card.onnx_difference)))
     if card.tag is None:
         rows.append(("`backbone/`", "the frozen CLIP, in open_clip's `local-dir:` layout"))
     if card.clients:
-        rows.append(("`clients/OWNER/`", f"the same files for the personal models of {len(card.clients)} owners"))
+        rows.append(("`clients/OWNER/`", PERSONAL_FILES.format(len(card.clients))))
     return [
         "## Use",
         *for_whom(card.facts, is_for_visitors=card.is_for_visitors, has_held_out=has_held_out),

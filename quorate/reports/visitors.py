@@ -1,0 +1,45 @@
+"""What a report says about the model for visitors."""
+
+from collections.abc import Iterator
+
+from quorate.infra.terminal.formatting import listed
+from quorate.orchestrator.outcome._sentences import MOST_NAMED, Detail
+from quorate.reports._tables import Rows
+from quorate.schemas.scores.visitors import Reason, Visitors
+
+MEANING = (
+    "The counts are of the training owners' images, which also chose the share of zero-shot. A new owner's images "
+    "may do much worse. FedCLIP's gate for visitors learns from all folds, so its counts tend to be too high."
+)
+REASONS: dict[Reason, str] = {
+    "loses": "a higher share might lose {}",
+    "guesses": "zero-shot only guesses on these classes",
+    "few": "too few images show whether a mix keeps {}",
+    "no counts": "no class could be checked",
+}
+NEEDS = "that needs test images, evaluate.per_class, and a site on Quorate 0.33 or later that sends all counts"
+
+
+def sentences(visitors: Visitors) -> Iterator[str]:
+    """Yield the classes that it loses, and why it has less of zero-shot than the experiment asks for."""
+    if visitors.reason == "privacy":
+        yield Detail("with privacy, visitors get the main model, because no other is checked class by class")
+        return
+    counts = [(name, visitors.classes[name]) for name in visitors.lost]
+    if lost := [f"{name} ({own.visitors:,} against {own.main:,} of {own.images:,})" for name, own in counts]:
+        cure = "a new owner should use quorate adapt"
+        yield f"the model for visitors finds far fewer images than the main model: {listed(lost, MOST_NAMED)}; {cure}"
+    if visitors.share < visitors.asked:
+        why = REASONS[visitors.reason].format(listed(visitors.limiting, MOST_NAMED))
+        yield Detail(
+            f"zero-shot's share in the model for visitors is {visitors.share:g}, not {visitors.asked:g}: {why}"
+        )
+    if not visitors.classes:
+        yield Detail(f"the model for visitors was not checked class by class: {NEEDS}")
+
+
+def details(visitors: Visitors, most: int) -> Iterator[Rows]:
+    """Yield a table of the classes, the largest loss first. most: rows."""
+    order = sorted(visitors.classes.items(), key=lambda pair: (pair[1].visitors - pair[1].main) / (pair[1].images or 1))
+    if rows := [(name, f"{own.images:,}", f"{own.main:,}", f"{own.visitors:,}") for name, own in order[:most]]:
+        yield Rows("images that each model finds", ("class", "images", "main", "for visitors"), rows, by="class")

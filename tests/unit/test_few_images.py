@@ -1,0 +1,103 @@
+"""No verdict rests on a few images, and the result says how many there are."""
+
+import pytest
+from scipy.stats import binomtest
+
+from quorate.orchestrator.outcome.summary import scores_at
+from quorate.reports import short_report
+from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.report import Report
+from quorate.schemas.run_records import Event
+from tests.support.layouts import found, photos
+
+
+def said(**owners):
+    facts = [("described", None, {"clients": dict.fromkeys(owners, {}), "held_out": [], "classes": ["good", "bad"]})]
+    facts += [("evaluated", name, own) for name, own in owners.items()]
+    known = Evaluations(Event(event=kind, at=0, wall=0, version=1, client=who, facts=own) for kind, who, own in facts)
+    report = Report.model_construct(run="joint", status="finished", **scores_at(known, 1))
+    return " ".join(" ".join([*short_report.result(report), *short_report.worries(report)]).split())
+
+
+def owner(images, right, zero_shot=0, **more):
+    return {"examples": images, "accuracy": right / images, "zero_shot": zero_shot / images, **more}
+
+
+def with_bad(images, right):
+    cells = [(0, 0, 100), (1, 1, right), (1, 0, images - right)]
+    return {"cells": [cell for cell in cells if cell[2]]}
+
+
+def baselines(joint, commonest=None):
+    return {"zero_shot": 0, "alone": joint, "joint": joint, "commonest": commonest, "variance": 0}
+
+
+def test_tiny_owners_stay_in_the_mean_but_decide_nothing():
+    text = said(clinic=owner(160, 144, 96), north=owner(3, 0, 3), south=owner(3, 0, 3))
+    low, high = (100 * end for end in binomtest(144, 166).proportion_ci(method="wilson"))
+    assert "an accuracy of 30.0 %" in text and "made the model worse" not in text
+    assert f"86.7 % (144 of 166; 95 % interval {low:.1f}-{high:.1f}; 61.4 % without training)" in text
+    assert "north (3 test images), south (3 test images)" in text
+
+
+def test_tiny_owners_do_not_hide_that_training_did_harm():
+    text = said(clinic=owner(160, 80, 144), north=owner(3, 3), south=owner(3, 3))
+    assert "made the model worse (86.7 to 51.8 %)" in text
+
+
+@pytest.mark.parametrize(("pairs", "is_shown"), [(0, False), (3 * 30 * 29 / 2, True)], ids=["images", "three patients"])
+def test_owners_of_equal_size_need_the_second_figure_only_with_few_patients(pairs, is_shown):
+    assert ("all test images" in said(north=owner(90, 80), south=owner(90, 70, grouped_pairs=pairs))) == is_shown
+
+
+@pytest.mark.parametrize(
+    ("images", "right", "expected"),
+    [(3, 0, {"too few test"}), (4, 0, {"never finds"}), (20, 2, {"rarely finds"}), (20, 10, set())],
+)
+def test_a_verdict_on_a_class_needs_enough_of_its_images(images, right, expected):
+    text = said(clinic=owner(100 + images, 100 + right, predictions=with_bad(images, right)))
+    assert {words for words in ("too few test", "never finds", "rarely finds") if words in text} == expected
+
+
+@pytest.mark.parametrize(("images", "right", "is_warned"), [(3, 2, False), (50, 49, False), (30, 20, True)])
+def test_the_commonest_class_is_a_baseline_only_where_it_can_be_beaten(images, right, is_warned):
+    text = said(north=owner(images, right, baselines=baselines(right / images, right / images)))
+    assert ("commonest class" in text) == is_warned
+
+
+@pytest.mark.parametrize(("joint", "personal", "is_warned"), [(10, 3, True), (3, 1, False), (11, 9, False)])
+def test_a_personal_model_that_loses_a_class_is_named(joint, personal, is_warned):
+    counts = {"predictions": with_bad(11, joint), "personal_predictions": with_bad(11, personal)}
+    assert ("bad at north" in said(north=owner(111, 100 + joint, baselines=baselines(0.9), **counts))) == is_warned
+
+
+@pytest.fixture
+def init_with(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    def init(*options, **owners):
+        for name, counts in owners.items():
+            for label, count in zip(("boat", "cup", "fish"), counts, strict=False):
+                photos(f"data/{name}/{label}/{{i}}.png", size=(8, 8), i=range(count))
+        return found("data", *options)
+
+    return init
+
+
+@pytest.mark.parametrize(
+    ("north", "south", "is_warned"),
+    [((60, 2), (70, 3), False), ((60, 0), (70, 3), False), ((60, 0), (2, 9), True), ((30, 30), (0, 0, 2), False)],
+    ids=["rare at both", "rare at one", "apart", "two images"],
+)
+def test_init_does_not_take_a_rare_class_for_a_shortcut(init_with, north, south, is_warned):
+    assert ("gives away" in init_with(north=north, south=south).warnings) == is_warned
+
+
+def test_init_keeps_a_tiny_owner_that_has_a_rare_class_beside_a_common_one(init_with):
+    assert len(init_with(clinic=(100, 110), practice=(1, 0, 1)).images) == 212
+
+
+@pytest.mark.parametrize(("method", "is_warned"), [("logistic", False), ("fedclip", False), ("fedavg", True)])
+def test_init_knows_that_folds_score_a_tiny_owner(init_with, method, is_warned):
+    result = init_with("--method", method, clinic=(5, 6, 7), practice=(1, 1, 1))
+    assert ("untested owners" in result.warnings) == is_warned
