@@ -38,6 +38,9 @@ class AdaptationCheck(Frozen):
     never_named: tuple[Shown, ...] = Field(
         default=(), exclude_if=operator.not_, description="with kept shares: scored classes that were never the answer"
     )
+    lost: tuple[Shown, ...] = Field(
+        default=(), exclude_if=operator.not_, description="classes that the original model finds far more often"
+    )
 
 
 class Adaptation(Frozen):

@@ -1,8 +1,8 @@
-"""Warns of held-out owners to whom the training has done harm."""
+"""Warns of held-out owners to whom the training has done harm, or whose scores say little."""
 
 from collections.abc import Iterator
 
-from quorate.infra.terminal.formatting import listed, percent
+from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome.confidence_intervals import share_interval
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.scores.class_scores import _units
@@ -12,9 +12,10 @@ MOST_NAMED = 3
 
 
 def warnings(evaluations: Evaluations, version: int) -> Iterator[str]:
-    """One warning that names them, if there are any. Several labels are judged by their AUC, and get none."""
+    """A warning for each kind of trouble. Several labels are judged by their AUC, and get none."""
     if evaluations.experiment.get("objective") == "multi_label":
         return
+    yield from _unsure_scores(evaluations, version)
     share = evaluations.experiment.get("model", {}).get("zero_shot_for_visitors", 0.0)
     harmed = [
         f"{owner} ({percent(accuracy)} against {percent(evaluations.zero_shot[owner])})"
@@ -27,6 +28,15 @@ def warnings(evaluations: Evaluations, version: int) -> Iterator[str]:
         cure = "use quorate adapt" + (f", or with logistic or fedclip {mixing}" if would_help else "")
         who = listed(harmed, MOST_NAMED)
         yield f"the model is clearly worse than no training for the held-out {who}; for such a new owner, {cure}"
+
+
+def _unsure_scores(evaluations: Evaluations, version: int) -> Iterator[str]:
+    scored, facts = evaluations.at(version).held_out, evaluations.facts.get(version, {})
+    images = {owner: int(evaluations.examples.get(owner, 0)) for owner in scored}
+    if few := [f"{owner} ({counted(n, 'image')})" for owner, n in images.items() if 0 < n < FEWEST_OF_OWNER]:
+        yield f"too few images for a reliable score at the held-out {listed(few, MOST_NAMED)}"
+    if older := sorted(owner for owner in evaluations.held_out - scored.keys() if "accuracy" in facts.get(owner, {})):
+        yield f"no score at the held-out {listed(older, MOST_NAMED)}: a lowered share of zero-shot needs Quorate 0.33"
 
 
 def _is_below_zero_shot(evaluations: Evaluations, version: int, owner: str, accuracy: float) -> bool:

@@ -35,6 +35,9 @@ def of_personal_models(report: Report) -> Iterator[str]:
         what = counted(len(missed), "label" if report.ranking else "class")
         at = " at their threshold of 50 %" if report.ranking else ""
         yield f"personal models never find {what}{at}: {listed(missed, MOST_NAMED)}"
+    found_jointly = {c.name for c in report.classes if c.recall}
+    if doubtful := [name for name in report.benefit.never_found if name in unclear & found_jointly]:
+        yield f"too few test images to tell whether the personal models find {listed(doubtful, MOST_NAMED)}"
     if lost := [f"{name} at {owner}" for owner, names in report.benefit.lost.items() for name in names]:
         yield f"a personal model finds far fewer images than the joint model: {listed(lost, MOST_NAMED)}"
 

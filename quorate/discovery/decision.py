@@ -68,7 +68,8 @@ def _decide(files: Files, cache: Path, *, is_site: bool) -> Decision:
         sizes = Counter(decision.trial.images.clients or decision.trial.images.domains)
         counts = listed([f"{name} has {counted(size, 'image')}" for name, size in sizes.most_common()])
         decision = _try_best(Files(files.source, option.added_to(files.choices)), cache, is_site=is_site)
-        decision = _with_note(decision, note("one owner", f"{kept} is read, because {doubt.text}; {counts}"))
+        undo = " (to keep them, add --role owner=FIELD)" if doubt.kind == "stray" else ""
+        decision = _with_note(decision, note("one owner", f"{kept} is read, because {doubt.text}; {counts}{undo}"))
     if doubts := _open_doubts(decision):
         answers = [answer for doubt in doubts for answer in _answers_to(doubt, decision)]
         answers.append((confirming_option(decision.trial.reading), "the same reading, in spite of this"))

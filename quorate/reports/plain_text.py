@@ -220,6 +220,8 @@ def notes(report: Report) -> Iterator[str]:
         mean = percent(best.mean) + not_counting(best.left_out)
         score = "a mean top-1 accuracy" if report.ranking else "a mean"
         yield f"best by validation: version {best.version}, with {score} of {mean} (best.safetensors)"
+        if best.score == "accuracy" and report.overall and report.overall.is_mean_swayed:
+            yield "small owners sway that choice; evaluate.score: balanced_accuracy pools all images"
     chosen = [(c.name, c.threshold) for c in sorted(report.classes, key=lambda c: c.images) if c.threshold]
     for name, at in () if report.ranking else chosen[:WEAKEST]:
         scores = f"recall {percent(at.recall)}, precision {percent(at.precision)}"

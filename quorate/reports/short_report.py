@@ -72,7 +72,7 @@ def result(report: Report, method: str = "") -> Iterator[str]:
 def opening(report: Report, method: str = "") -> list[str]:
     """What a full report begins with: the answer, and the counts of a review that has shaped it."""
     warned = reviews.warning(report.review, measure_of(report))
-    return [next(result(report, method)), *map(_sentence, warned)]
+    return [next(result(report, method)), *_over_all_images(report), *map(_sentence, warned)]
 
 
 def _sentence(text: str) -> str:

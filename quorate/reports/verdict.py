@@ -12,4 +12,4 @@ __all__ = ["MOST_NAMED", "points", "verdicts"]
 def verdicts(report: Report) -> Iterator[str]:
     """What is wrong with the model, then the answers to the three questions, and last the change since `start_from`."""
     for section in sections(report):
-        yield from section.sentences
+        yield from section.sentences if section.key != "overall" else ()  # that one is part of the result

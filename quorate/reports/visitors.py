@@ -9,7 +9,8 @@ from quorate.schemas.scores.visitors import Reason, Visitors
 
 MEANING = (
     "The counts are of the training owners' images, which also chose the share of zero-shot. A new owner's images "
-    "may do much worse. FedCLIP's gate for visitors learns from all folds, so its counts tend to be too high."
+    "may do much worse. If the method is fedclip with inner blocks and folds, the model for visitors has learned "
+    "these images, so its counts tend to be too high."
 )
 REASONS: dict[Reason, str] = {
     "loses": "a higher share might lose {}",
@@ -29,6 +30,9 @@ def sentences(visitors: Visitors) -> Iterator[str]:
     if lost := [f"{name} ({own.visitors:,} against {own.main:,} of {own.images:,})" for name, own in counts]:
         cure = "a new owner should use quorate adapt"
         yield f"the model for visitors finds far fewer images than the main model: {listed(lost, MOST_NAMED)}; {cure}"
+    missed = (name for name, own in visitors.classes.items() if own.main > 1 and not own.visitors)
+    if unclear := [name for name in missed if name not in visitors.lost]:
+        yield f"too few test images to tell whether the model for visitors finds {listed(unclear, MOST_NAMED)}"
     if visitors.share < visitors.asked:
         why = REASONS[visitors.reason].format(listed(visitors.limiting, MOST_NAMED))
         yield Detail(

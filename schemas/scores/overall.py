@@ -52,5 +52,6 @@ class Overall(Frozen):
 
 
 def has_lost(found: int, before: int, units_per_image: float) -> bool:
-    """Whether a model finds clearly fewer images of a class than another one has found before."""
-    return 3 * found <= 2 * before and (before - found) * units_per_image >= FEWEST_OF_CLASS
+    """Whether a model finds a third fewer images of a class than another one: enough images, and of two patients."""
+    missed = before - found
+    return 3 * missed >= before and missed >= FEWEST_OF_CLASS and missed * units_per_image > 1

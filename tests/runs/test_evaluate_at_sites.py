@@ -168,6 +168,7 @@ def test_the_service_of_the_coordinator_runs_the_evaluation_if_there_is_one(trai
 def test_sites_score_the_model_for_visitors_with_its_share_of_zero_shot(mini, connect, monkeypatch):
     connect()
     monkeypatch.setattr("quorate.schemas.zero_shot_share.LEAST_SKILL", -1)  # the weights are random
+    monkeypatch.setattr("quorate.schemas.scores.visitors.MixCounts.bears", lambda *_: True)
     backbone = {"name": "open_clip", "params": {"model": "mini", "weights": mini, "quick_gelu": False}}
     data, model = {"params": {"root": "north/images"}}, {"backbone": backbone, "zero_shot_for_visitors": 0.999}
     quorate.run({"data": data, "model": model, "method": "ridge", "rounds": ROUNDS}, name="mixed", verbose=False)

@@ -15,6 +15,7 @@ from quorate.learning.inference.adapter_file import read_adapter
 from quorate.learning.method import Method, Traits, Update
 from quorate.schemas import zero_shot_share
 from quorate.schemas.experiment import Setting
+from quorate.schemas.scores.visitors import MixCounts
 from quorate.workers.execution.resources import Resources
 from quorate.workers.governance.approvals import experiment_hash
 from tests.support.mini_clip import mini
@@ -72,6 +73,7 @@ def share_right(result, owner):
 @pytest.fixture
 def briefly(mini, monkeypatch):
     monkeypatch.setattr(zero_shot_share, "LEAST_SKILL", -1)  # the weights are random
+    monkeypatch.setattr(MixCounts, "bears", lambda *_: True)
 
     def one_round(method, share, *, inner_blocks=True):
         backbone = {"name": "open_clip", "params": {"model": "mini", "weights": mini, "quick_gelu": False}}
@@ -125,6 +127,16 @@ def test_zero_shot_that_only_guesses_is_neither_in_the_model_nor_in_the_score(br
     plain, asked = (briefly("ridge", share) for share in (0, 0.9999))
     assert asked.details.accuracy.held_out == plain.details.accuracy.held_out
     assert not read_adapter(asked.adapter_file).facts.zero_shot_for_visitors
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("steps", [0, 1])
+def test_a_lowered_share_is_in_the_model_and_in_the_held_out_score(briefly, monkeypatch, steps):
+    monkeypatch.setattr(MixCounts, "bears", lambda _, step: step <= steps)
+    result = briefly("ridge", 0.9)
+    visitors = for_visitors(result)
+    assert visitors.model._classifier.facts.zero_shot_share == 0.3 * steps
+    assert result.details.accuracy.held_out["striped"].final == pytest.approx(share_right(visitors, "striped"))
 
 
 @pytest.mark.slow

@@ -40,7 +40,10 @@ def test_a_class_of_one_patient_is_not_called_never_found():
     *others, star = result.details.classes  # the toy backbone knows it without training
     missed = result.details.model_copy(update={"classes": (*others, star.model_copy(update={"recall": 0.0}))})
     assert "never finds" not in str([*verdicts(missed)])
-    assert "never finds" in str([*verdicts(missed.model_copy(update={"untested": None}))])
+    assert "to tell whether" not in str([*verdicts(missed)])
+    assert "too few test patients or groups to tell whether" in str(
+        [*verdicts(missed.model_copy(update={"untested": None}))]
+    )
     assert "star" not in said("report", "mine", "--verbose").partition("least recognised:")[2].partition("%")[0]
     assert result.predict(draw("new/star", 21, 10)).count("star") > 5
 

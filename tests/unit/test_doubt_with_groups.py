@@ -45,7 +45,7 @@ def frames(patients, sizes, *seed, factor=1.0):
 def sums_of(val, test):
     """What a worker sends for one owner."""
     found = Evaluation(SimpleNamespace(name="a", parts=None), val.y, val, test, None)
-    owners = SimpleNamespace(_overlaps={"val": {}, "test": {}})
+    owners = SimpleNamespace(_overlaps={"val": {}, "folds": {}, "test": {}})
     return _pooled(
         [found], owners, SimpleNamespace(evaluate=SimpleNamespace(error_rate=None), may_lack_validation=False)
     )

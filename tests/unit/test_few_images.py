@@ -1,18 +1,23 @@
 """No verdict rests on a few images, and the result says how many there are."""
 
 import pytest
+import torch
 from scipy.stats import binomtest
 
+from quorate.learning.linear.few_labels import Labels
 from quorate.orchestrator.outcome.summary import scores_at
 from quorate.reports import short_report
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
+from quorate.use.adapting.check import checked
 from tests.support.layouts import found, photos
 
 
 def said(**owners):
-    facts = [("described", None, {"clients": dict.fromkeys(owners, {}), "held_out": [], "classes": ["good", "bad"]})]
+    facts = [
+        ("described", None, {"clients": {name: {} for name in owners}, "held_out": [], "classes": ["good", "bad"]})
+    ]
     facts += [("evaluated", name, own) for name, own in owners.items()]
     known = Evaluations(Event(event=kind, at=0, wall=0, version=1, client=who, facts=own) for kind, who, own in facts)
     report = Report.model_construct(run="joint", status="finished", **scores_at(known, 1))
@@ -86,8 +91,8 @@ def init_with(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize(
     ("north", "south", "is_warned"),
-    [((60, 2), (70, 3), False), ((60, 0), (70, 3), False), ((60, 0), (2, 9), True), ((30, 30), (0, 0, 2), False)],
-    ids=["rare at both", "rare at one", "apart", "two images"],
+    [((60, 2), (70, 3), False), ((60, 1), (3, 5), False), ((60, 0), (2, 9), True), ((30, 30), (0, 0, 2), False)],
+    ids=["rare at both", "common at a tiny owner", "apart", "two images"],
 )
 def test_init_does_not_take_a_rare_class_for_a_shortcut(init_with, north, south, is_warned):
     assert ("gives away" in init_with(north=north, south=south).warnings) == is_warned
@@ -101,3 +106,12 @@ def test_init_keeps_a_tiny_owner_that_has_a_rare_class_beside_a_common_one(init_
 def test_init_knows_that_folds_score_a_tiny_owner(init_with, method, is_warned):
     result = init_with("--method", method, clinic=(5, 6, 7), practice=(1, 1, 1))
     assert ("untested owners" in result.warnings) == is_warned
+
+
+@pytest.mark.parametrize(("rare_share", "lost"), [(0.5, ()), (1e-9, ("bad",))])
+def test_an_adapted_model_that_loses_a_class_is_named(rare_share, lost):
+    y, draw = torch.arange(40) % 2, torch.Generator().manual_seed(0)
+    logits = 2 * torch.eye(2)[y] + torch.randn(40, 2, generator=draw)
+    labels = Labels(logits, torch.randn(40, 4, generator=draw), y, torch.arange(40), 2, [4])
+    check, _ = checked(labels, y < 0, torch.tensor([1 - rare_share, rare_share]), keep=True, classes=["good", "bad"])
+    assert check.lost == lost

@@ -69,3 +69,8 @@ def test_init_mixes_only_where_that_was_measured(tmp_path, monkeypatch):
 
     assert (share(), share(method="fedclip")) == (0.5, 0.75)
     assert share(backbone="tiny") is share(method="ridge") is share("tags.csv") is None
+
+
+def test_a_held_out_owner_of_three_images_gets_a_caveat_and_no_verdict():
+    (warning,) = warned(accuracy=0, zero_shot=1, examples=3)
+    assert "too few images" in warning and "sketch (3 images)" in warning

@@ -85,3 +85,10 @@ def test_the_counts_reach_neither_an_older_loop_nor_past_a_policy():
         assert ("visitors" in sent) == ("folds" in sent) == (loop is None)
     policies = (Policy(), Policy(min_count=5), Policy(per_class=False))
     assert [bool(allowed_part(result, policy).visitors) for policy in policies] == [True, False, False]
+
+
+@pytest.mark.parametrize(
+    ("rare", "expected"), [({"grouped_pairs": 57}, "far fewer"), ({"images": 3, "main": 3}, "too few test images")]
+)
+def test_a_missed_class_of_three_patients_or_images_is_named(rare, expected):
+    assert expected in next(visitors.sentences(choice(of_20(0, 0, 0, 0, **rare)).for_report()))

@@ -27,9 +27,6 @@ ENOUGH = 20
 PURE = 0.95
 """An owner with this share of one class gives that class away."""
 
-APART = 0.25
-"""The share of the other classes' images that such owners may have."""
-
 STRAY = 0.01
 """The share of all images up to which other owners may be illustrations."""
 
@@ -130,11 +127,11 @@ def _by_owner(owners: Sequence[str], labels: Sequence[str]) -> Iterator[Finding]
     sizes = Counter(owners)
     ((largest, size),) = sizes.most_common(1)
     pairs = set(zip(owners, labels, strict=True))
-    related = {owner for owner, label in pairs if (largest, label) in pairs}
-    strays = set(labels) - {label for owner, label in pairs if owner in related}
-    if strays and len(labels) - size <= STRAY * len(labels):
+    strays = {label for owner, label in pairs if owner != largest}
+    if not any((largest, label) in pairs for label in strays) and len(labels) - size <= STRAY * len(labels):
         others = listed(sorted(sizes.keys() - {largest}), 4)
         text = f"the few images in {others} do not seem to belong to those in {largest}"
+        text += f", which has no class {listed(sorted(strays), 4)}"
         yield Finding("stray", text, role="owner", is_grave=True)
     else:
         yield from _given_away(owners, labels)
@@ -161,11 +158,11 @@ def _given_away(owners: Sequence[str], labels: Sequence[str]) -> Iterator[Findin
 
 
 def _is_apart(own: int, pure: int, others: int, beside: int) -> bool:
-    """Whether some owners have nearly all images of a class, and few of the other classes, however rare these are.
+    """Whether some owners have nearly all images of a class, and hardly any of the others, however rare these are.
 
     own, others: all images of the class, and of the other classes. pure, beside: how many of each those owners have.
     """
-    return min(own, others) >= FEWEST_OF_CLASS and pure >= PURE * own and beside <= APART * others
+    return min(own, others) >= FEWEST_OF_CLASS and pure >= PURE * own and beside <= (1 - PURE) * others
 
 
 def _spellings(images: Images) -> Iterator[Finding]:

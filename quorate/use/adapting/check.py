@@ -16,6 +16,7 @@ from quorate.learning.linear.own_model import image_weights
 from quorate.orchestrator.outcome import reviews
 from quorate.schemas.adaptation import Adaptation, AdaptationCheck
 from quorate.schemas.scores._paired import Difference, difference, quantile
+from quorate.schemas.scores.overall import has_lost
 from quorate.use.adapting.shares import in_words
 from quorate.workers.scoring._pairing import paired
 
@@ -67,8 +68,15 @@ def checked(
         plain_given=plain_given,
         plain_alone=plain_alone,
         never_named=_never_named(adapted, scored, classes) if keep else (),
+        lost=tuple(name for place, name in enumerate(classes) if _is_lost(place, adapted, scored)),
     )
     return check, temperature
+
+
+def _is_lost(label: int, logits: torch.Tensor, scored: Labels) -> bool:
+    has = scored.y == label
+    found, before = (int((own[has].argmax(dim=1) == label).sum()) for own in (logits, scored.logits))
+    return before > 0 and has_lost(found, before, len(set(scored.units[has].tolist())) / int(has.sum()))
 
 
 def _never_named(logits: torch.Tensor, scored: Labels, classes: Sequence[str]) -> tuple[str, ...]:
@@ -139,6 +147,8 @@ def verdict(step: Adaptation) -> Iterator[str]:
             f"On the left-out images, the adapted model never names {listed(step.check.never_named, 5)}. "
             "To find a rare class, adapt again without keeping the shares."
         )
+    if lost := [name for name in step.check.lost if name not in step.check.never_named]:
+        yield f"The adapted model finds far fewer images of {listed(lost, 5)} than the original one."
     if step.unlabelled:
         yield "The classes without images are not part of this comparison."
 

@@ -8,8 +8,8 @@ FOR_OWNERS = (
     "`quorate adapt`. Without labels it can use the model for visitors (`--variant visitors`)."
 )
 FOR_ALL = (
-    "**In this run, the model for visitors names the same classes as the main model.** A new owner may get a far "
-    "lower accuracy, and should label a few images and run `quorate adapt`."
+    "**In this run, the model for visitors is the main model,** without calibration or flags. A new owner may get a "
+    "far lower accuracy, and should label a few images and run `quorate adapt`."
 )
 FOR_VISITORS = (
     "**This model is for new owners without labels.**{embedding}{zero_shot} The figures below for owners that trained "

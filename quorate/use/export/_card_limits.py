@@ -55,7 +55,7 @@ def _probabilities(facts: AdapterFacts, by_test: bool) -> str:
     temperature = f"with the temperature {facts.doubt.temperature:g}"
     if by_test:
         return f"Its probabilities are calibrated on the test images, {temperature}. No other images have checked that."
-    return f"Its probabilities are calibrated on validation images, {temperature}."
+    return f"Its probabilities are calibrated on validation images or folds, {temperature}."
 
 
 def _promise(doubt: Doubt, owners: str) -> str:
