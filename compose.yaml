@@ -192,7 +192,7 @@ services:
     command: ["true"]
     network_mode: none
     # `down --volumes` leaves those that no started service names.
-    volumes: ["blobs:/blobs", "home:/home/user", "copies:/copies:ro"]
+    volumes: ["blobs:/blobs", "home:/home/user"]
 
   # With DATA: writes the experiment as `quorate init` does, unless EXPERIMENT names one, and downloads its model. It
   # also copies a folder of up to COPY_MB for the run, which then goes on when the workers get another DATA.
@@ -507,6 +507,7 @@ volumes:
   proposed:
   submitted:
   copies:
+  empty: # for infra/deploy/owners.yaml
   delivered:
   home:
   redis-secret:

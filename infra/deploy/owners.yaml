@@ -21,8 +21,10 @@ x-with-keys: &with-keys
     QUORATE_LOG: ${QUORATE_LOG:-warning}
   volumes: ["keys:/keys", "redis-secret:/secrets/redis:ro"]
 
-# It takes the place of the mount of DATA, so that no container has all images.
-x-no-data: &no-data {type: tmpfs, target: /data}
+# They take the place of DATA and its copies, so that no container has all images. A tmpfs would not do: for a mount
+# without a source, Compose passes on the mount of the container that it replaces.
+x-no-data: &no-data empty:/data:ro
+x-no-copies: &no-copies empty:/copies:ro
 
 # As in compose.yaml, with the files of this stack where a command needs them.
 x-commands: &commands
@@ -126,7 +128,7 @@ services:
       QUORATE_WEIGHTS: /weights
     volumes:
       - *no-data
-      - {type: tmpfs, target: /copies}
+      - *no-copies
       - keys:/keys:ro
       - redis-secret:/secrets/redis:ro
       - weights:/weights
@@ -151,6 +153,7 @@ services:
     volumes: ["keys:/keys:ro"]
 
   worker:
-    volumes: [*no-data, {type: tmpfs, target: /copies}]
+    # `down --volumes` deletes only what a service names. This one has no container, and its user cannot enter /root.
+    volumes: [*no-data, *no-copies, "copies:/root/copies:ro"]
     deploy:
       replicas: 0
