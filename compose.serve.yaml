@@ -25,7 +25,11 @@ services:
       HF_HUB_OFFLINE:
     ports: ["${SERVE_LISTEN:-127.0.0.1:8000}:8000"]
     volumes:
-      - {type: bind, source: "${MODEL:?is not set. It is the folder of a run or an export}", target: /model, read_only: true}
+      - type: bind
+        source: "${MODEL:?is not set. It is the folder of a run or an export}"
+        target: /model
+        read_only: true
+        bind: {create_host_path: false}
       - cache:/cache # the downloaded backbone and the features of class names; nothing of an upload
     user: "10001:10001"
     read_only: true

@@ -31,8 +31,12 @@ services:
       HF_ENDPOINT:
       HF_HUB_OFFLINE:
     volumes:
-      - {type: bind, source: "${SITE:-./site}", target: /site}
-      - {type: bind, source: "${IMAGES:?is not set. It is the folder of the images}", target: /images, read_only: true}
+      - {type: bind, source: "${SITE:-./site}", target: /site, bind: {create_host_path: false}}
+      - type: bind
+        source: "${IMAGES:?is not set. It is the folder of the images}"
+        target: /images
+        read_only: true
+        bind: {create_host_path: false}
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]

@@ -72,7 +72,8 @@ x-download: &download
   HF_HUB_OFFLINE:
 
 # The user's images. Docker refuses a folder that does not exist.
-x-data: &data {type: bind, source: "${DATA:-./experiments}", target: /data, read_only: true}
+x-data: &data
+  {type: bind, source: "${DATA:-./experiments}", target: /data, read_only: true, bind: {create_host_path: false}}
 
 services:
   # Makes random secrets at the first start, and keeps them. Each has a volume of its own, which only the services that

@@ -305,6 +305,7 @@ def test_an_owner_without_images_is_named_as_on_the_host(tmp_path):
 def test_a_name_stays_text_in_the_compose_file(data, source, tmp_path):
     owners_file.write(tmp_path / "f", owners_file.stack([OwnerFolder("X", "${X}: #'")], data, "", (), "up"))
     mounts = yaml.safe_load((tmp_path / "f").read_text())["services"]["site-x"]["volumes"]
+    assert mounts[0].pop("bind") == {"create_host_path": False}
     assert mounts[0] == {"type": "bind", "source": f"{source}/$${{X}}: #'", "target": "/images", "read_only": True}
 
 

@@ -15,6 +15,7 @@ FILE, GPU_FILE = "compose.owners.yaml", "compose.gpu.owners.yaml"
 TEMPLATES = "infra/deploy/owners.yaml"
 SHARED = ("volumes", "relay", "gateway", "invite", "init", "service", "orchestrator", "flower", "worker")
 """The services of TEMPLATES that a stack has once."""
+MUST_EXIST = {"create_host_path": False}
 
 HEAD = "# Written by `docker compose run --rm owners`, which replaces it. Put changes into a file of your own.\n"
 
@@ -64,7 +65,7 @@ def write(path: Path, content: Any) -> None:
 def _site(owner: OwnerFolder, host_folder: str, reading: Sequence[str]) -> dict[str, Any]:
     source = os.path.join("" if host_folder.startswith(("~", ".")) or ":" in host_folder[:2] else ".", host_folder)
     source = _literal(os.path.join(source, owner.folder))
-    images = {"type": "bind", "source": source, "target": "/images", "read_only": True}
+    images = {"type": "bind", "source": source, "target": "/images", "read_only": True, "bind": {**MUST_EXIST}}
     return _extending("site") | {
         "environment": {"HOST_FOLDER": source, "OWNERS_OPTIONS": _literal(shlex.join(reading))}
         | {"QUORATE_COMMANDS": f"*: docker compose -f compose.yaml -f {FILE} exec {_service(owner)} quorate {{}}"},
