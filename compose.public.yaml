@@ -12,7 +12,9 @@ services:
       QUORATE_BLOBS: http://minio:9000/quorate
       QUORATE_S3_ACCESS_KEY: ${S3_ACCESS_KEY:-} # only to warn of one that is known; it gets no secret
     ports: ["${PUBLIC_LISTEN:-443}:8443"]
-    depends_on:
+    depends_on: # with those of `relay`, which Compose 2.32 does not inherit
+      volumes: {condition: service_completed_successfully}
+      redis: {condition: service_healthy, restart: true}
       minio: {condition: service_healthy}
     healthcheck:
       test: [CMD, bash, -c, ": </dev/tcp/127.0.0.1/8443"]

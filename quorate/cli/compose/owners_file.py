@@ -15,6 +15,14 @@ FILE, GPU_FILE = "compose.owners.yaml", "compose.gpu.owners.yaml"
 TEMPLATES = "infra/deploy/owners.yaml"
 SHARED = ("volumes", "relay", "gateway", "invite", "init", "service", "orchestrator", "flower", "worker")
 """The services of TEMPLATES that a stack has once."""
+WAITS_FOR = {
+    "site": {"gateway": "healthy", "relay": "started"},
+    "gateway": {"redis": "healthy", "minio": "healthy"},
+    "relay": {"redis": "healthy"},
+    "invite": {"gateway": "healthy"},
+    "init": {"invite": "completed_successfully"},
+}
+"""The `depends_on` of TEMPLATES once more, because Compose 2.32 does not inherit it."""
 MUST_EXIST = {"create_host_path": False}
 
 HEAD = "# Written by `docker compose run --rm owners`, which replaces it. Put changes into a file of your own.\n"
@@ -40,7 +48,7 @@ def stack(owners: Sequence[OwnerFolder], host_folder: str, options: str, reading
     services["service"]["environment"] = {key: _literal(setup[key]) for key in ("HOST_FOLDER", "OWNERS_COMMAND")}
     services["results"] = {"environment": {"OWNERS_REQUEST": _literal(" ".join(setup.values()))}}  # to be replaced too
     services["invite"]["volumes"] = [f"{_service(o)}.invitation:/invitations/{o.site}" for o in owners]
-    services["init"]["depends_on"] = {_service(owner): {"condition": "service_healthy"} for owner in owners}
+    services["init"]["depends_on"] |= {_service(owner): {"condition": "service_healthy"} for owner in owners}
     services |= {_service(owner): _site(owner, host_folder, reading) for owner in owners}
     volumes = ["keys", "weights", *(f"{_service(owner)}{part}" for owner in owners for part in ("", ".invitation"))]
     return {"services": services, "networks": {"sites": {}}, "volumes": {name: {} for name in volumes}}
@@ -78,7 +86,8 @@ def _service(owner: OwnerFolder) -> str:
 
 
 def _extending(template: str) -> dict[str, Any]:
-    return {"extends": {"file": TEMPLATES, "service": template}}
+    order = {name: {"condition": f"service_{state}"} for name, state in WAITS_FOR.get(template, {}).items()}
+    return {"extends": {"file": TEMPLATES, "service": template}, **({"depends_on": order} if order else {})}
 
 
 def _literal(text: str) -> str:
