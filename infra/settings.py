@@ -320,6 +320,12 @@ def weights_beside(site: Path | None) -> Iterator[None]:
         os.environ.pop(variable, None)
 
 
+def without_credentials() -> dict[str, str]:
+    """The variables that hide all credentials from a child process, which then also needs none of their files."""
+    secrets = [name for name, field in Settings.model_fields.items() if field.annotation is SecretStr]
+    return {f"{PREFIX}{name.upper()}{end}": "" for name in (*secrets, "s3_access_key") for end in ("", "_FILE")}
+
+
 def current_worker_key() -> str | None:
     """QUORATE_WORKER_KEY, or what its file holds now. None if neither is set. Raises SettingsError."""
     return _current_value("worker_key")

@@ -11,6 +11,7 @@ from typing import Literal
 
 from quorate.infra.local import child_process
 from quorate.infra.local.child_process import Child
+from quorate.infra.settings import without_credentials
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError, WorkerFault
 
@@ -41,7 +42,8 @@ def check_gpu(experiment: Path | None, overrides: Sequence[str]) -> Generator[st
     with tempfile.TemporaryDirectory(prefix="quorate-check-", ignore_cleanup_errors=True) as name:
         notes = Path(name, NOTES)
         notes.touch()
-        worker = child_process.start("the worker", [*PROGRAM, name, experiment or "", *overrides], Path(name))
+        command = [*PROGRAM, name, str(experiment or ""), *overrides]
+        worker = child_process.start("the worker", command, Path(name), env=without_credentials())
         try:
             yield from _report(worker, notes)
         finally:
