@@ -1,6 +1,8 @@
 """One process per GPU, which gives its memory back, and gives up a GPU that finishes nothing."""
 
+import threading
 import weakref
+from collections import Counter
 from concurrent.futures import Future
 from queue import SimpleQueue
 from types import SimpleNamespace
@@ -16,7 +18,7 @@ from quorate.learning.optimiser import Sgd
 from quorate.schemas.errors import SettingsError
 from quorate.workers import celery_worker
 from quorate.workers.child_device import ChildDevice
-from quorate.workers.execution import gpu_watch, idle_gpu
+from quorate.workers.execution import gpu_watch, heartbeat, idle_gpu
 from tests.support.worker_bench import CLASSES, Bench
 
 CUDA = torch.device("cuda")
@@ -94,6 +96,22 @@ def test_only_a_gpu_that_finishes_nothing_is_given_up(limit_s, answers_after_s, 
         work()
         watch.look()
     assert min(ends, default=None) == given_up_at_s
+
+
+@pytest.mark.parametrize(("work_s", "stalls_at_s"), [(0, 601), (0.00002, None)])
+def test_the_probes_of_the_gpu_are_no_progress_but_slow_work_is(work_s, stalls_at_s, monkeypatch):
+    used_s, second, stalled = Counter(), 0, []
+    clocks = {"process_time": used_s.total, "thread_time": lambda: used_s[threading.current_thread()]}
+    monkeypatch.setattr(heartbeat, "time", SimpleNamespace(**clocks, monotonic=lambda: second))
+    monkeypatch.setattr(torch, "ones", lambda *_, device: used_s.update({threading.current_thread(): 0.001}) or Mock())
+    stall, watch = heartbeat.StallDetector(600), gpu_watch.GpuWatch(600, pytest.fail)
+    for second in range(1, 700):
+        used_s["task"] += work_s
+        watch.look()
+        if watch._probe:
+            watch._probe.result()
+        stalled += [second] * stall.is_stalled()
+    assert used_s.total() > 10 * heartbeat.MIN_WORK_S and min(stalled, default=None) == stalls_at_s
 
 
 def test_two_processes_on_a_bad_gpu_do_not_cost_the_healthy_one():

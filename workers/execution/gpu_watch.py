@@ -15,7 +15,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 import torch
 
 from quorate.infra import activity
-from quorate.workers.execution.heartbeat import INTERVAL_S
+from quorate.workers.execution.heartbeat import INTERVAL_S, discount_thread
 
 QUIET_S = 10.0
 """Seconds without a finished batch after which the card gets the tiny one."""
@@ -34,6 +34,7 @@ class GpuWatch:
         self.limit_s, self._give_up = limit_s, give_up
         self._batches, self._quiet_s = activity.batches(), 0.0
         self._probe: Future[None] | None = None
+        self._thread = ThreadPoolExecutor(1, "gpu watch")  # it starts with the first probe, and ends with this object
 
     def look(self) -> None:
         """Call this with each heartbeat. The calls are its clock, so the time of a suspended process does not count."""
@@ -45,10 +46,11 @@ class GpuWatch:
         if self._quiet_s >= QUIET_S + max(self.limit_s, LEAST_S):
             self._give_up(f"the GPU hangs: it has finished nothing for {self._quiet_s:.0f} s")
         elif self._quiet_s >= QUIET_S and not self._probe:
-            thread = ThreadPoolExecutor(1, "gpu watch")
-            self._probe = thread.submit(_tiny_batch)
-            thread.shutdown(wait=False)
+            self._probe = self._thread.submit(_tiny_batch)
 
 
 def _tiny_batch() -> None:
-    torch.ones(1, device="cuda").item()  # unlike `Stream.query`, it releases the GIL while the driver blocks
+    try:
+        torch.ones(1, device="cuda").item()  # unlike `Stream.query`, it releases the GIL while the driver blocks
+    finally:
+        discount_thread()

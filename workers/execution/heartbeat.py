@@ -28,6 +28,15 @@ MIN_WORK_S = 0.005
 
 log = structlog.get_logger()
 
+_watching_s, _watcher = 0.0, threading.local()
+
+
+def discount_thread() -> None:
+    """Note that this thread only watches a task, so that the processor time it has used is no progress."""
+    global _watching_s  # noqa: PLW0603
+    before_s, _watcher.used_s = getattr(_watcher, "used_s", 0.0), time.thread_time()
+    _watching_s += _watcher.used_s - before_s
+
 
 @contextlib.contextmanager
 def repeating(call: Callable[[], object], interval_s: float) -> Iterator[None]:
@@ -59,11 +68,12 @@ class StallDetector:
 
     def __init__(self, limit_s: float = inf) -> None:
         self.limit_s = limit_s
-        self._used_s, self._advanced_at = time.process_time(), time.monotonic()
+        self._used_s, self._advanced_at = time.process_time() - _watching_s, time.monotonic()
 
     def is_stalled(self) -> bool:
         """Whether the task hangs, for example on a disk that does not answer."""
-        used_s, now = time.process_time() - time.thread_time(), time.monotonic()
+        used_s, now = time.process_time() - time.thread_time() - _watching_s, time.monotonic()
+        self._used_s = min(self._used_s, used_s)  # a watcher is discounted only after its work
         if used_s >= self._used_s + MIN_WORK_S:
             self._used_s, self._advanced_at = used_s, now
         return now > self._advanced_at + self.limit_s
