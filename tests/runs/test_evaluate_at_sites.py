@@ -118,6 +118,7 @@ def test_a_policy_refuses_and_the_other_site_is_scored(trained, connect, tmp_pat
     connect(policy=policy)
     printed = ask(trained, code=1)
     assert reason in printed and "south 30" in printed and "No scores came from north." in printed
+    assert "in the experiment" not in printed, "the user has written none"
     assert {line.what for line in ledger_of(tmp_path / "north")} == {"refusal"}
 
 

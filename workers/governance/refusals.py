@@ -58,7 +58,7 @@ def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refu
     if experiment.model.inner_blocks and not policy.inner_blocks:
         yield Refused("this site's policy does not allow inner blocks", hint="set model.inner_blocks: false")
     if (policy.masks or site.key_holder) and not experiment.secure_aggregation:
-        yield Refused("this site sends only masked updates", hint="set secure_aggregation: true in the experiment")
+        yield Refused("this site sends only masked updates", hint=_how_to_mask(experiment))
     if site.key_holder:
         yield from _of_enrolment(site.key_holder, task, experiment)
     if policy.epsilon:
@@ -66,6 +66,12 @@ def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refu
     if experiment.evaluate.counts_validation and not policy.allows_all_counts:
         hint = "leave out evaluate.score and evaluate.thresholds"
         yield Refused("this site's policy does not let counts per class choose the result", hint=hint)
+
+
+def _how_to_mask(experiment: Experiment) -> str:
+    if experiment.evaluate.all_images:
+        return "ask two or more sites, with --set secure_aggregation=true --set rounds.floor=2"
+    return "set secure_aggregation: true in the experiment"
 
 
 def of_backbone(policy: Policy, backbone: Choice) -> Iterator[Refused]:
@@ -161,6 +167,8 @@ def _of_privacy(site: SiteData, experiment: Experiment) -> Iterator[Refused]:
     policy, privacy = site.policy, experiment.privacy
     if privacy is None or privacy.unit not in ("group", policy.unit):
         hint = f"set privacy: {{epsilon: ..., unit: {policy.unit}}} in the experiment"
+        if experiment.evaluate.all_images:  # `evaluate --at`, for which the user has written no experiment
+            hint = "send its owner an export, to run `quorate evaluate` there"
         yield Refused(f"this site's policy requires differential privacy per {policy.unit}", hint=hint)
     elif privacy.delta > policy.delta:
         yield Refused(f"this site's policy allows delta {policy.delta:g} at most", hint="lower privacy.delta")
