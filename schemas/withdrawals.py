@@ -2,6 +2,9 @@
 
 Only a mark stops a task. So a task goes on if the loop has crashed or is of an older release, and if Redis is away or
 was emptied.
+
+An idle site has no task to mark. So each site also has a notice, which gets a line whenever one of its runs begins or
+ends. A run's last line counts.
 """
 
 from typing import Literal
@@ -21,6 +24,20 @@ REASONS: dict[str, str] = {
 
 MARKS = "@withdrawn"
 """The marks are stored as heartbeats of a run with this name. No run has an @ in its name."""
+
+
+STATES_BYTES = 8192
+"""A notice keeps only its end, which covers about 160 runs."""
+
+
+def states_id(site: str) -> str:
+    """The id of a site's notice. It is stored like a mark."""
+    return f"{site}:runs"
+
+
+def state_line(run: str, state: str) -> str:
+    """A line of a notice. It outlasts the deletion of its run, and so has only a hash of the name."""
+    return f"\n{digest(run.encode())[:16]} {state}"
 
 
 def mark_id(site: str | None, text: str) -> str:

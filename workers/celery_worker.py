@@ -34,8 +34,9 @@ from quorate.infra.state_store.state import StateStore
 from quorate.infra.state_store.stream import StreamWriter
 from quorate.schemas.errors import ConfigError, QuorateError, StoreError
 from quorate.schemas.messages import TaskFailure, attempt_id, read_message, to_loop
-from quorate.workers.execution.heartbeat import HEARTBEAT_S
+from quorate.workers.execution.heartbeat import HEARTBEAT_S, repeating
 from quorate.workers.execution.outcomes import LastAnswer
+from quorate.workers.governance import run_states
 from quorate.workers.governance._announcement import TermsAnnouncer, announce_classes
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.ledger import Ledger
@@ -275,12 +276,14 @@ def main(
     settings = read()
     _, state = connect_worker(settings, site)
     claim: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
+    listening = claim
     if site is not None and data is not None:
         from quorate.workers.execution.site import _with_classes, claimed, site_secret  # noqa: PLC0415
 
         checked, classes, objective, has_groups = _with_classes(data, site, settings.cache)
         Ledger(checked.private).check()
         claim = claimed(state, site, checked.data, site_secret(checked.private))
+        listening = repeating(lambda: run_states.copy_states(state, site, checked.private), run_states.INTERVAL_S)
     process = _logging_process(node, site, data)
     process.share_out(visible_gpus(), concurrency, settings.worker_gpu)
     load()
@@ -291,7 +294,7 @@ def main(
     check_broker(app)  # Celery itself would retry forever
     if process.is_confined:
         process.send_event("worker-online")  # the relay takes a claim without events for that of an older worker
-    with claim:
+    with claim, listening:
         if site and process.is_confined:  # only with the claim is it clear that these are the site's data
             announce_classes(settings.state_url, site, checked, classes, objective)
             process.terms = TermsAnnouncer(site, checked, has_groups=has_groups)

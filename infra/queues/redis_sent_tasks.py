@@ -14,23 +14,26 @@ from quorate.infra.queues.sent_tasks import SentTasks
 from quorate.infra.state_store.redis_state import client, key, store_errors
 from quorate.schemas.experiment import WEEK_S
 from quorate.schemas.messages import Header, Manifest, TaskFailure
-from quorate.schemas.withdrawals import MARKS, Reason, SentTask, mark_id
+from quorate.schemas.withdrawals import MARKS, STATES_BYTES, Reason, SentTask, mark_id, state_line, states_id
 
 KEPT_S = round(2 * WEEK_S)
 """How long Redis keeps the list of a run that sends nothing more. That is longer than any grant is valid."""
+
+_APPEND = f"redis.call('SET', KEYS[1], redis.call('GETRANGE', KEYS[1], -{STATES_BYTES}, -1) .. ARGV[1], 'EX', {KEPT_S})"
 
 Sent = dict[str, SentTask]
 """Messages by the ids of their marks."""
 
 
 class RedisSentTasks(SentTasks):
-    """Keeps a hash `sent` per run. It also remembers what this process has sent, in case Redis is emptied."""
+    """Keeps a hash `sent` and a set `sites` per run. It also remembers its own part, in case Redis is emptied."""
 
     def __init__(self, state_url: str, bus_url: str) -> None:
         self._state: Any = client(state_url, retries=0)  # a frozen server must not cost the lease
         self._bus: Any = client(bus_url, retries=0)
         self._own: defaultdict[str, Sent] = defaultdict(dict)
         self._answered: defaultdict[str, set[tuple[str, int]]] = defaultdict(set)
+        self._sites: defaultdict[str, set[str]] = defaultdict(set)
 
     def add(self, task: Header, site: str | None, text: str) -> None:
         """Note a message before it is published. Raises StoreError."""
@@ -39,6 +42,10 @@ class RedisSentTasks(SentTasks):
         with store_errors("tasks"), self._state.pipeline(transaction=False) as pipeline:
             pipeline.hset(name, id, sent.model_dump_json()).expire(name, KEPT_S).delete(key(MARKS, "beat", id))
             pipeline.execute()
+            if site and site not in self._sites[task.run]:
+                pipeline.sadd(key(task.run, "sites"), site).expire(key(task.run, "sites"), KEPT_S).execute()
+                self._tell(site, task.run, "running")
+                self._sites[task.run].add(site)
         self._own[task.run][id] = sent
 
     def hear(self, answer: Manifest | TaskFailure) -> None:
@@ -58,8 +65,19 @@ class RedisSentTasks(SentTasks):
                 self._state.set(key(MARKS, "beat", id), reason, ex=round(LONGEST_S))
             if gone := done | unwanted.keys():
                 self._state.hdel(key(run, "sent"), *gone)
+            if reason != "needless":
+                self._tell_end(run, reason)
         self._own[run] = {id: task for id, task in self._own[run].items() if id not in gone}
         self._answered[run].clear()
+
+    def _tell_end(self, run: str, reason: Reason) -> None:
+        for site in self._sites[run].union(self._state.smembers(key(run, "sites"))):
+            self._tell(site, run, reason)
+        self._state.delete(key(run, "sites"))
+        del self._sites[run]
+
+    def _tell(self, site: str, run: str, state: str) -> None:
+        self._state.eval(_APPEND, 1, key(MARKS, "beat", states_id(site)), state_line(run, state))
 
     def _stored(self, run: str) -> Sent:
         found = {}

@@ -1,7 +1,7 @@
 """The state store on Redis (>= 7) or Valkey.
 
-Keys: `quorate:run:{RUN}:lease | value | flags | sent | beat:ATTEMPT`. The braces keep a run's keys in one slot of a
-cluster. A run survives the loss of all this, because its commits are in the object store.
+Keys: `quorate:run:{RUN}:lease | value | flags | sent | sites | beat:ATTEMPT`. The braces keep a run's keys in one slot
+of a cluster. A run survives the loss of all this, because its commits are in the object store.
 """
 
 import contextlib

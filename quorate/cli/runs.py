@@ -37,10 +37,10 @@ NOT_ASKED = "no runs at this site: the coordinator starts them while `quorate jo
 def runs(as_json: bool, owner: str | None = None) -> None:
     """List the runs in runs/, in the store and at the service, with their state, and say who has to act.
 
-    At a site, list the runs that it works for or that wait for its owner, and its results. An idle site is not told
-    when a run stops, so it shows `paused or stopped` after ten minutes without a task. After a week without one,
-    an unfinished run is no longer listed. If a run is cancelled, fails or is deleted during a task, that task stops
-    within seconds, and the log and the ledger say why.
+    At a site, list the runs that it works for or that wait for its owner, and its results. Its worker learns within
+    seconds how a run has ended. Until then, a run shows `paused or stopped` after ten minutes without a task. After a
+    week without one, an unfinished run is no longer listed. If a run is cancelled, fails or is deleted during a task,
+    that task stops within seconds, and the log and the ledger say why.
 
     With --json, `scores` has a run's newest scores, and notices of who has to act go to stderr.
 

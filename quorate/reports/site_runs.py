@@ -16,15 +16,16 @@ from quorate.schemas.withdrawals import REASONS
 from quorate.workers.governance._run_files import QUIET_S, has_reached_end, split_record
 from quorate.workers.governance.approvals import Approvals
 from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.run_states import ending_of
 
-WAITS, QUIET = "waits for approval", "paused or stopped"
+WAITS, QUIET, REFUSED = "waits for approval", "paused or stopped", "refused"
 ENDED = {words: reason for reason, words in REASONS.items() if reason != "needless"}
 """The state of a run that has stopped a task here, by the words in the ledger."""
 
 
 @dataclass(frozen=True)
 class OpenRun:
-    """A run whose end the site has not seen. version, last: of its latest task; the time is in Unix seconds."""
+    """A run whose last version the site lacks. version, last: of its latest task; the time is in Unix seconds."""
 
     name: str
     state: str
@@ -40,6 +41,8 @@ def open_runs(private: Path) -> Iterator[OpenRun]:
             sent[record.run].append(record)
     for run, records in sorted(sent.items()):
         if state := _state(private, run, records):
+            if ending := ending_of(private, run):
+                state = f"{REFUSED}, {ending}" if state == REFUSED else ending
             yield OpenRun(run, state, records[-1].version or 0, records[-1].time.timestamp())
 
 
@@ -53,7 +56,7 @@ def _state(private: Path, run: str, records: Sequence[SentRecord]) -> str:
     """Empty if the run has ended here, or was deleted."""
     last, approvals = records[-1], Approvals(private)
     if last.what == "refusal" and (approvals.is_refused(last.experiment) or not last.content.get("pending")):
-        return "refused"
+        return REFUSED
     is_recent, split = time.time() - last.time.timestamp() < QUIET_S, split_record(private, run)
     if last.what == "refusal" and not is_recent:  # a run that waits asks every 30 s
         return QUIET

@@ -17,7 +17,7 @@ from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.ledger import Ledger
 
 QUIET_S = 600.0
-"""A site is not told that a run has ended. One that has asked nothing for this long counts as stopped."""
+"""A site may not learn that a run has ended. One that has asked nothing for this long counts as stopped."""
 
 STATE_FILE = r"[^/]+/([0-9a-f]{64}\.safetensors|\.[0-9a-f]{16})"
 """A client's private state, or a write of it that was interrupted. The folder `private` may hold other files too."""
