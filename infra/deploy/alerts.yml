@@ -20,6 +20,10 @@ groups:
         expr: max by (who, run) (quorate_action_required{kind="refusal"})
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.who }} takes no part in run {{ $labels.run }}. `quorate runs` says why."}
+      - alert: QuorateRunFailed
+        expr: max by (who, run) (quorate_action_required{kind="failure"})
+        labels: {severity: warning}
+        annotations: {summary: "Run {{ $labels.run }} has failed. `quorate runs` says why."}
       - alert: QuorateSiteOutdated
         expr: max by (who) (quorate_action_required{kind="upgrade"})
         for: 1h

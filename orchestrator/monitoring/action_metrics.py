@@ -7,7 +7,7 @@ from prometheus_client.core import GaugeMetricFamily
 
 from quorate.orchestrator.monitoring.actions import Action
 
-HELP = "1 while somebody has to act. The kind is absence, approval, disk, refusal or upgrade."
+HELP = "1 while somebody has to act. The kind is absence, approval, disk, failure, refusal or upgrade."
 
 
 @dataclass(eq=False)

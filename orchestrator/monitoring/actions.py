@@ -12,7 +12,7 @@ from quorate.schemas.events import Trouble
 COORDINATOR, HERE = "the coordinator", "this site"
 """Who may have to act, besides the sites. No site has a space in its name."""
 
-Kind = Literal["absence", "approval", "disk", "refusal", "upgrade"]
+Kind = Literal["absence", "approval", "disk", "failure", "refusal", "upgrade"]
 
 
 @dataclass(frozen=True)
@@ -41,6 +41,12 @@ def actions(
     disks = [Action("disk", who, f"make room on the disk: {how}") for who, how in (full_disks or {}).items()]
     troubles = [_cure(run, site, trouble) for run in sorted(runs) for site, trouble in sorted(runs[run].items())]
     return [*disks, *troubles, *_upgrades(versions or {})]
+
+
+def after_failure(run: str, reason: str) -> Action:
+    """What a failed run asks of the coordinator. Its reason names the cure."""
+    cause = one_line(reason.removeprefix(f"run {run}: "), 400)
+    return Action("failure", COORDINATOR, f"repeat or delete run {run}, which has failed: {cause}", run)
 
 
 def release_of(version: str) -> tuple[int, int] | None:

@@ -94,7 +94,8 @@ class Follower:
         if time.monotonic() < self.next_look:
             return
         parties = {COORDINATOR, *((progress and progress.experiment.sites) or ())}
-        found = [a for a in self.actions() if a.who in parties and a.run in ("", self.job.name) and a.kind != "refusal"]
+        own = (action for action in self.actions() if action.who in parties and action.run in ("", self.job.name))
+        found = [action for action in own if action.kind not in ("refusal", "failure")]  # the run says these itself
         for action in found:
             if (action.kind, action.who) not in self.shown:
                 print_lines(self.console, str(action), wrap=self.console.is_terminal)

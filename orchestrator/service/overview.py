@@ -3,25 +3,58 @@
 It only reads, because neither the spool nor Valkey takes a write while the disk is full.
 """
 
+import re
+import time
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 
 from quorate.infra.disk.disk_space import room_if_full
+from quorate.infra.disk.file_status import exists
 from quorate.infra.local.own_servers import OwnServers
 from quorate.infra.settings import Settings
 from quorate.infra.terminal.formatting import size
-from quorate.orchestrator.monitoring.actions import COORDINATOR, Action, actions
-from quorate.orchestrator.service.spool import Spool
+from quorate.orchestrator.monitoring.actions import COORDINATOR, Action, actions, after_failure
+from quorate.orchestrator.service.spool import Job, Spool
+from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.events import Trouble
+from quorate.schemas.experiment import WEEK_S
 
 
 def actions_here(spool: Spool, settings: Settings) -> list[Action]:
     """Who has to do what for the coordinator of this folder. What cannot be read is left out."""
     signs = " and ".join(_signs_of_full_disk(spool, settings))
     disks = {COORDINATOR: f"{signs}, so runs cannot go on"} if signs else {}
-    return actions(dict(_troubles(spool)), _versions(settings), disks)
+    return [*actions(dict(_troubles(spool)), _versions(settings), disks), *_failures(spool)]
+
+
+def _failures(spool: Spool) -> Iterator[Action]:
+    """A failed run counts for a week, unless it is repeated: `joint-2` takes the place of `joint`."""
+    attempts = []
+    for job in spool.jobs():
+        with suppress(QuorateError, OSError):
+            attempts.append((job.submission().at, job.name))
+    for name in {re.sub(r"-\d+$", "", name): name for _, name in sorted(attempts)}.values():
+        with suppress(QuorateError, OSError):
+            if reason := _why_failed(spool.job(name)):
+                yield after_failure(name, reason)
+
+
+def _why_failed(job: Job) -> str:
+    ending, report = job.ending(), (FOLDER / job.name / REPORT).absolute()
+    if ending is None or job.is_cancelled() or job.ended_at() < time.time() - WEEK_S:
+        return ""
+    if ending.error and not (exists(report) and report.stat().st_mtime > job.ended_at()):  # else resumed by hand
+        return ending.error
+    return _failure_in(report, report.stat().st_mtime_ns)
+
+
+@lru_cache(maxsize=1024)
+def _failure_in(file: Path, _written_ns: int) -> str:
+    report = read_report(file)
+    return report.reason if report.status == "failed" else ""
 
 
 def _signs_of_full_disk(spool: Spool, settings: Settings) -> Iterator[str]:

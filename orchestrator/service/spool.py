@@ -170,6 +170,10 @@ class Job:
         found = _read(self.folder / "ending.json", Ending)
         return found if found and found.submission == self.submission().id else None
 
+    def ended_at(self) -> float:
+        """When a submission has last ended, in Unix seconds. Raises OSError if none has."""
+        return (self.folder / "ending.json").stat().st_mtime
+
     def end(self, ending: Ending) -> None:
         """Say how a submission has ended."""
         files.write_whole(self.folder / "ending.json", canonical(ending))

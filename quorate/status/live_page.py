@@ -91,6 +91,7 @@ def render(snapshot: Snapshot, now: float) -> str:
         site_head=site_rows.HEAD,
         sites=[site_rows.cells(site) for site in sites],
         site_remarks=list(remarks(snapshot.terms)),
+        failed=[row.run.run for row in snapshot.rows if row.run.status == "failed"],
         offline=[site.name for site in sites if site.state == "offline"],
         absent={site.name: site.state for site in sites if site.state in ("offline", "invited")},
         meanings=grid.MEANINGS,

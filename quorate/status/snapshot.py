@@ -5,6 +5,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
+from math import inf
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -30,6 +31,8 @@ from quorate.status.run_rows import Row
 
 WAIT_S = 2.0
 """How long a request waits for new data before it takes the last ones."""
+SILENT_S = 8.0
+"""How long the stores may take for one tiny request each."""
 REST = 4
 """The pause after a reading is this multiple of its CPU time, so that watching takes at most a fifth of a core."""
 ENDED_S = 30.0
@@ -54,6 +57,7 @@ class Snapshot:
     """What was read. at: when the runs were, in Unix seconds; None before that has worked.
 
     stored: the runs that have a report or a journal. problems: what could not be read.
+    is_store_silent: a store holds up the next reading.
     """
 
     at: float | None = None
@@ -64,6 +68,27 @@ class Snapshot:
     details: list[Detail] = field(default_factory=list)
     stored: frozenset[str] = frozenset()
     problems: list[str] = field(default_factory=list)
+    is_store_silent: bool = False
+
+
+class StoreProbe:
+    """Tells a store that does not answer from a reading that is slow because the machine is busy."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._catalog, self._thread = RunCatalog(settings), threading.Thread()
+        self._asked_at = inf
+
+    def is_silent(self) -> bool:
+        """Whether a tiny request has been open for too long. If none is open, it sends one."""
+        if not self._thread.is_alive():
+            self._thread, self._asked_at = threading.Thread(target=self._ask, daemon=True), time.monotonic()
+            self._thread.start()
+        return time.monotonic() > self._asked_at + SILENT_S
+
+    def _ask(self) -> None:
+        with suppress(QuorateError, OSError):  # the reading meets the same error, and reports it
+            self._catalog.state.flagged("probe", "cancel")
+            list(self._catalog.blobs.keys("probe/"))
 
 
 class Snapshots:
@@ -73,6 +98,7 @@ class Snapshots:
         self._settings, self._spool, self._catalog = settings, Spool(), RunCatalog(settings)
         self._latest, self._next_at = Snapshot(), 0.0
         self._lock, self._reader = threading.Lock(), threading.Thread()
+        self._probe = StoreProbe(settings)
         self._ended: dict[str, tuple[float, Row]] = {}
         self._catalogs: dict[str, RunCatalog] = {}  # each keeps the journal of one run
 
@@ -84,7 +110,8 @@ class Snapshots:
                 self._reader.start()
         if self._reader.is_alive():
             self._reader.join(WAIT_S)
-        return self._latest
+        with self._lock:
+            return replace(self._latest, is_store_silent=self._reader.is_alive() and self._probe.is_silent())
 
     def _read(self) -> None:
         """If a store fails, the runs stay as they were. Who has to act is still read: the disk may be full."""

@@ -2,9 +2,10 @@
 
 import errno
 import json
+import os
 import shutil
 import time
-from contextlib import nullcontext
+from contextlib import chdir, nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -32,8 +33,9 @@ from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.orchestrator.monitoring.prometheus import Metrics
 from quorate.orchestrator.service import follower, overview
 from quorate.orchestrator.service.loop_process import Feed
-from quorate.orchestrator.service.spool import Progress, Spool, Submission
+from quorate.orchestrator.service.spool import Ending, Progress, Spool, Submission
 from quorate.orchestrator.storage.lease import Lease
+from quorate.orchestrator.storage.run_folder import FOLDER, REPORT
 from quorate.reports import site_runs
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import Refused
@@ -42,7 +44,9 @@ from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import Description, Manifest
 from quorate.schemas.run_records import Event, OpenTask
 from quorate.schemas.site_records import ApprovalRequest
+from quorate.schemas.withdrawals import state_line
 from quorate.workers.execution.failures import task_failure
+from quorate.workers.governance import run_states
 from quorate.workers.governance.approvals import Approvals, experiment_hash
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.summary import summary
@@ -242,7 +246,37 @@ def test_the_bar_of_the_quorum_ends_at_the_number_of_clients():
     assert [line.split()[-1] for line in console.export_text().splitlines() if line.startswith("updates")] == ["0/3"]
 
 
+@pytest.mark.parametrize("cure", ["repeated", "forgotten"])
+def test_a_failed_run_asks_the_coordinator_to_act_until_it_is_repeated_or_old(cure, job, monkeypatch):
+    job.end(Ending(submission=job.submission().id, error="south needs an enrolment"))
+    Spool().job("other").submit(Submission(), is_first=True)
+    line = "to do at the coordinator: repeat or delete run r, which has failed: south needs an enrolment"
+    assert [line in text for text in overviews(monkeypatch)] == [True, True, False]
+    if cure == "repeated":
+        Spool().job("r-2").submit(Submission(), is_first=True)
+    else:
+        os.utime(job.folder / "ending.json", (0, 0))
+    assert "which has failed" not in command("runs").output
+
+
 # --- at a site
+
+
+@pytest.mark.parametrize(
+    ("notice", "ending"),
+    [
+        (state_line("r", "running") + state_line("r", "failed") + state_line("s", "finished"), "failed"),
+        (state_line("r", "failed") + state_line("r", "running"), ""),
+        (state_line("r", "\x1b[2J"), ""),
+        (state_line("r", "failed")[-6:], ""),
+        ("ü" * 10**6 + state_line("r", "cancelled"), "cancelled"),
+    ],
+    ids=["ended", "resumed", "wrong", "truncated", "huge"],
+)
+def test_a_site_keeps_the_last_state_that_it_was_told(notice, ending, tmp_path):
+    for notes in ({"id": notice}, {}):  # Redis may be emptied
+        run_states.copy_states(SimpleNamespace(notes=lambda *_, notes=notes: notes), "north", tmp_path)
+        assert run_states.ending_of(tmp_path, "r") == ending
 
 
 def test_a_site_sees_a_run_wait_and_work_and_its_refusal_ends_the_wait(tmp_path, monkeypatch):
@@ -268,6 +302,12 @@ def test_a_site_sees_a_run_wait_and_work_and_its_refusal_ends_the_wait(tmp_path,
     assert len(shown) == 2 and "jan refused" in shown[1] and " refused " in command("approve").stdout
     assert "jan waits for approval" in shown[0] and "to do at this site: approve or refuse run jan" in shown[0]
     assert "jan paused or stopped" in quiet[0] and "to do" not in quiet[0]
+    with chdir(tmp_path):
+        (FOLDER / "jan").mkdir(parents=True, exist_ok=True)
+        (FOLDER / "jan" / REPORT).write_text(report.model_dump_json())
+        Spool().job("jan").submit(Submission(id="1"), is_first=True)
+        Spool().job("jan").end(Ending(submission="1"))
+        assert "which has failed: " in overview.actions_here(Spool(), Settings())[-1].text
 
     (sha256,) = Approvals(Path("private")).requests()
     assert "cannot be combined" in str(command("approve", sha256, "--refuse", "--revoke").exception)

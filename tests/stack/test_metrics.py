@@ -196,6 +196,7 @@ def test_each_kind_of_action_fires_its_alert(tmp_path: Path) -> None:
     alerts = {
         "absence": "QuorateSiteAwaited",
         "approval": "QuorateApprovalAwaited", "disk": "QuorateDiskFull", "refusal": "QuorateSiteRefused",
+        "failure": "QuorateRunFailed",
         "upgrade": "QuorateSiteOutdated",
     }  # fmt: skip
     assert set(alerts) == set(get_args(Kind))

@@ -1,8 +1,10 @@
 """The grid of owners by versions, and the page that shows it."""
 
 import re
+import threading
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -16,7 +18,7 @@ from quorate.reports.timeline import without_delayed
 from quorate.schemas.events import Trouble, WaitingEvent
 from quorate.schemas.from_events.timeline import LateUpdate, MissingUpdate, Resending, RunTimeline, TimelineRound
 from quorate.schemas.from_events.version_scores import VersionScores
-from quorate.status import grid
+from quorate.status import grid, snapshot
 from quorate.status.curve import POINTS, curve_of
 from quorate.status.grid import grid_of
 from quorate.status.live_page import STALE_S, render
@@ -185,3 +187,28 @@ def test_old_or_partial_data_are_called_that_and_give_no_all_clear() -> None:
     old, partial = render(fresh, NOW + STALE_S + 1), render(replace(fresh, problems=["no Redis"]), NOW)
     assert "were last read" in old and "missing: no Redis" in partial
     assert "Nobody has to act" not in old + partial + render(Snapshot(), NOW)
+
+
+def test_a_failed_run_gets_no_all_clear() -> None:
+    page = render(snapshot_of(run_of({}, status="failed")), NOW)
+    assert "Failed: jan." in page and "Nobody has to act" not in page
+
+
+@pytest.mark.parametrize("is_store_silent", [False, True])
+def test_a_slow_reading_blames_only_a_store_that_is_silent(is_store_silent, tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(snapshot, "WAIT_S", 0)
+    monkeypatch.setattr(snapshot, "time", Mock(monotonic=(clock := Mock(return_value=0.0))))
+    over = threading.Event()
+    monkeypatch.setattr(Snapshots, "_read", lambda _: over.wait())
+    monkeypatch.setattr(FileBlobs, "keys", lambda *_: [is_store_silent and over.wait()])
+    snapshots = Snapshots(Settings())
+    snapshots.latest()
+    snapshots._probe._thread.join(0 if is_store_silent else None)
+    clock.return_value = 60.0
+    found = snapshots.latest()
+    over.set()
+    snapshots._probe._thread.join()
+    for read_at in (None, NOW):
+        page = render(replace(found, at=read_at), NOW + 60)
+        assert ('<p class="alarm">' in page) == ("A store is slow" in page) == is_store_silent
