@@ -1,5 +1,5 @@
-# Laid over compose.yaml on a machine with the NVIDIA container toolkit:
-#   docker compose -f compose.yaml -f compose.gpu.yaml up
+# Laid over compose.yaml on a machine with the NVIDIA container toolkit, by this line in .env:
+#   COMPOSE_FILE=compose.yaml:compose.gpu.yaml
 # One worker with all GPUs: it starts a process for each, with its own CUDA context and CLIP. This stands apart because
 # a reservation that cannot be met stops `docker compose up`.
 services:

@@ -1,6 +1,6 @@
 # A coordinator for sites on other machines: TLS on one public port, and a service that owns submitted runs
-# (docs/deploy.md). Set PUBLIC in .env, then:
-# docker compose -f compose.yaml -f compose.signed.yaml -f compose.public.yaml up --detach
+# (docs/deploy.md). Put PUBLIC and this line into .env, and run `docker compose up --detach`:
+#   COMPOSE_FILE=compose.yaml:compose.signed.yaml:compose.public.yaml
 # Windows sets PUBLIC itself, and that wins over .env. Set PUBLIC_ADDRESS there.
 x-sites: &public ${PUBLIC_ADDRESS:-${PUBLIC:?is not set. Add PUBLIC=HOST:PORT, as sites see this machine, to .env}}
 
@@ -30,7 +30,7 @@ services:
       QUORATE_METRICS: "" # several runs cannot share one port
       QUORATE_SERVICE_METRICS: "0.0.0.0:9464" # for the profile `metrics`; not published
       QUORATE_COMMANDS: &commands |
-        up, service: docker compose up --detach
+        up, service: docker compose up --detach --no-recreate
         run --resume: docker compose exec orchestrator quorate submit --resume
         join, approve, check FILE: quorate {}
         evaluate * --at: docker compose exec orchestrator quorate {}

@@ -1,9 +1,8 @@
-# Signed tasks and answers, and a Redis user per site (docs/access.md):
-# docker compose -f compose.yaml -f compose.signed.yaml up
+# Signed tasks and answers, and a Redis user per site (docs/access.md). Put this line into .env:
+#   COMPOSE_FILE=compose.yaml:compose.signed.yaml
 # It creates the keys, and publishes Redis and S3 on 127.0.0.1. For a site that comes through SSH, set
 # S3_PUBLIC=http://127.0.0.1:9000 in .env, and add the site:
-# docker compose -f compose.yaml -f compose.signed.yaml run --rm orchestrator \
-#   quorate site add clinic --redis redis://127.0.0.1:6379
+#   docker compose exec service quorate site add clinic --redis redis://127.0.0.1:6379
 services:
   # Makes the keys at the first start.
   volumes:

@@ -1,8 +1,24 @@
 # The whole system on one machine (docs/compose.md). `docker compose up` runs the demo, and
 # `DATA=/path/to/images docker compose up` trains on your own folder. Every result lands in results/.
-# One container per owner: `DATA=/path/to/images docker compose run --rm owners` prints the next command.
-# GPUs for the workers: `-f compose.yaml -f compose.gpu.yaml`. Signatures: compose.signed.yaml.
-# A coordinator for sites: compose.public.yaml. A site: compose.site.yaml.
+#
+#   prepare, then exit   volumes        builds the image, and gives new volumes to its user
+#                        secrets        makes the passwords
+#                        init           writes an experiment for DATA, and downloads its model
+#   stay up              redis          the queues of tasks, and the state of runs
+#                        minio          models and updates
+#                        worker         trains and scores; there are three
+#                        key-holder     the second party of secure aggregation
+#                        service        drives the rounds of all runs
+#                        copier         copies each result to results/
+#                        flower         Celery Flower and the live page
+#   follow one run       orchestrator   submits the experiment, and shows its progress
+#                        results        says where the result is
+#   `run --rm NAME`      owners         writes compose.owners.yaml, with one container per owner in DATA
+#                        quorate        predicts, evaluates and exports on the files of this clone
+#   profile `metrics`    prometheus     keeps the metrics
+#                        grafana        draws them
+#
+# Other files add GPUs, signatures or a public port. Name them in COMPOSE_FILE in .env (docs/docker.md).
 name: quorate
 
 # Every container: no root, no capability, nothing to write on but /tmp and its volumes.
@@ -34,7 +50,7 @@ x-messages: &messages
   QUORATE_LOG: ${QUORATE_LOG:-warning}
   QUORATE_COMMANDS: |
     init YOUR_FOLDER: DATA=YOUR_FOLDER docker compose up
-    up, service: docker compose up --detach service
+    up, service: docker compose up --detach --no-recreate service
     run --resume: docker compose exec service quorate submit --resume
     join, approve, check FILE: quorate {}
     evaluate * --at: docker compose exec service quorate {}
@@ -432,7 +448,7 @@ services:
       retries: 6
     restart: unless-stopped
 
-  # Metrics of loop and workers, kept and drawn: docker compose --profile metrics up
+  # Metrics of loop and workers, kept and drawn: docker compose --profile metrics up --detach --no-recreate grafana
   prometheus:
     <<: *hardened
     image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.13.4}

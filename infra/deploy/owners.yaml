@@ -29,7 +29,7 @@ x-no-copies: &no-copies empty:/copies:ro
 # As in compose.yaml, with the files of this stack where a command needs them.
 x-commands: &commands
   QUORATE_COMMANDS: |
-    up, service: docker compose -f compose.yaml -f compose.owners.yaml up --detach service
+    up, service: docker compose -f compose.yaml -f compose.owners.yaml up --detach --no-recreate service
     run --resume: docker compose exec service quorate submit --resume
     join, approve, check FILE: quorate {}
     evaluate * --at: docker compose exec service quorate {}
@@ -126,6 +126,7 @@ services:
     environment:
       <<: [*with-keys-environment, *commands]
       QUORATE_WEIGHTS: /weights
+      ASKED_FOLDER: ${DATA:-}
     volumes:
       - *no-data
       - *no-copies

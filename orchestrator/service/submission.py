@@ -1,8 +1,11 @@
 """Checks an experiment and hands it to the service, as a new run or to one that it continues. Needs no secret."""
 
 from collections.abc import Container
+from contextlib import suppress
 from dataclasses import replace
 from itertools import filterfalse
+
+from pydantic import ValidationError
 
 from quorate.infra import settings
 from quorate.infra.disk.file_status import exists
@@ -13,6 +16,7 @@ from quorate.orchestrator.launching.run_names import numbered
 from quorate.orchestrator.service.spool import Job, Need, Service, Spool, Submission
 from quorate.orchestrator.storage import _used_names, more_versions
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 
 
@@ -39,6 +43,21 @@ def submit(
             return job, _hand_over(job, plan, need)
         except FileExistsError:  # another submission has just taken the name
             continue
+
+
+def finished_before(spool: Spool, job: Job) -> Job | None:
+    """A finished run with the same experiment and images as this job, if there is one."""
+    experiment, need = _experiment(job), job.submission().need
+    for other in spool.jobs():
+        with suppress(ConfigError, ValidationError):  # a damaged run must not stop a new one
+            known = None if other == job or _has_other_images(other, need) else _experiment(other)
+            if experiment and known and _repeats(known, experiment) and _status(other, known) == "finished":
+                return other
+    return None
+
+
+def _repeats(known: Experiment, asked: Experiment) -> bool:
+    return runs.continues(known, asked) and not runs.is_extension(known, asked)
 
 
 def _hand_over(job: Job, plan: Plan, need: Need | None) -> str:

@@ -19,7 +19,7 @@ from quorate.cli.compose.host_user import as_container_user, become_owner
 from quorate.cli.options import EXPERIMENT, F
 from quorate.infra import logs
 from quorate.infra.disk.file_status import exists
-from quorate.infra.terminal.formatting import counted, plain
+from quorate.infra.terminal.formatting import counted, plain, print_warning
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.run_folder import FOLDER
@@ -173,10 +173,14 @@ def owners(images: Path, clone: Path, *, host_folder: str, options: str, compose
             for line in owner_folders.check_images(images, host_folder, owner, reading):
                 click.echo(plain(f"{owner.site}: {line}"))
     become_owner(clone)
-    up = owners_file.up_command(compose_files, has_gpus=gpus, has_override=exists(clone / "compose.override.yaml"))
+    has_override = exists(clone / "compose.override.yaml")
+    up = owners_file.up_command(compose_files, has_gpus=gpus, has_override=has_override)
+    files = ":".join(owners_file.files_of_stack(compose_files, has_gpus=gpus, has_override=has_override))
     owners_file.write(clone / owners_file.GPU_FILE, owners_file.with_gpus(found))
     owners_file.write(clone / owners_file.FILE, owners_file.stack(found, host_folder, options, reading, up))
     click.echo(f"wrote {owners_file.FILE} for {counted(len(found), 'owner')}; {owners_file.GPU_FILE} gives them GPUs")
+    if files != compose_files.replace(";", ":"):
+        click.echo(f"put this line into .env, or later commands take the sites for orphans: COMPOSE_FILE={files}")
     click.echo(f"next: {up}")
 
 
@@ -209,13 +213,18 @@ def join(invitation: Path, images: Path, host_folder: str, owners_options: str) 
 @OWNERS_OPTIONS
 @UNLESS
 @OPTIONS
+@_variable("asked-folder", "DATA of this start.")
 def prepare_sites(
-    experiment: Path, *, host_folder: str, owners: str, owners_options: str, unless: str, options: str
-) -> None:
+    experiment: Path, *, host_folder: str, owners: str, owners_options: str, unless: str, options: str,
+    asked_folder: str = "",
+) -> None:  # fmt: skip
     """Write the EXPERIMENT that `quorate init` proposes for the owners' sites, and download its model for all."""
     from quorate.cli._init_for_sites import write_experiment  # noqa: PLC0415
     from quorate.cli.compose import sites  # noqa: PLC0415
 
+    if asked_folder and Path(asked_folder) != Path(host_folder):
+        cure = "give DATA to `docker compose run --rm owners` first"
+        print_warning(f"the sites read {host_folder}, not {asked_folder}; {cure}")
     (before, of_sites), (now, reading) = proposal.split_options(owners_options), proposal.split_options(options)
     if reading not in ([], of_sites):
         hint = "give these INIT_OPTIONS to `docker compose run --rm owners` first"

@@ -15,14 +15,14 @@ from click.testing import CliRunner
 
 from quorate.cli import _containers
 from quorate.cli.app import COMMANDS, _show_host_commands
-from quorate.cli.compose import data_copy, delivery, owner_folders, owners_file, proposal
+from quorate.cli.compose import data_copy, delivery, host_files, host_user, owner_folders, owners_file, proposal, runs
 from quorate.cli.compose.owner_folders import OwnerFolder
 from quorate.cli.compose.runs import service_of
 from quorate.infra.sites.gateway import _lookup
 from quorate.infra.terminal.host_commands import HostCommands
 from quorate.orchestrator.experiment.starting_model import split_warnings
 from quorate.orchestrator.service.follower import obstacle
-from quorate.orchestrator.service.spool import Spool, Submission
+from quorate.orchestrator.service.spool import Ending, Spool, Submission
 from quorate.orchestrator.service.supervisor import Supervisor
 from quorate.schemas.errors import ConfigError, DataError, SettingsError
 from quorate.schemas.experiment import Experiment
@@ -46,7 +46,7 @@ EXEC, RUN = "docker compose exec service quorate", "docker compose run --rm quor
         ("(quorate runs lists them)", f"({EXEC} runs lists them)"),
         ("quorate key-holder serve", f"{EXEC} key-holder serve"),
         ("quorate init YOUR_FOLDER", "DATA=YOUR_FOLDER docker compose up"),
-        ("start `quorate up` or `quorate service`", "start `docker compose up --detach service`"),
+        ("start `quorate up` or `quorate service`", "start `docker compose up --detach --no-recreate service`"),
         *((same, same) for same in ("quorate: no", "quorate is", "/bin/quorate run", "quorate join", f"{EXEC} runs")),
     ],
 )
@@ -113,8 +113,10 @@ def test_a_stack_of_owners_still_names_the_copies_of_images_so_that_down_deletes
     def names_copies(service):
         return any(str(mount).startswith("copies:") for mount in service.get("volumes", ()))
 
-    hiding = {name for name, service in SERVICES[owners_file.TEMPLATES].items() if "/copies" in str(service)}
-    assert {name for name, service in SERVICES["compose.yaml"].items() if names_copies(service)} - hiding
+    templates = SERVICES[owners_file.TEMPLATES]
+    hiding = {name for name, service in templates.items() if "empty:/copies:ro" in service.get("volumes", ())}
+    assert {name for name, service in SERVICES["compose.yaml"].items() if names_copies(service)} == hiding
+    assert [service["deploy"]["replicas"] for service in templates.values() if names_copies(service)] == [0]
 
 
 def test_a_copy_is_made_once_for_each_state_of_a_folder_and_becomes_a_link(tmp_path):
@@ -161,7 +163,7 @@ def prepare(step, data):
 def test_the_user_learns_of_the_copy_and_only_a_run_that_reads_data_gets_one(step):
     assert prepare(step, {"name": "icons"}) == ("", [])
     said, kept = prepare(step, {"params": {"root": "data"}})
-    assert kept and "reads a copy of photos" in said and "DATA= docker compose run --rm --no-deps init" in said
+    assert kept and "reads a copy of photos" in said and "-f compose.yaml run --rm --no-deps init" in said
     step("prepare", "data", "proposed.yaml", "--host-folder=", "--copy-mb=1")
     assert Path(kept[0]).is_symlink()
 
@@ -332,3 +334,70 @@ def test_the_gateway_follows_only_the_addresses_of_containers(tmp_path):
     assert [bool(_lookup(host, tmp_path)) for host in ("redis", "localhost", "10.0.0.1")] == [True, False, False]
     (tmp_path / "resolv.conf").write_text("nameserver 10.0.0.2\n")
     assert not _lookup("redis", tmp_path)
+
+
+def test_the_map_at_the_top_names_every_service():
+    head = (ROOT / "compose.yaml").read_text().partition("name: quorate")[0]
+    assert sorted(re.findall(r"(?m)^#.{21} {3}([a-z-]+)  ", head)) == sorted(SERVICES["compose.yaml"])
+
+
+def test_no_documented_command_needs_the_right_terminal_or_replaces_containers_in_passing():
+    files = [*ROOT.glob("docs/*.md"), *ROOT.glob("compose*.yaml"), ROOT / "README.md"]
+    text = "".join(file.read_text() for file in files if "owners" not in file.name)
+    assert not re.findall(r"export COMPOSE_FILE.*|(?<!ORPHANS=true )docker compose -f compose\.yaml.*", text)
+    assert not re.findall(r"docker compose .*(?:--remove-orphans|run --rm (?!--no-deps|quorate|owners)).*", text)
+    assert runs.RELEASE in text
+
+
+@pytest.mark.parametrize(
+    ("uid_map", "label", "command"),
+    [
+        ("0 0 4294967295\n", "docker-default (enforce)", "u:10001:rX 'a b'"),
+        ("  0 1000 1\n  1 100000 65536\n", "", "u:110000:rX 'a b'"),
+        ("", "system_u:system_r:container_t:s0:c1,c2", "u:10001:rX 'a b' && chcon -R -t container_file_t 'a b'"),
+    ],
+)
+def test_the_cure_for_unreadable_images_fits_the_host(uid_map, label, command, tmp_path):
+    (tmp_path / "attr").mkdir()
+    (tmp_path / "attr/current").write_text(label)
+    (tmp_path / "uid_map").write_text(uid_map)
+    assert host_user.command_to_allow(10001, "a b", tmp_path) == f"setfacl -R -m {command}"
+
+
+def test_serve_on_the_network_of_the_host_names_the_file_that_works_everywhere(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(subprocess, "Popen", lambda *_, cwd: SimpleNamespace(wait=int))
+    host_files.call(["serve", "demo"], tmp_path, tmp_path, tmp_path)
+    assert "use compose.serve.yaml" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("data", "warns"), [("", False), ("./images/", False), ("other", True)])
+def test_the_stack_of_the_owners_says_that_it_ignores_another_folder(data, warns, monkeypatch):
+    monkeypatch.setattr("quorate.cli.compose.sites.share_model", lambda _: None)
+    words = ["prepare-sites", "unused", "--unless=own.yaml", "--host-folder=images"]
+    done = CliRunner().invoke(_containers.steps, words, env={"ASKED_FOLDER": data}, catch_exceptions=False)
+    assert ("the sites read images, not other" in done.stderr) == warns
+
+
+@pytest.mark.parametrize(
+    ("status", "versions", "folder", "warns"),
+    [
+        ("finished", 1, "a", True),
+        ("cancelled", 1, "a", False),
+        ("finished", 2, "a", False),
+        ("finished", 1, "b", False),
+    ],
+)
+def test_a_start_says_that_it_repeats_a_finished_run(status, versions, folder, warns, *, tmp_path, monkeypatch, capsys):
+    def start(versions, folder):
+        Path("r.yaml").write_text(f"{{name: r, method: fedclip, sites: [north], rounds: {{versions: {versions}}}}}")
+        return Spool().job(runs.submit(Path("r.yaml"), service_of(folder, "up"), data_copy.DATA))
+
+    monkeypatch.chdir(tmp_path)
+    report = SimpleNamespace(status=status, reason="", code="")
+    monkeypatch.setattr("quorate.orchestrator.service.submission.read_report", lambda _: report)
+    first = start(1, "a")
+    first.end(Ending(submission=first.submission().id))
+    Path("runs/r").mkdir(parents=True)
+    Path("runs/r/report.json").touch()
+    assert start(versions, folder).name == "r-2"
+    assert ("trains it again as r-2. To stop it: quorate cancel r-2" in capsys.readouterr().err) == warns

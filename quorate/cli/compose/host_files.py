@@ -19,6 +19,8 @@ from quorate.infra.terminal.formatting import print_note
 
 def call(words: Sequence[str], clone: Path, runs: Path, scratch: Path) -> int:
     """Run `quorate WORDS`, and return its exit code. scratch: a folder with room for what it writes."""
+    if "serve" in words[:1]:
+        print_note("with Docker Desktop or rootless Docker, the host may not reach this server; use compose.serve.yaml")
     links = {path.name: path for path in clone.iterdir() if path.name != ".quorate"} | {"runs": runs}
     with tempfile.TemporaryDirectory(dir=scratch) as folder:
         for name, target in links.items():

@@ -1,8 +1,9 @@
 """A container that writes the host's files starts as root, only to become the user who owns the clone."""
 
 import os
+import shlex
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 CONTAINER_USER = 10001
@@ -31,3 +32,22 @@ def as_container_user() -> Iterator[None]:
     finally:
         os.setresuid(0, 0, 0)
         os.setresgid(0, 0, 0)
+
+
+def command_to_allow(user: int, host_folder: str, process: Path = Path("/proc/self")) -> str:
+    """The host's command that lets a user of this container read a folder."""
+    folder = shlex.quote(host_folder)
+    label = f" && chcon -R -t container_file_t {folder}" if ":container_t:" in _text(process / "attr/current") else ""
+    return f"setfacl -R -m u:{_id_on_host(user, _text(process / 'uid_map'))}:rX {folder}{label}"
+
+
+def _id_on_host(user: int, uid_map: str) -> int:
+    """Rootless Docker maps the users of a container to other ids."""
+    ranges = (map(int, line.split()) for line in uid_map.splitlines())
+    return next((outer + user - inner for inner, outer, count in ranges if inner <= user < inner + count), user)
+
+
+def _text(file: Path) -> str:
+    with suppress(OSError):
+        return file.read_text(encoding="utf-8")
+    return ""

@@ -30,12 +30,17 @@ HEAD = "# Written by `docker compose run --rm owners`, which replaces it. Put ch
 
 def up_command(compose_files: str, *, has_gpus: bool, has_override: bool) -> str:
     """The command that starts the stack. compose_files: the host's COMPOSE_FILE."""
+    files = files_of_stack(compose_files, has_gpus=has_gpus, has_override=has_override)
+    return shlex.join(["docker", "compose", *(word for name in files for word in ("-f", name)), "up"])
+
+
+def files_of_stack(compose_files: str, *, has_gpus: bool, has_override: bool) -> list[str]:
+    """The Compose files of the stack, in their order. One that has GPUs keeps them."""
     given = compose_files.split(";" if ";" in compose_files else ":") if compose_files else []
     own = (FILE, GPU_FILE, "compose.gpu.yaml")
     first, *others = [name for name in given if Path(name).name not in own] or ["compose.yaml"]
     others += ["compose.override.yaml"] if has_override and not given else []
-    files = [first, FILE, *[GPU_FILE] * has_gpus, *others]
-    return shlex.join(["docker", "compose", *(word for name in files for word in ("-f", name)), "up"])
+    return [first, FILE, *[GPU_FILE] * (has_gpus or GPU_FILE in compose_files), *others]
 
 
 def stack(owners: Sequence[OwnerFolder], host_folder: str, options: str, reading: Sequence[str], up: str) -> Any:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import click
 
+from quorate.cli.compose.host_user import command_to_allow
 from quorate.infra import logs
 from quorate.schemas.errors import ConfigError, DataError
 
@@ -54,7 +55,7 @@ def epsilon_in(training: dict[str, str]) -> float | None:
 def require_readable(folder: Path, on_host: str) -> None:
     """Raise DataError unless this user may read the folder."""
     if not os.access(folder, os.R_OK | os.X_OK):
-        hint = f"allow it with: setfacl -R -m u:{os.getuid()}:rX {shlex.quote(on_host)}"
+        hint = f"allow it with: {command_to_allow(os.getuid(), on_host)}"
         raise DataError(f"the containers' user {os.getuid()} may not read {on_host}", hint=hint)
 
 

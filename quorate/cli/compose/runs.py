@@ -18,8 +18,8 @@ from quorate.schemas.experiment import Data, Experiment
 MAX_RUNS = 4
 START = "docker compose up --detach service"
 """It starts the service and the workers, and no new run."""
-RELEASE = "DATA= docker compose run --rm --no-deps init"
-"""It deletes the copies of DATA that no open run reads."""
+RELEASE = "DATA= COMPOSE_IGNORE_ORPHANS=true docker compose -f compose.yaml run --rm --no-deps init"
+"""It deletes the copies of DATA that no open run reads, also beside the owners' stack, whose `init` cannot see them."""
 
 
 def service_of(host_folder: str, owners_command: str = "") -> Service:
@@ -101,6 +101,10 @@ def submit(file: Path, service: Service, images: Path) -> str:
     job, outcome = submission.submit(spool, plan, None, service, taken=stored)
     if outcome != "is submitted":
         print_note(f"run {job.name} {outcome}")
+    elif earlier := submission.finished_before(spool, job):
+        cost = " and spends its privacy budget again" if plan.experiment.privacy else ""
+        again = f"this start trains it again as {job.name}{cost}. To stop it: quorate cancel {job.name}"
+        print_warning(f"run {earlier.name} has already finished this experiment; {again}")
     _note_others(spool, service, job.name)
     return job.name
 
