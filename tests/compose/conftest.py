@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.compose import releases
 from tests.compose.stack import CLONE, IMAGE, LABEL, ROOT, USER, missing, run
 
 
@@ -33,3 +34,15 @@ def fresh_clone() -> Iterator[None]:
                 run("docker", kind, "rm", name, check=False)
         run("docker", "image", "rm", IMAGE, check=False)
         shutil.rmtree(CLONE)
+
+
+@pytest.fixture(scope="module")
+def oldest_compose() -> Iterator[None]:
+    with releases.using(releases.OLDEST):
+        yield
+
+
+@pytest.fixture(scope="module")
+def newest_compose() -> Iterator[None]:
+    with releases.using(releases.NEWEST):
+        yield

@@ -64,7 +64,9 @@ def compose(*arguments: str, timeout_s: float = 300) -> str:
 
 
 def containers(service: str) -> list[str]:
-    return compose("ps", "--all", "--quiet", service).split()
+    """As `compose ps`, without loading the files."""
+    own = (f"--filter=label=com.docker.compose.{label}" for label in (f"service={service}", "oneoff=False"))
+    return sorted(run("docker", "ps", "--all", "--quiet", "--no-trunc", "--filter", LABEL, *own).split())
 
 
 def inspected(ids: list[str]) -> list[dict[str, Any]]:
@@ -80,7 +82,7 @@ def left_over() -> list[str]:
 
 def page(path: str, password: str | None) -> tuple[int, str]:
     """Status and text of one of Celery Flower's pages."""
-    request = urllib.request.Request(f"http://{compose('port', 'flower', '5555').strip()}{path}")
+    request = urllib.request.Request(f"http://{run('docker', 'port', f'{PROJECT}-flower-1', '5555').strip()}{path}")
     if password is not None:
         request.add_header("Authorization", "Basic " + b64encode(f"ops:{password}".encode()).decode())
     try:
@@ -110,6 +112,10 @@ def kept_secrets() -> dict[str, str]:
     script = "cd /secrets && awk 1 " + " ".join(SECRETS.values())
     lines = compose("run", "--rm", "--no-deps", "-T", "secrets", "sh", "-c", script).split()
     return dict(zip(SECRETS, lines, strict=True))
+
+
+def flower_password() -> str:
+    return run("docker", "exec", f"{PROJECT}-flower-1", "cat", "/secrets/flower/password")
 
 
 def wait_for_result() -> None:

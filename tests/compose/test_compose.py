@@ -18,6 +18,7 @@ from typing import Any
 
 import pytest
 
+from tests.compose import releases
 from tests.compose.stack import (
     CLONE,
     IMAGE,
@@ -29,6 +30,7 @@ from tests.compose.stack import (
     environment,
     eventually,
     flower_listens,
+    flower_password,
     inspected,
     kept_secrets,
     left_over,
@@ -46,12 +48,15 @@ METRICS = {"prometheus", "grafana"}
 CHECKED = {"redis", "minio", "worker", "flower", "key-holder"}
 LONG_RUNNING = {*CHECKED, "service", "copier"}
 ONE_SHOT = {"volumes", "secrets", "init", "orchestrator", "results"}
-pytestmark = [pytest.mark.compose, pytest.mark.timeout(3600), pytest.mark.usefixtures("fresh_clone")]
+pytestmark = [pytest.mark.compose, pytest.mark.timeout(3600), pytest.mark.usefixtures("fresh_clone", "newest_compose")]
 
 
 @pytest.fixture(scope="module")
 def first_log(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """What `docker compose up` prints until the demo has ended. No image and no secret exist before it."""
+    """What `docker compose up` prints until the demo has ended. No secret exists before it."""
+    if not releases.has_buildx():  # test_runs_in_turn.py always starts without an image
+        with releases.using(releases.OLDEST):
+            compose("build", timeout_s=3000)
     log = tmp_path_factory.mktemp("up") / "log"
     with log.open("wb") as out:
         up = subprocess.Popen(
@@ -194,15 +199,21 @@ def test_every_long_running_service_becomes_healthy(report: dict[str, Any]) -> N
 def test_a_command_beside_the_run_leaves_the_workers_alone(report: dict[str, Any]) -> None:
     before = containers("worker")
     assert "lucide" in compose("run", "--rm", "orchestrator", "quorate", "report", "demo", "--verbose")
-    assert "none missing (finished)" in compose("run", "--rm", "orchestrator", "quorate", "audit", "demo")
+    assert "none missing (finished)" in compose("exec", "-T", "service", "quorate", "audit", "demo")
     assert containers("worker") == before
     assert all(c["RestartCount"] == 0 and c["State"]["Running"] for c in inspected(before))
 
 
 def test_the_check_of_the_gpu_names_what_a_container_without_one_lacks(first_log: str) -> None:
-    said = paste("docker compose run --rm --no-deps -T -e QUORATE_DEVICE=auto worker quorate check --gpu; echo exit $?")
+    as_new = "-e QUORATE_DEVICE=auto -e QUORATE_REDIS_PASSWORD_FILE=/secrets/redis/not-made-yet"
+    said = paste(f"docker compose run --rm --no-deps -T {as_new} worker quorate check --gpu; echo exit $?")
     assert re.search(r"(?m)^torch +\d", said) and "Traceback" not in said, said
     assert "torch finds no GPU" in said and "compose.gpu.yaml" in said and said.endswith("exit 2\n"), said
+
+
+def test_a_mistyped_folder_is_refused(first_log: str) -> None:
+    assert "does not exist" in paste("DATA=imgaes docker compose run --rm --no-deps init true", check=False)
+    assert not (CLONE / "imgaes").exists()
 
 
 def test_the_limits_of_a_container_count(first_log: str) -> None:
@@ -305,8 +316,8 @@ def test_the_private_experiment_runs_with_noise_masks_and_signatures(signed: Non
 
 
 def test_the_user_of_a_site_outlasts_a_restart_of_redis(signed: None) -> None:
-    compose("run", "--rm", "--no-deps", "orchestrator", "quorate", "keys", "init")  # keys that exist stay
-    compose("run", "--rm", "--no-deps", "orchestrator", "quorate", "site", "add", "clinic")
+    compose("exec", "-T", "service", "quorate", "keys", "init")  # keys that exist stay
+    compose("exec", "-T", "service", "quorate", "site", "add", "clinic")
     compose("stop", "redis")
     compose("up", "--detach", "--wait", "redis")
     assert valkey_cli("acl users").split() == ["default", "quorate.site.clinic"]
@@ -340,7 +351,7 @@ def test_a_site_in_a_container_joins_through_the_gateway_and_gets_a_model(public
     compose(*operator, "quorate", "submit", "runs/joint.yaml", "--set", "rounds.versions=1")
     assert '"finished"' in compose(*operator, "quorate", "watch", "joint", "--json", timeout_s=600)
     compose("up", "--detach", "--no-build", "--wait", "flower", timeout_s=300)
-    assert ">online<" in live_page(kept_secrets()["FLOWER_PASSWORD"], 'data-owner="north"')
+    assert ">online<" in live_page(flower_password(), 'data-owner="north"')
     assert "north is online" in compose("exec", "-T", "site", "quorate", "join", "--health")
     assert "joint" in compose("exec", "-T", "site", "quorate", "ledger")
     assert not inspected(containers("site"))[0]["HostConfig"]["PortBindings"]

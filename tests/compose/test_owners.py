@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from tests.compose import releases
 from tests.compose.stack import (
     CLONE,
     PROJECT,
@@ -23,9 +24,11 @@ from tests.compose.stack import (
     compose,
     containers,
     draw_icons,
+    flower_password,
     hint,
     inspected,
     kept_secrets,
+    left_over,
     live_page,
     logs,
     paste,
@@ -35,7 +38,7 @@ from tests.compose.stack import (
     wait_for_versions,
 )
 
-pytestmark = [pytest.mark.compose, pytest.mark.timeout(3600), pytest.mark.usefixtures("fresh_clone")]
+pytestmark = [pytest.mark.compose, pytest.mark.timeout(3600), pytest.mark.usefixtures("fresh_clone", "newest_compose")]
 
 PHOTOS = os.environ.get("QUORATE_SCREENSHOTS")
 DATA = CLONE / ("blood-cells" if PHOTOS else "our icons")
@@ -50,8 +53,10 @@ BACKBONE = "" if PHOTOS else "--backbone small"
 
 
 def start(options: str, variables: str = "", *up_options: str) -> None:
-    """Type the two commands."""
+    """Type the two commands, and do what the first one asks for."""
     said = paste(f"DATA={shlex.quote(DATA.name)} INIT_OPTIONS='{options}' docker compose run --rm owners")
+    for line in re.findall(r"COMPOSE_FILE=.*", said):
+        (CLONE / ".env").write_text(line)
     paste(f"{variables} {hint(said, 'next:')} --detach {' '.join(up_options)}")
 
 
@@ -61,11 +66,15 @@ def site(name: str) -> str:
 
 @pytest.fixture(scope="module")
 def two_owners() -> Iterator[None]:
-    """A first run without the last owner, from a clone that has no image."""
+    """A first run without the last owner, in place of the stopped containers that had all images."""
     shutil.copytree(PHOTOS, DATA) if PHOTOS else draw_icons(DATA, list(SITES))
     (DATA / list(SITES)[-1]).rename(CLONE / "later")
     (DATA / ".DS_Store").touch()
     (DATA / "notes.txt").touch()
+    with releases.using(releases.NEWEST if releases.has_buildx() else releases.OLDEST):
+        assert "DATA is not set" in paste("docker compose run --rm owners", check=False), "it builds the image"
+    paste(f"DATA={shlex.quote(DATA.name)} docker compose up --no-start")
+    assert str(DATA) in json.dumps(inspected(containers("init"))[0]["Mounts"])
     start(f"--method fedclip {BACKBONE}" if PHOTOS else f"--method ridge {BACKBONE}")
     first, *others = os.environ.get("COMPOSE_FILE", "compose.yaml").split(":")
     with pytest.MonkeyPatch.context() as patch:
@@ -86,10 +95,16 @@ def test_no_container_mounts_all_images_and_a_site_has_only_its_own(two_owners: 
     sources = [(name, Path(mount["Source"])) for name, own in mounts.items() for mount in own if mount["Source"]]
     with_images = {name: path for name, path in sources if DATA.is_relative_to(path) or path.is_relative_to(DATA)}
     assert with_images == {site(name): DATA / folder for folder, name in list(SITES.items())[:2]}
+    assert not [name for name, own in mounts.items() for mount in own if mount.get("Name") == f"{PROJECT}_copies"]
     volumes = {
         mount["Name"].removeprefix(f"{PROJECT}_"): mount["RW"] for mount in mounts[site(PAUSED)] if "Name" in mount
     }
     assert volumes == {f"site-{PAUSED}": True, f"site-{PAUSED}.invitation": False, "weights": False}
+
+
+def test_a_command_in_another_terminal_takes_no_site_for_an_orphan(two_owners: None) -> None:
+    said = paste("unset COMPOSE_FILE; docker compose run --rm --entrypoint echo quorate done")
+    assert "done" in said and "orphan" not in said
 
 
 def test_a_site_can_read_neither_the_images_of_another_nor_a_secret_of_the_coordinator(two_owners: None) -> None:
@@ -131,9 +146,9 @@ def after_faults(two_owners: None) -> dict[str, Any]:
     rounds = {"versions": VERSIONS, "min_updates": 1, "keep_latest": True, "deadline_s": 30, "grace_s": 2}
     text += f"rounds: {json.dumps(rounds)}\nevaluate: {{every: {VERSIONS // 14}}}\n"
     (CLONE / "experiments/faults.yaml").write_text(text)
-    before = containers(f"site-{PAUSED}")
+    before = containers(f"site-{PAUSED.lower()}")
     start("", "EXPERIMENT=experiments/faults.yaml")
-    assert containers(f"site-{PAUSED}") == before
+    assert containers(f"site-{PAUSED.lower()}") == before
     wait_for_versions("faults", 3)
     run("docker", "pause", site(PAUSED))
     wait_for_versions("faults", 3)
@@ -167,7 +182,7 @@ def test_the_run_ends_in_spite_of_the_faults_and_nothing_counts_twice(after_faul
 
 
 def test_the_live_page_says_what_happened(after_faults: dict[str, Any], request: pytest.FixtureRequest) -> None:
-    password = kept_secrets()["FLOWER_PASSWORD"]
+    password = flower_password()
     shown = live_page(password, "has not come back")
     if PHOTOS:
         _take_picture(request.getfixturevalue("browser"), password)
@@ -175,6 +190,12 @@ def test_the_live_page_says_what_happened(after_faults: dict[str, Any], request:
     assert re.search(rf"{KILLED} [^<]*was offline in [^<]*has not come back", story), story
     assert re.search(rf"{PAUSED} [^<]*(missed|too slow|offline|lost)[^<]*counted in version", story), story
     assert re.search("(Redis|The object store) did not answer", story), story
+
+
+def test_down_deletes_the_copies_of_the_earlier_stack_too(two_owners: None) -> None:
+    assert f"{PROJECT}_copies" in left_over()
+    compose("down", "--volumes", "--timeout", "1")
+    assert left_over() == []
 
 
 def _take_picture(browser: Any, password: str) -> None:

@@ -14,9 +14,9 @@ from tests.compose.stack import (
     containers,
     draw_icons,
     eventually,
+    flower_password,
     hint,
     inspected,
-    kept_secrets,
     live_page,
     logs,
     paste,
@@ -44,7 +44,7 @@ RESULTS = CLONE / "results"
 
 
 @pytest.fixture(scope="module")
-def one_worker(fresh_clone: None) -> Iterator[None]:
+def one_worker(fresh_clone: None, oldest_compose: None) -> Iterator[None]:
     draw_icons(CLONE / "first one", ("north", "south"))
     draw_icons(CLONE / "second", ("east", "west"))
     for image in (CLONE / "second").rglob("*.png"):  # no file of one folder is in the other
@@ -101,7 +101,7 @@ def test_a_run_without_a_copy_waits_for_its_folder_and_names_the_command() -> No
     paste("DATA=second docker compose up --detach service")
     eventually(lambda: "waits for the images in first one" in logs("service"), "the run is held")
     command, held_at = hint(logs("service"), "it goes on after:"), version_of("endless-2")
-    live_page(kept_secrets()["FLOWER_PASSWORD"], "docker compose up --detach service")
+    live_page(flower_password(), "docker compose up --detach service")
     assert version_of("endless-2") == held_at
     paste(command)
     wait_for_versions("endless-2", 2)

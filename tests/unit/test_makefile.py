@@ -14,6 +14,15 @@ def commands(venv: Path, *words: str) -> str:
     return subprocess.check_output(dry_run, cwd=ROOT, env={"PATH": os.environ["PATH"]}, text=True)
 
 
+def test_help_lists_each_target_in_a_group(tmp_path: Path) -> None:
+    said = subprocess.check_output(
+        ["make", "-s", f"VENV={tmp_path}"], cwd=ROOT, env={"PATH": os.environ["PATH"]}, text=True
+    )
+    groups = dict(group.split("\n", 1) for group in said.strip().split("\n\n"))
+    assert "make demo " in groups["Install and try"] and "make test " in groups["Check and test"]
+    assert not [title for title in groups if "make" in title]
+
+
 @pytest.mark.parametrize("target", ["demo", "servers", "check", "test", "test-slow", "test-stack", "test-faults"])
 def test_only_developers_get_their_tools(target: str, tmp_path: Path) -> None:
     said = commands(tmp_path, target)
