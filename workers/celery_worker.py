@@ -33,6 +33,7 @@ from quorate.infra.sites.events import EventWriter
 from quorate.infra.state_store.state import StateStore
 from quorate.infra.state_store.stream import StreamWriter
 from quorate.schemas.errors import ConfigError, QuorateError, StoreError
+from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import TaskFailure, attempt_id, read_message, to_loop
 from quorate.workers.execution.heartbeat import HEARTBEAT_S, repeating
 from quorate.workers.execution.outcomes import LastAnswer
@@ -276,14 +277,12 @@ def main(
     settings = read()
     _, state = connect_worker(settings, site)
     claim: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
-    listening = claim
     if site is not None and data is not None:
-        from quorate.workers.execution.site import _with_classes, claimed, site_secret  # noqa: PLC0415
+        from quorate.workers.execution.site import _with_classes  # noqa: PLC0415
 
         checked, classes, objective, has_groups = _with_classes(data, site, settings.cache)
         Ledger(checked.private).check()
-        claim = claimed(state, site, checked.data, site_secret(checked.private))
-        listening = repeating(lambda: run_states.copy_states(state, site, checked.private), run_states.INTERVAL_S)
+        claim = _as_site(state, site, checked)
     process = _logging_process(node, site, data)
     process.share_out(visible_gpus(), concurrency, settings.worker_gpu)
     load()
@@ -294,12 +293,22 @@ def main(
     check_broker(app)  # Celery itself would retry forever
     if process.is_confined:
         process.send_event("worker-online")  # the relay takes a claim without events for that of an older worker
-    with claim, listening:
+    with claim:
         if site and process.is_confined:  # only with the claim is it clear that these are the site's data
             announce_classes(settings.state_url, site, checked, classes, objective)
             process.terms = TermsAnnouncer(site, checked, has_groups=has_groups)
             process.terms.announce(settings.state_url)
         return run_worker(app, name=process.node, queue=queue(site), processes=process.processes)
+
+
+@contextlib.contextmanager
+def _as_site(state: StateStore, name: str, site: SiteData) -> Iterator[None]:
+    """While the block runs, hold the claim on the site's name, and learn how its runs end."""
+    from quorate.workers.execution.site import claimed, site_secret  # noqa: PLC0415
+
+    listening = repeating(lambda: run_states.copy_states(state, name, site.private), run_states.INTERVAL_S)
+    with claimed(state, name, site.data, site_secret(site.private)), listening:
+        yield
 
 
 def _logging_process(node: str | None, site: str | None, data: Path | None) -> Process:
