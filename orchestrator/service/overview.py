@@ -3,12 +3,12 @@
 It only reads, because neither the spool nor Valkey takes a write while the disk is full.
 """
 
-import re
 import time
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
+from typing import Any
 
 from quorate.infra.disk.disk_space import room_if_full
 from quorate.infra.disk.file_status import exists
@@ -31,15 +31,24 @@ def actions_here(spool: Spool, settings: Settings) -> list[Action]:
 
 
 def _failures(spool: Spool) -> Iterator[Action]:
-    """A failed run counts for a week, unless it is repeated: `joint-2` takes the place of `joint`."""
+    """A failed run counts for a week, unless its experiment is submitted again."""
     attempts = []
     for job in spool.jobs():
         with suppress(QuorateError, OSError):
-            attempts.append((job.submission().at, job.name))
-    for name in {re.sub(r"-\d+$", "", name): name for _, name in sorted(attempts)}.values():
+            attempts.append((job.submission().at, job.name, _trained_experiment(job)))
+    for name in {experiment: name for _, name, experiment in sorted(attempts) if experiment}.values():
         with suppress(QuorateError, OSError):
             if reason := _why_failed(spool.job(name)):
                 yield after_failure(name, reason)
+
+
+def _trained_experiment(job: Job) -> str:
+    """Its name. Empty for `evaluate --at`, which tells its caller of a refusal and leaves nothing to mend."""
+    values: Any = job.submission().experiment
+    if values is None:  # it was resumed
+        progress = job.progress()
+        values = progress.experiment.model_dump() if progress else {}
+    return "" if values.get("evaluate", {}).get("all_images") else str(values.get("name") or job.name)
 
 
 def _why_failed(job: Job) -> str:

@@ -5,14 +5,16 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 import structlog
 
+from quorate.infra import settings
 from quorate.infra.local.child_process import Child, start
 from quorate.infra.terminal.formatting import print_note
 from quorate.orchestrator.service.spool import Ending, Job, Need, Spool, Submission
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, QuorateError
 
 LOOP = (sys.executable, "-P", "-m", "quorate.orchestrator.service.loop_process")
 """The command of a loop, before the folder of its job."""
@@ -128,6 +130,7 @@ class Supervisor:
             self._restart_later(job, loop, now)
         else:
             self.restarts.pop(loop.submission, None)
+        _tell_sites_of_failure(job)
 
     def _restart_later(self, job: Job, loop: RunningLoop, now: float) -> None:
         progress = job.progress()
@@ -144,3 +147,14 @@ class Supervisor:
         hint = f"see {job.log}, then submit the run again"
         error = f"run {job.name} crashed {MAX_CRASHES} times; {problem} ({hint})"
         job.end(Ending(submission=loop.submission, error=error))
+
+
+def _tell_sites_of_failure(job: Job) -> None:
+    """A loop that has crashed or was refused has not told them. Their tasks stay, because the run can be resumed."""
+    with suppress(QuorateError, OSError):
+        ending, progress = job.ending(), job.progress()
+        has_sites = progress and progress.experiment.sites
+        if ending and ending.error and has_sites and not (own := settings.read()).bus.startswith("local:"):
+            from quorate.infra.queues.redis_sent_tasks import RedisSentTasks  # noqa: PLC0415 (slow to import)
+
+            RedisSentTasks(own.state_url, own.bus_url).withdraw(job.name, "failed", lambda _: False)

@@ -20,6 +20,7 @@ from quorate.api.findings import Findings
 from quorate.cli import site_checks
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.disk.disk_space import room_if_full
+from quorate.infra.queues.redis_sent_tasks import RedisSentTasks
 from quorate.infra.settings import Settings
 from quorate.infra.site_access import UP_FOLDER, write_environment
 from quorate.infra.sites import status
@@ -31,7 +32,7 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.actions import actions
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.orchestrator.monitoring.prometheus import Metrics
-from quorate.orchestrator.service import follower, overview
+from quorate.orchestrator.service import follower, overview, supervisor
 from quorate.orchestrator.service.loop_process import Feed
 from quorate.orchestrator.service.spool import Ending, Progress, Spool, Submission
 from quorate.orchestrator.storage.lease import Lease
@@ -50,6 +51,7 @@ from quorate.workers.governance import run_states
 from quorate.workers.governance.approvals import Approvals, experiment_hash
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.summary import summary
+from tests.support import toys
 from tests.support.embedded import Killed
 from tests.support.formats import assert_recorded
 from tests.support.hospitals import PENDING, federated, painted
@@ -249,14 +251,28 @@ def test_the_bar_of_the_quorum_ends_at_the_number_of_clients():
 @pytest.mark.parametrize("cure", ["repeated", "forgotten"])
 def test_a_failed_run_asks_the_coordinator_to_act_until_it_is_repeated_or_old(cure, job, monkeypatch):
     job.end(Ending(submission=job.submission().id, error="south needs an enrolment"))
-    Spool().job("other").submit(Submission(), is_first=True)
+    Spool().job("r-2026").submit(Submission(experiment={"name": "r-2026"}), is_first=True)
     line = "to do at the coordinator: repeat or delete run r, which has failed: south needs an enrolment"
     assert [line in text for text in overviews(monkeypatch)] == [True, True, False]
     if cure == "repeated":
-        Spool().job("r-2").submit(Submission(), is_first=True)
+        Spool().job("again").submit(Submission(experiment={"name": "r"}), is_first=True)
     else:
         os.utime(job.folder / "ending.json", (0, 0))
     assert "which has failed" not in command("runs").output
+
+
+def test_the_sites_hear_of_a_run_that_the_service_gives_up_and_keep_their_tasks(job, monkeypatch):
+    told = []
+    for variable in ("QUORATE_BUS", "QUORATE_STATE"):
+        monkeypatch.setenv(variable, "redis://127.0.0.1:1/0")
+    job.set_progress(Progress(experiment=toys.experiment(), versions=1))
+    monkeypatch.setattr(
+        RedisSentTasks, "withdraw", lambda _, run, why, is_unwanted: told.append((run, why, is_unwanted(0)))
+    )
+    for error in ("", "it crashed"):
+        job.end(Ending(submission=job.submission().id, error=error))
+        supervisor._tell_sites_of_failure(job)
+    assert told == [("r", "failed", False)]
 
 
 # --- at a site

@@ -317,6 +317,7 @@ def test_the_next_command_keeps_the_files_of_the_user():
     again = owners_file.up_command(
         "compose.yaml:compose.gpu.yaml:compose.owners.yaml:a b", has_gpus=True, has_override=True
     )
+    assert again == owners_file.up_command("compose.yaml:compose.gpu.yaml:a b", has_gpus=False, has_override=True)
     assert again == f"{start} -f compose.gpu.owners.yaml -f 'a b' up"
 
 

@@ -15,6 +15,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.site_records import SentRecord
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.run_states import ending_of
 
 QUIET_S = 600.0
 """A site may not learn that a run has ended. One that has asked nothing for this long counts as stopped."""
@@ -60,7 +61,8 @@ def refuse_if_working(private: Path, run: str) -> None:
     sent = (record.time.timestamp() for record in _sent(private, run))
     left_s = max(sent, default=0.0) + QUIET_S - time.time()
     if left_s > 0 and not has_seen_end(private, run):
-        hint = f"let it end, or stop the site's worker and try again in {ceil(left_s / 60)} min"
+        first = "it has ended, but may be resumed, so" if ending_of(private, run) else "let it end, or"
+        hint = f"{first} stop the site's worker and try again in {ceil(left_s / 60)} min"
         raise ConfigError(f"this site may still be working for run {run}", hint=hint)
 
 

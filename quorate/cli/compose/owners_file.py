@@ -40,7 +40,7 @@ def files_of_stack(compose_files: str, *, has_gpus: bool, has_override: bool) ->
     own = (FILE, GPU_FILE, "compose.gpu.yaml")
     first, *others = [name for name in given if Path(name).name not in own] or ["compose.yaml"]
     others += ["compose.override.yaml"] if has_override and not given else []
-    return [first, FILE, *[GPU_FILE] * (has_gpus or GPU_FILE in compose_files), *others]
+    return [first, FILE, *[GPU_FILE] * (has_gpus or "compose.gpu." in compose_files), *others]
 
 
 def stack(owners: Sequence[OwnerFolder], host_folder: str, options: str, reading: Sequence[str], up: str) -> Any:

@@ -128,3 +128,5 @@ def _note_others(spool: Spool, service: Service, own: str) -> None:
                 need = service.lacks(job.submission())
                 state = f"waits for {need}" if need else f"goes on too; follow it with: quorate watch {job.name}"
                 print_note(f"run {job.name} {state}")
+                if need and need.command.endswith(START) and "sites" in service.offers:
+                    print_note("before that, run `docker compose down`, and take the owners' files out of COMPOSE_FILE")
