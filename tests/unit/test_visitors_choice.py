@@ -13,7 +13,7 @@ from quorate.schemas.scores._doubt import Confidence, PooledDoubt
 from quorate.schemas.scores.visitors import MixCounts
 from quorate.schemas.zero_shot_share import ACCURACIES
 from quorate.workers.governance.withheld_scores import allowed_part
-from tests.unit.test_monitor_events import MANIFEST
+from tests.support.messages import MANIFEST
 
 COMMON = {"images": 100, "main": 90, "mixed": (90, 90, 88, 85)}
 HELD_OUT = {0: 0.6, 0.25: 0.7, 0.5: 0.8, 0.75: 0.9}
