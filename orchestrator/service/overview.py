@@ -4,6 +4,7 @@ It only reads, because neither the spool nor Valkey takes a write while the disk
 """
 
 import time
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import lru_cache
@@ -31,15 +32,17 @@ def actions_here(spool: Spool, settings: Settings) -> list[Action]:
 
 
 def _failures(spool: Spool) -> Iterator[Action]:
-    """A failed run counts for a week, unless its experiment is submitted again."""
-    attempts = []
+    """A failed run counts for a week, unless its experiment is submitted again afterwards."""
+    experiments, last_submitted = dict[Job, str](), defaultdict[str, float](float)
     for job in spool.jobs():
         with suppress(QuorateError, OSError):
-            attempts.append((job.submission().at, job.name, _trained_experiment(job)))
-    for name in {experiment: name for _, name, experiment in sorted(attempts) if experiment}.values():
+            name = experiments[job] = _trained_experiment(job)
+            last_submitted[name] = max(last_submitted[name], job.submission().at)
+    for job, name in experiments.items():
         with suppress(QuorateError, OSError):
-            if reason := _why_failed(spool.job(name)):
-                yield after_failure(name, reason)
+            reason = name and _why_failed(job)
+            if reason and last_submitted[name] <= max(job.ended_at(), job.submission().at):
+                yield after_failure(job.name, reason)
 
 
 def _trained_experiment(job: Job) -> str:

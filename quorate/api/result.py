@@ -10,7 +10,7 @@ from quorate.api.hints import python_hints
 from quorate.api.html import COMPARED, in_brief, of_result, paragraph
 from quorate.infra import settings
 from quorate.infra.disk.file_status import is_file
-from quorate.orchestrator.outcome import absences, summary
+from quorate.orchestrator.outcome import absences, overall, summary
 from quorate.orchestrator.outcome._topics import accuracy_topics
 from quorate.orchestrator.outcome.reviews import with_review
 from quorate.orchestrator.storage import run_folder
@@ -153,7 +153,9 @@ class Result:
     @property
     def verdicts(self) -> list[str]:
         """Sentences on where the model fails, where joining has helped or hurt, and what `start_from` has changed."""
-        return list(verdicts(shortened(self.details, short_names_in(self._events))))
+        report = shortened(self.details, short_names_in(self._events))
+        is_swayed = report.overall and report.overall.is_mean_swayed
+        return [*verdicts(report), *(overall.sentences(report.overall, report.accuracy.mean) if is_swayed else ())]
 
     @property
     def questions(self) -> list[Row]:

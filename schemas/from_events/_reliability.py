@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.messages import _is_since
 from quorate.schemas.scores import _doubt
 from quorate.schemas.scores._doubt import Answered, Confidence, Doubt, Margins, PooledDoubt, Reliability
 
@@ -23,7 +24,7 @@ class ReportedDoubt:
         spec = self.evaluations.spec
         if not ((rate := error_rate or spec.get("error_rate")) or self._sums):
             return None
-        validation = Confidence.total([sums.folds or sums.validation for sums in self._sums])
+        validation = Confidence.total(list(map(self._calibrating, self._sums)))
         doubt = Doubt(
             temperature=1.0 if spec.get("thresholds") else validation.temperature(),  # thresholds are chosen without it
             calibrating=0 if spec.get("thresholds") else validation.images,
@@ -51,6 +52,10 @@ class ReportedDoubt:
             no_promise=doubt.why_no_promise,
             answers=self._answers(doubt),
         )
+
+    def _calibrating(self, sums: PooledDoubt) -> Confidence:
+        """A run that an earlier release has begun ends with the temperature that it would have had there."""
+        return sums.folds if sums.folds and _is_since(self.evaluations.code_version, 33) else sums.validation
 
     def _unfamiliar_share(self) -> float | None:
         distances = _doubt.added(sums.test_distances for sums in self._sums)

@@ -106,6 +106,7 @@ def test_init_the_result_and_the_card_hold_on_fresh_images(seed, fresh, tmp_path
     visitors = quorate.load(result.folder, variant="visitors", plugins=[experiment["model"]["backbone"]])
     report, truth = shortened(result.details, short_names_in(read_journal(result.folder))), Truth(result, fresh)
     said = "\n".join([*short_report.result(report), *short_report.worries(report)]).replace("\xa0", " ")
+    assert "small owners sway the mean" in result.verdicts[-1]
     check_init(of_init, report, is_edited=bool(EDITS[edit]))
     check_accuracy(said, card_of(result), report, truth)
     check_warnings(said, report, truth, owners)
@@ -140,6 +141,8 @@ def check_accuracy(said, card, report, truth):
         assert float(low) - slack <= 100 * truth.accuracy(tested) <= float(high) + slack
     if report.cross_validated:
         assert "probabilities are calibrated" in card
+        calibrating = read_adapter(truth.model.adapter_file).facts.doubt.calibrating
+        assert calibrating == tested.total() - report.reliability.images > 0.7 * tested.total()
         assert truth.confidence(tested) == pytest.approx(truth.accuracy(tested), abs=0.07)
 
 

@@ -250,7 +250,9 @@ def test_the_bar_of_the_quorum_ends_at_the_number_of_clients():
 
 @pytest.mark.parametrize("cure", ["repeated", "forgotten"])
 def test_a_failed_run_asks_the_coordinator_to_act_until_it_is_repeated_or_old(cure, job, monkeypatch):
+    Spool().job("beside").submit(Submission(experiment={"name": "r"}, at=job.submission().at + 1e-6), is_first=True)
     job.end(Ending(submission=job.submission().id, error="south needs an enrolment"))
+    os.utime(job.folder / "ending.json", (time.time(),) * 2)  # the clock of files is coarse
     Spool().job("r-2026").submit(Submission(experiment={"name": "r-2026"}), is_first=True)
     line = "to do at the coordinator: repeat or delete run r, which has failed: south needs an enrolment"
     assert [line in text for text in overviews(monkeypatch)] == [True, True, False]

@@ -99,7 +99,9 @@ def test_init_does_not_take_a_rare_class_for_a_shortcut(init_with, north, south,
 
 
 def test_init_keeps_a_tiny_owner_that_has_a_rare_class_beside_a_common_one(init_with):
-    assert len(init_with(clinic=(100, 110), practice=(1, 0, 1)).images) == 212
+    assert len(init_with(clinic=(150, 160), practice=(1, 0, 1)).images) == 312
+    with_third = init_with(north=(0, 0, 1))
+    assert len(with_third.images) == 313 and "odd owner" in with_third.warnings
 
 
 @pytest.mark.parametrize(("method", "is_warned"), [("logistic", False), ("fedclip", False), ("fedavg", True)])

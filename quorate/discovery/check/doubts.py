@@ -127,14 +127,17 @@ def _by_owner(owners: Sequence[str], labels: Sequence[str]) -> Iterator[Finding]
     sizes = Counter(owners)
     ((largest, size),) = sizes.most_common(1)
     pairs = set(zip(owners, labels, strict=True))
-    strays = {label for owner, label in pairs if owner != largest}
-    if not any((largest, label) in pairs for label in strays) and len(labels) - size <= STRAY * len(labels):
-        others = listed(sorted(sizes.keys() - {largest}), 4)
-        text = f"the few images in {others} do not seem to belong to those in {largest}"
-        text += f", which has no class {listed(sorted(strays), 4)}"
-        yield Finding("stray", text, role="owner", is_grave=True)
-    else:
+    related = {owner for owner, label in pairs if (largest, label) in pairs}
+    strays = {label for owner, label in pairs if owner not in related}
+    if not strays or len(labels) - size > STRAY * len(labels):
         yield from _given_away(owners, labels)
+        return
+    text = f"the few images in {listed(sorted(sizes.keys() - related), 4)} do not seem to belong to those in {largest}"
+    text += f", which has no class {listed(sorted(strays), 4)}"
+    if related == {largest}:
+        yield Finding("stray", text, role="owner", is_grave=True)
+    else:  # there are real tiny owners, so this may be one too
+        yield Finding("odd owner", text, "unless they are a rare class, exclude their folder")
 
 
 def _given_away(owners: Sequence[str], labels: Sequence[str]) -> Iterator[Finding]:
