@@ -11,7 +11,6 @@ from pathlib import Path
 
 from quorate.infra.disk.disk_space import room_if_full
 from quorate.infra.disk.file_status import exists, matching
-from quorate.infra.local.local_servers import WEED_FILE
 from quorate.infra.local.weed_volumes import BUCKET, RunningWeed, erase_deleted
 from quorate.infra.settings import Settings
 from quorate.infra.site_access import UP_FOLDER, read_environment
@@ -58,6 +57,8 @@ class OwnServers:
             erase_deleted(self.folder / "s3", self._weed(), has_writers=has_writers, now=now)
 
     def _weed(self) -> RunningWeed:
+        from quorate.infra.local.local_servers import WEED_FILE  # noqa: PLC0415 (`quorate runs` starts no server)
+
         file = self.folder / WEED_FILE
         if not exists(file):
             raise StoreError("the `quorate up` that runs is of an earlier release, and must be started again")

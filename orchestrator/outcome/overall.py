@@ -35,7 +35,7 @@ def overall_at(evaluations: Evaluations, version: int) -> Overall | None:
 
 def sentences(overall: Overall | None, mean: float | None) -> list[str]:
     """Return none if the owners' mean says the same, and rests on enough images."""
-    if overall is None or mean is None or not (overall.is_mean_noisy or abs(mean - overall.accuracy.value) >= NOTABLE):
+    if overall is None or mean is None or not (overall.needs_counts or abs(mean - overall.accuracy.value) >= NOTABLE):
         return []
     accuracy, images = overall.accuracy, overall.images
     facts = [f"{overall.right:,} of {sum(images.values()):,}", f"95 % interval {_span(overall)}"]

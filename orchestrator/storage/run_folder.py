@@ -136,6 +136,7 @@ def adapter_file(
     described, tensors = first(events, DescribedEvent), flatten_groups(version.tensors)
     evaluations = Evaluations(events)
     classes = evaluations.class_scores(version.number) if experiment.get("evaluate", {}).get("thresholds") else ()
+    has_inner_blocks = bool(experiment["model"].get("inner_blocks")) and ModelTensors(tensors).has_inner_blocks
     visitors = VisitorsChoice(evaluations, version.number)
     facts = AdapterFacts(
         **_chosen_in(experiment),
@@ -149,9 +150,9 @@ def adapter_file(
         groups=version.assignment,
         sha256=fingerprint(tensors),
         thresholds=tuple(c.threshold.probability for c in classes if c.threshold),
-        inner_blocks=bool(experiment["model"].get("inner_blocks")) and ModelTensors(tensors).has_inner_blocks,
+        inner_blocks=has_inner_blocks,
         zero_shot_for_visitors=visitors.share,
-        visitors_get="main" if visitors.is_main_model else None,
+        visitors_get="main" if visitors.is_main_model(has_inner_blocks=has_inner_blocks) else None,
         doubt=ReportedDoubt(evaluations, version.number).for_model(),
     )
     return facts, serialise(facts, tensors)

@@ -11,8 +11,6 @@ from quorate.cli.options import FILE, VERBOSE
 from quorate.cli.runs import warn_if_incomplete
 from quorate.infra import settings
 from quorate.infra.terminal import formatting
-from quorate.orchestrator.monitoring.mlflow import write as write_to_mlflow
-from quorate.orchestrator.monitoring.tensorboard import write as write_scalars
 from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.keys import valid_run_name
@@ -66,10 +64,9 @@ def report(
     if is_plain and (own := _only_at_site(catalog, name)):
         site_results.print_scores(own, formatting.stdout())
     elif tensorboard is not None:
-        write_scalars(catalog.events(name), tensorboard)
-        click.echo(f"wrote {tensorboard}/; tensorboard --logdir {tensorboard}", err=True)
+        _to_tensorboard(catalog, name, tensorboard)
     elif mlflow is not None:
-        write_to_mlflow(catalog.events(name), mlflow, name)
+        _to_mlflow(catalog, name, mlflow)
         click.echo(f"logged {name} to MLflow", err=True)
     elif html is not None:
         _write_page(catalog, name, Path(html or f"{name}.html"), pictures)
@@ -78,6 +75,19 @@ def report(
     else:
         _print(shortened(catalog.timeline(name), {} if as_json else catalog.short_names(name)), version, as_json)
     warn_if_incomplete(catalog)
+
+
+def _to_tensorboard(catalog: RunCatalog, name: str, folder: Path) -> None:
+    from quorate.orchestrator.monitoring import tensorboard  # noqa: PLC0415
+
+    tensorboard.write(catalog.events(name), folder)
+    click.echo(f"wrote {folder}/; tensorboard --logdir {folder}", err=True)
+
+
+def _to_mlflow(catalog: RunCatalog, name: str, uri: str) -> None:
+    from quorate.orchestrator.monitoring import mlflow  # noqa: PLC0415
+
+    mlflow.write(catalog.events(name), uri, name)
 
 
 def _only_at_site(catalog: RunCatalog, name: str) -> list[dict[str, Any]]:

@@ -64,8 +64,8 @@ CROSS_VALIDATION = (
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
-    of_scores = (_review, _missing, _untested, _folds, _distrust, _failures, _private, _each_label, _joining, _earlier)
-    made = (make(report, room) for make in (_overall, *of_scores, _tuning, _visitors, _reliability, _pace))
+    of_scores = (_missing, _untested, _folds, _distrust, _failures, _private, _each_label, _joining, _earlier)
+    made = (make(report, room) for make in (_review, _overall, *of_scores, _tuning, _visitors, _reliability, _pace))
     return [section for section in made if section.sentences or section.table or section.details]
 
 

@@ -20,7 +20,7 @@ from quorate.orchestrator.outcome._topics import topics
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.reports import _sections
 from quorate.reports._tables import WITHIN_OWNERS
-from quorate.reports.screen import Step, screen
+from quorate.reports.screen import HEIGHT, Step, screen
 from quorate.schemas.events import WaitingEvent
 from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
 from quorate.schemas.from_events.timeline import RunTimeline
@@ -39,7 +39,11 @@ def lines(report: Report, steps: Sequence[Step], width: int, facts: Sequence[str
     """The whole short report. facts: more lines on the result. method: the name of the run's."""
     head = [line for text in (*result(report, method), *facts) for line in wrapped(plain(text), width, "  ")]
     joining = [*_questions(report, method), *(line for text in _legend(report) for line in wrapped(text, width, "  "))]
-    return screen([head, joining], worries(report), steps, width, f"quorate report {report.run} --verbose")
+    doubts, more = worries(report), f"quorate report {report.run} --verbose"
+    whole = screen([head, joining], doubts, steps, width, more)
+    if len(whole) > HEIGHT and any(_over_all_images(report)):  # that figure takes the room of the second step
+        return screen([head, joining], doubts, steps[:1], width, more)
+    return whole
 
 
 def result(report: Report, method: str = "") -> Iterator[str]:

@@ -41,10 +41,9 @@ class VisitorsChoice:
         """That of zero-shot."""
         return shares(self._asked)[self._chosen.step]
 
-    @property
-    def is_main_model(self) -> bool:
+    def is_main_model(self, *, has_inner_blocks: bool) -> bool:
         """Whether visitors get the main model, although the experiment asks for another one."""
-        return self._is_checked and (self._is_private or not (self.share or self._model.get("inner_blocks")))
+        return self._is_checked and (self._is_private if has_inner_blocks else self._asked > self.share == 0)
 
     def held_out(self) -> dict[str, float | None]:
         """Return the accuracies of the held-out owners with a lowered share. None: an older worker has not tried it."""

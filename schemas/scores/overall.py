@@ -50,6 +50,12 @@ class Overall(Frozen):
         """Whether it is noisy, and the owners are so unequal that this accuracy is the better figure."""
         return self.is_mean_noisy and 1.2 * self.units_of_mean < self.units_of_all
 
+    @property
+    def needs_counts(self) -> bool:
+        """Whether the mean alone would mislead: it is swayed, or it or one of its owners rests on next to nothing."""
+        is_tiny = self.units_of_mean < FEWEST_OF_OWNER or min(map(self.units_of, self.images)) < FEWEST_OF_CLASS
+        return is_tiny or self.is_mean_swayed
+
 
 def has_lost(found: int, before: int, units_per_image: float) -> bool:
     """Whether a model finds a third fewer images of a class than another one: enough images, and of two patients."""

@@ -62,12 +62,12 @@ def test_a_class_that_only_the_main_model_finds_is_named():
 
 def test_exact_counts_never_shape_a_private_model():
     chosen = choice(of_20(20, 20, 20, 20), privacy={"epsilon": 3})
-    assert chosen.is_main_model and not chosen.share and not chosen.for_report().classes
+    assert chosen.is_main_model(has_inner_blocks=True) and not chosen.share and not chosen.for_report().classes
 
 
 def test_a_stored_run_keeps_its_share():
     chosen = choice(None, "0.32.0", privacy={"epsilon": 3})
-    assert (chosen.share, chosen.is_main_model, chosen.for_report()) == (0.75, False, None)
+    assert (chosen.share, chosen.is_main_model(has_inner_blocks=True), chosen.for_report()) == (0.75, False, None)
 
 
 @pytest.mark.parametrize("wrong", [{"main": 101}, {"mixed": (1, 2)}, {"images": 2**60}])

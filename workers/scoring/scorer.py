@@ -1,6 +1,6 @@
 """Applies the model of an evaluation task to images, and with cross-validation the models that leave folds out."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
@@ -97,14 +97,20 @@ class Scorer:
         The scales are compared on the other folds, from which both models have learned.
         """
         folds, scaled = owner.parts.folds, list[Scored]()
-        everything = np.concatenate(folds)
-        numbers = torch.arange(len(folds)).repeat_interleave(torch.tensor(list(map(len, folds))))
-        delivered = self.logits(self._without(), examples, everything).logits
+        delivered = self._spreads(self._without(), examples, folds)
         for fold, images in enumerate(folds):
-            found, is_own = self.logits(self._without(fold), examples, everything), numbers == fold
-            factor = (_spread(delivered[~is_own]) / _spread(found.logits[~is_own])).nan_to_num(1.0, 1.0)
-            scaled.append(Scored(factor * found.logits[is_own], found.y[is_own], units_in(owner, images)))
+            own, is_other = self._spreads(self._without(fold), examples, folds), torch.arange(len(folds)) != fold
+            factor = (delivered[is_other].sum() / own[is_other].sum()).nan_to_num(1.0, 1.0)
+            found = self.left_out(owner, examples, fold)
+            scaled.append(Scored(factor * found.logits, found.y, units_in(owner, images)))
         return scaled
+
+    @one_thread()
+    def _spreads(self, model: nn.Module, examples: Examples, folds: Sequence[Indices]) -> torch.Tensor:
+        """For each fold, the summed lengths of the centred logits. No label counts, so this scores nothing."""
+        logits = logits_of(model, select(examples, np.concatenate(folds)).to(self.setting.texts.device)).cpu()
+        lengths = (logits - logits.mean(dim=1, keepdim=True)).norm(dim=1)
+        return torch.stack([own.sum() for own in lengths.split(list(map(len, folds)))])
 
     def _without(self, *folds: int) -> nn.Module:
         if folds not in self._models:
@@ -117,7 +123,3 @@ class Scorer:
         """From the training images, if the model has their outline."""
         distance = distance_of(self.incoming, (self.setting.dim, *self.setting.statistics))
         return distance.cpu() if distance else None
-
-
-def _spread(logits: torch.Tensor) -> torch.Tensor:
-    return (logits - logits.mean(dim=1, keepdim=True)).square().sum(dim=1).sqrt().sum()
