@@ -35,9 +35,7 @@ def sentences(visitors: Visitors) -> Iterator[str]:
         yield f"too few test images to tell whether the model for visitors finds {listed(unclear, MOST_NAMED)}"
     if visitors.share < visitors.asked:
         why = REASONS[visitors.reason].format(listed(visitors.limiting, MOST_NAMED))
-        yield Detail(
-            f"zero-shot's share in the model for visitors is {visitors.share:g}, not {visitors.asked:g}: {why}"
-        )
+        yield Detail(f"the share of zero-shot for visitors is {visitors.share:g}, not {visitors.asked:g}: {why}")
     if not visitors.classes:
         yield Detail(f"the model for visitors was not checked class by class: {NEEDS}")
 
