@@ -106,9 +106,9 @@ def test_minio_and_valkey_keep_nothing_and_the_files_of_other_servers_are_not_pr
 
 
 def test_seaweedfs_keeps_nothing_after_crashes_and_beside_another_run(monkeypatch: pytest.MonkeyPatch) -> None:
-    sockets = set(Path("/tmp").glob("seaweedfs-*.sock"))
     with servers(public=True) as (s3, blobs):
-        own = set(s3.child.leftovers) & set(Path("/tmp").glob("seaweedfs-*.sock")) - sockets
+        own = [file for file in s3.child.leftovers if file.suffix == ".sock"]
+        eventually(lambda: all(map(Path.is_socket, own)), "SeaweedFS has made its sockets")  # S3 may answer earlier
         train(blobs)
         blobs.put("runs/feb/experiment.json", b"{}")
         others = [blobs.put(f"runs/feb/start/{n}", OTHER) for n in range(30)]  # some in each volume
