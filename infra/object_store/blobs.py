@@ -17,6 +17,7 @@ from pydantic import SecretStr
 from quorate.infra.disk.file_status import is_file, means_absent, other_spelling
 from quorate.infra.disk.files import move_once, open_regular, os_errors, write_whole
 from quorate.infra.object_store import presigned
+from quorate.infra.object_store.known_hashes import KnownHashes
 from quorate.schemas.base import digest
 from quorate.schemas.errors import (
     BlobCorrupt,
@@ -31,6 +32,8 @@ from quorate.schemas.messages import BlobRef, Grant, Ref, UploadTarget
 
 LOCAL_GRANT_S = 86_400.0
 """The shortest lifetime of a local grant in seconds. Deadlines in virtual time do not limit how long work takes."""
+
+_known = KnownHashes()
 
 
 class BlobStore(Protocol):
@@ -67,7 +70,7 @@ def readable(store: BlobStore, blob: BlobRef, ttl_s: float) -> Ref:
 
 def verified(ref: BlobRef, data: bytes) -> bytes:
     """The bytes, if size and hash match the reference. Raises BlobCorrupt."""
-    if len(data) != ref.size or digest(data) != ref.sha256:
+    if len(data) != ref.size or not (_known.confirm(ref.sha256, data) or digest(data) == ref.sha256):
         raise BlobCorrupt(f"{ref.key}: {len(data)} bytes do not match the promised {ref.size} bytes and hash")
     return data
 
@@ -95,12 +98,13 @@ def put(target: UploadTarget, data: bytes, progress: presigned.Progress | None =
 
     progress: called with the number of bytes sent so far, only over HTTP.
     """
-    url = urlsplit(target.put.url.get_secret_value())
+    url, sha256 = urlsplit(target.put.url.get_secret_value()), digest(data)
     if url.scheme == "file":
         _write_file(unquote(url.path), data, if_absent=True)
+        _known.add(sha256, data)
     else:
         presigned.put(target.put, data, progress)
-    return BlobRef(key=target.key, sha256=digest(data), size=len(data))
+    return BlobRef(key=target.key, sha256=sha256, size=len(data))
 
 
 class FileBlobs:

@@ -58,6 +58,7 @@ class Admission:
         self.kept: dict[str, Tensors] = {}
         self.used = 0
         self.stacks = Stacks(commits.blobs, self.codec)
+        self._forms: dict[bool, tuple[Tensors, int]] = {}
 
     def receive(self, manifest: Manifest, at: float) -> None:
         """Receive a manifest: ignore it, drop it (a simulated dropout), or hold it until it is due."""
@@ -101,6 +102,7 @@ class Admission:
         """Free the memory of all decoded updates."""
         self.kept.clear()
         self.stacks.forget()
+        self._forms.clear()
         self.used = 0
 
     def fail_task(self, task: OpenTask, at: float, reason: str, *, unreadable: bool = False) -> None:
@@ -131,6 +133,7 @@ class Admission:
         unexpected = sorted(set(results) - set(task.clients))[:MAX_UNEXPECTED_RESULTS]
         for client in (*task.clients, *unexpected):
             self._take_result(task, client, results.get(client), at)
+        self._forms.clear()
         broken = [r for client in task.clients if (r := results.get(client)) and r.failed and r.unreadable]
         if broken:
             self._check_start(task, broken[0].client, broken[0].failed)
@@ -160,13 +163,13 @@ class Admission:
 
     def _take_update(self, task: OpenTask, result: ClientResult, at: float) -> None:
         state, model = self.state, self.state.model.tensors.get(task.group, {})
-        form = increments.update_form(self.plan.method, model, is_first=result.client not in task.private)
+        form, limit = self._expected(model, is_first=result.client not in task.private)
         checked = self._check(task, result, form)
         if not self.protected and not isinstance(checked, Rejected):
             problem = self.plan.method.implausible(checked, model)
             checked = Rejected(reason="implausible", detail=problem) if problem else checked
         facts: dict[str, object] = {"task": task.task_id, "base": task.base, "group": task.group}
-        facts["bytes"] = self._update_bytes(task, result, form)
+        facts["bytes"] = min(self._update_bytes(task, result), limit)
         if isinstance(checked, Rejected):
             if result.client in task.clients:
                 state.ledger.count((result.client,), rejected=1)
@@ -214,13 +217,19 @@ class Admission:
         row = self.stacks.admit(result.update, result.client, task, form)
         return row if isinstance(row, Rejected) else above_max_norm(row, self.state.spec.max_norm) or row
 
-    def _update_bytes(self, task: OpenTask, result: ClientResult, form: Tensors) -> int:
-        """An update's size or share of a stack, at most the largest allowed; 0 if its client may not write there."""
+    def _expected(self, model: Tensors, *, is_first: bool) -> tuple[Tensors, int]:
+        """The form of an update and its largest size. They are worked out once for all clients of a manifest."""
+        if is_first not in self._forms:
+            form = increments.update_form(self.plan.method, model, is_first=is_first)
+            self._forms[is_first] = form, largest(self.protected.widened(form) if self.protected else form)
+        return self._forms[is_first]
+
+    def _update_bytes(self, task: OpenTask, result: ClientResult) -> int:
+        """An update's size or share of a stack; 0 if its client may not write there."""
         blob, is_asked = result.update, result.client in task.clients
         if blob is None or not is_asked or not keys.is_upload(blob, self.commits.run, "updates", task, result.client):
             return 0
-        limit = largest(self.protected.widened(form) if self.protected else form)
-        return min(blob.size // len(task.clients) if task.stacked else blob.size, limit)
+        return blob.size // len(task.clients) if task.stacked else blob.size
 
     def _record_loss(self, task: OpenTask, client: str, at: float, reason: str) -> None:
         if task.kind == "train":

@@ -6,6 +6,7 @@ is asked. Only merges of its own group make an update stale, and a client counts
 client is assigned to another group while it trains, its update is rejected as `moved`.
 """
 
+from bisect import bisect_right
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
@@ -41,7 +42,10 @@ class Roster:
 
 def lag(rounds: Mapping[str, Round], group: str, base: int) -> int | None:
     """Merges of a group since a base, as far back as it is remembered; None if the group is gone."""
-    return sum(b > base for b in rounds[group].bases) if group in rounds else None
+    if group not in rounds:
+        return None
+    bases = rounds[group].bases
+    return len(bases) - bisect_right(bases, base)
 
 
 def opened(was: Round | None, version: int, at: float, depth: int) -> Round:

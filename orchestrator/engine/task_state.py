@@ -271,7 +271,7 @@ class TaskState:
 
     def has_moved(self, task: OpenTask, client: str) -> bool:
         """Whether the client has left the group it was asked in."""
-        return client in task.clients and (task.group not in self.rounds or self.group_of(client) != task.group)
+        return (task.group not in self.rounds or self.group_of(client) != task.group) and client in task.clients
 
     def stale_tasks(self) -> list[OpenTask]:
         """Open training tasks whose answer would no longer be admitted."""

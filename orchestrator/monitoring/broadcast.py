@@ -2,8 +2,9 @@
 
 from collections import Counter
 from collections.abc import Callable, Iterable
+from functools import cache
 
-from quorate.schemas.events import JoinedEvent, facts_of
+from quorate.schemas.events import TYPES, Facts, JoinedEvent, facts_of
 from quorate.schemas.run_records import Event
 
 FIRST_EVENTS = ("started", "described", "joined")
@@ -45,9 +46,9 @@ class Broadcast:
             new = key not in self.first_events
             self.first_events.add(key)
             return new
-        self.produced[key] += 1
-        new = self.produced[key] > self.passed[key]
-        self.passed[key] = max(self.passed[key], self.produced[key])
+        self.produced[key] = count = self.produced.get(key, 0) + 1
+        if new := count > self.passed.get(key, 0):
+            self.passed[key] = count
         return new
 
     def _follow_version(self, event: Event) -> None:
@@ -60,8 +61,14 @@ class Broadcast:
 
 
 def _key(event: Event) -> tuple[str, ...]:
-    facts = facts_of(event)
     if event.event in FIRST_EVENTS:
+        facts = facts_of(event)
         return event.event, facts.site if isinstance(facts, JoinedEvent) else ""
-    told = facts.model_dump(include={"task", "attempt", "reason"})
-    return event.event, str(event.version), str(event.client), *map(str, told.values())
+    told = map(event.facts.get, _identifying(event.event))
+    return event.event, str(event.version), str(event.client), *map(str, told)
+
+
+@cache
+def _identifying(kind: str) -> list[str]:
+    """The facts that tell two events of this kind apart."""
+    return [name for name in ("task", "attempt", "reason") if name in TYPES.get(kind, Facts).model_fields]

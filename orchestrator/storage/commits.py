@@ -30,6 +30,8 @@ KEEP_EVERY = 10
 """The models of every tenth version are kept for good."""
 BY_CLIENT = ("assignment", "changes", "ledger", "own_models", "private", "table")
 """The fields of a commit that have an entry per client."""
+UNSORTED = ("asked", "accepted", "late")
+"""The events of every update. Sorting their facts takes long, and no report depends on that order."""
 
 log = structlog.get_logger()
 
@@ -109,7 +111,7 @@ class Commits:
     def write(self, commit: Commit) -> Commit:
         """Commit this version, once. Raises BlobExists if another loop has committed it."""
         key, stored = keys.version(self.run, commit.version), self.encoder.encode(commit)
-        data = canonical(stored)
+        data = stored.model_dump_json().encode()
         try:
             self.blobs.put(key, data, if_absent=True)
         except BlobExists:  # perhaps by this very request, if the client library has repeated it
@@ -193,7 +195,7 @@ class Commits:
         """A commit as it is stored: full or a delta."""
         try:
             data = self.blobs.read(key, limit=LARGEST)
-            stored = Commit.model_validate(json.loads(data))
+            stored = Commit.model_validate(json.loads(data, object_hook=_with_sorted_keys))
         except (ValidationError, ValueError, RecursionError) as e:
             raise BlobCorrupt(f"{key} is not a commit: {str(e)[:200]}") from None
         if stored.since is None:
@@ -233,8 +235,13 @@ class JournalReader:
         return self._events + (commits.events(final.journal) if final else early)
 
 
+def _with_sorted_keys(values: dict[str, object]) -> dict[str, object]:
+    """Commits are sorted when they are read, which happens far less often than writing."""
+    return dict(sorted(values.items()))
+
+
 def _lines(events: Iterable[Event]) -> bytes:
-    return b"".join(canonical(event) + b"\n" for event in events)
+    return b"".join((e.model_dump_json().encode() if e.event in UNSORTED else canonical(e)) + b"\n" for e in events)
 
 
 def _parsed(lines: bytes) -> list[Event]:

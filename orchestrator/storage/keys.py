@@ -18,6 +18,7 @@ runs/<run>/final.json                 how the run ended
 """
 
 import re
+from functools import lru_cache
 
 from quorate.schemas.base import NAME
 from quorate.schemas.errors import BlobError, ConfigError
@@ -155,7 +156,12 @@ def task_uploads(run: str, task: OpenTask) -> list[str]:
 def is_upload(blob: BlobRef, run: str, kind: str, task: OpenTask, client: str) -> bool:
     """Whether the blob lies where this client was allowed to write for this task, in any attempt."""
     name = STACK if task.stacked else client
-    return blob.key in {upload(run, kind, task.task_id, n, name) for n in range(1, task.attempt + 1)}
+    return blob.key in _attempts(run, kind, task.task_id, task.attempt, name)
+
+
+@lru_cache(maxsize=1)  # all clients of a stack ask for the same keys
+def _attempts(run: str, kind: str, task_id: str, last: int, name: str) -> frozenset[str]:
+    return frozenset(upload(run, kind, task_id, n, name) for n in range(1, last + 1))
 
 
 def is_stack(blob: BlobRef) -> bool:

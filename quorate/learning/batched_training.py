@@ -13,7 +13,6 @@ import torch
 from torch import nn
 from torch.func import functional_call, vmap
 from torch.nn import functional
-from torch.nn.utils.rnn import pad_sequence
 
 from quorate.compute.tensors import Tensors, keep_freed_memory
 from quorate.learning.method import Examples
@@ -28,6 +27,7 @@ class Fitted:
     loss: float
 
 
+@one_thread()
 def fit_many(
     module: nn.Module,
     parts: Sequence[Examples],
@@ -52,16 +52,14 @@ def fit_many(
     start = {name: p.detach() for name, p in batch_loss.named_parameters() if p.requires_grad}
     device = next((p.device for p in start.values()), parts[0].x.device)
     stacked = {name: p.expand(count, *p.shape).clone().requires_grad_() for name, p in start.items()}
-    with one_thread():
-        prepared = [batch_loss.prepared(parts[i].to(device)) for i in order]
-        steps = _steps(prepared, [schedules[i] for i in order], device)
-        losses = _train(batch_loss, stacked, steps, recipe)
-        changed = {name: (p.detach() - start[name]).cpu() for name, p in stacked.items()}  # copied together
+    prepared = [batch_loss.prepared(parts[i].to(device)) for i in order]
+    steps = _steps(prepared, [schedules[i] for i in order], device)
+    losses = _train(batch_loss, stacked, steps, recipe)
+    changed = {name: p.detach().sub_(start[name]).cpu().unbind() for name, p in stacked.items()}  # copied together
     names, fitted = _names(batch_loss), dict[int, Fitted]()
     for row, i in enumerate(order):
         own, end = {name: changed[of][row] for name, of in names.items()}, len(schedules[i])
-        with one_thread():
-            own = batch_loss.kept(own, parts[i])
+        own = batch_loss.kept(own, parts[i])
         last_epoch = losses[end - end // recipe.epochs : end]
         fitted[i] = Fitted(own, sum(loss[row] for loss in last_epoch) / len(last_epoch) if last_epoch else math.nan)
     return [fitted[i] for i in range(count)]
@@ -74,6 +72,16 @@ def cross_entropy(logits: torch.Tensor, labels: torch.Tensor) -> torch.Tensor:
     return torch.where(real, -own, 0).sum() / real.sum()
 
 
+def padded(values: torch.Tensor, sizes: Sequence[int], padding: int) -> torch.Tensor:
+    """Cut a CPU vector into rows of these sizes. Unlike `pad_sequence`, it makes no call to torch for each row.
+
+    >>> padded(torch.tensor([5, 6, 7]), [1, 2], -1).tolist()
+    [[5, -1], [6, 7]]
+    """
+    is_real = torch.arange(max(sizes)) < torch.tensor(sizes)[:, None]
+    return values.new_full(is_real.shape, padding).masked_scatter_(is_real, values)
+
+
 def _steps(
     parts: Sequence[Examples], schedules: Sequence[list[torch.Tensor]], device: torch.device
 ) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
@@ -83,10 +91,11 @@ def _steps(
     """
     x = torch.cat([part.x for part in parts]).to(device)
     y = torch.cat([*(part.y for part in parts), parts[0].y.new_tensor([PADDING])]).to(device)
-    starts = list(accumulate(map(len, parts), initial=0))
+    starts = torch.tensor(list(accumulate(map(len, parts), initial=0)))
     for step in range(max(map(len, schedules))):
-        chosen = [start + own[step] for start, own in zip(starts, schedules, strict=False) if len(own) > step]
-        rows = pad_sequence(chosen, batch_first=True, padding_value=-1)
+        chosen = [own[step] for own in schedules if len(own) > step]
+        places = padded(torch.cat(chosen), [batch.numel() for batch in chosen], -1)
+        rows = torch.where(places < 0, -1, places + starts[: len(chosen), None])
         images = torch.where(rows < 0, rows[:, :1], rows).to(device)
         yield x.index_select(0, images.flatten()).view(*images.shape, *x.shape[1:]), y[rows.to(device)]
 

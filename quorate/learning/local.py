@@ -8,11 +8,10 @@ from itertools import islice
 import structlog
 import torch
 from torch import nn
-from torch.nn.utils.rnn import pad_sequence
 
 from quorate.compute import device
 from quorate.compute.tensors import Tensors, size
-from quorate.learning.batched_training import fit_many
+from quorate.learning.batched_training import fit_many, padded
 from quorate.learning.method import Client, Examples, Method, Update
 from quorate.learning.setting import Setting
 from quorate.learning.training import Penalty, Recipe, local_update, make_update, one_thread
@@ -118,8 +117,8 @@ def _updates(fit: Fit, clients: list[Client]) -> list[Update]:
 @torch.no_grad()
 def _accuracies(module: nn.Module, parts: list[Examples]) -> list[float]:
     """`accuracy` on each part, from one pass."""
-    correct = (module(torch.cat([p.x for p in parts])).argmax(dim=1) == torch.cat([p.y for p in parts])).float()
+    correct = (module(torch.cat([p.x for p in parts])).argmax(dim=1) == torch.cat([p.y for p in parts])).float().cpu()
     sizes = [len(p) for p in parts]
-    rows = pad_sequence(list(correct.split(sizes)), batch_first=True)
+    rows = padded(correct, sizes, 0)
     shares: list[float] = (rows.sum(dim=1) / rows.new_tensor(sizes)).tolist()
     return shares

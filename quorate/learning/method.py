@@ -123,7 +123,7 @@ class Examples:
     y: torch.Tensor
 
     def __len__(self) -> int:
-        return len(self.y)
+        return self.y.shape[0]
 
     def to(self, device: torch.device) -> "Examples":
         """The examples on a device."""

@@ -33,8 +33,11 @@ class Sgd:
     def step(self) -> None:
         """Update every parameter that has a gradient."""
         for p in self.parameters:
-            if p.grad is not None:
-                p.mul_(1 - self.lr * self.weight_decay).sub_(p.grad, alpha=self.lr)
+            if p.grad is None:
+                continue
+            if self.weight_decay:
+                p.mul_(1 - self.lr * self.weight_decay)
+            p.sub_(p.grad, alpha=self.lr)
 
 
 class Adam(Sgd):

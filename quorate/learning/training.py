@@ -356,8 +356,9 @@ def epoch(examples: Examples, recipe: Recipe, generator: torch.Generator) -> lis
 
 def batches(count: int, recipe: Recipe, generator: torch.Generator) -> Iterator[torch.Tensor]:
     """One epoch: the indices below `count` in random order, `recipe.batch` at a time; the last batch may be smaller."""
-    for batch in torch.split(torch.randperm(count, generator=generator), recipe.batch):
-        if len(batch) >= recipe.smallest:
+    order = torch.randperm(count, generator=generator)
+    for batch in torch.split(order, recipe.batch) if count > recipe.batch else [order]:
+        if batch.numel() >= recipe.smallest:
             yield batch
 
 

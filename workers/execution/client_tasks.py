@@ -44,6 +44,7 @@ from quorate.schemas.messages import ClientResult, ClientSlot
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.workers.execution._ready import Ready, result_of
+from quorate.workers.execution.example_cache import ExampleCache
 from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
 from quorate.workers.execution.resources import concatenate, select
 from quorate.workers.execution.task_inputs import TaskInputs
@@ -154,13 +155,12 @@ class ClientTask(TaskInputs):
     def _prepare(self, slot: ClientSlot) -> Ready:
         """Read what a client trains on. Raises DataError."""
         owners = self._training_owners(slot)
-        owned = [(self._parts_in_training(owner), *self.examples(owner)) for owner in owners]
+        train, val, encodes = zip(*map(self._split_examples, owners), strict=True)
         private, metrics = self.read_private(slot)
         groups = training_groups(self.setting.experiment, owners[0])
         client = Client(
             name=slot.client, base=self.task.base, setting=self.setting, incoming=self.incoming,
-            train=concatenate([self._selected(examples, parts.train) for parts, examples, _ in owned]),
-            val=concatenate([self._selected(examples, parts.val) for parts, examples, _ in owned]),
+            train=concatenate(train), val=concatenate(val),
             private=on_device(of_method(private), self.device), group=self.task.group,
             groups=None if groups is None else groups.to(self.device),
             folds=fold_numbers(owners[0].parts).to(self.device) if owners[0].parts.folds else None,
@@ -171,7 +171,24 @@ class ClientTask(TaskInputs):
         if self.method.traits.probes and not self.task.base:
             features, _ = self.resources.examples_in_chunks(self.setting, owners[0])
             client = replace(client, frozen=select(features, owners[0].parts.train))
-        return Ready(slot, client, private, metrics, sum(encodes for *_, encodes in owned))
+        return Ready(slot, client, private, metrics, sum(encodes))
+
+    def _split_examples(self, owner: Owner) -> tuple[Examples, Examples, int]:
+        """An owner's training and validation examples, and how many images had to be encoded for them."""
+        cache = self._example_cache
+        if cache and (kept := cache.examples.get(owner)):
+            return *kept, 0
+        parts = self._parts_in_training(owner)
+        examples, encodes = self.examples(owner)
+        train, val = self._selected(examples, parts.train), self._selected(examples, parts.val)
+        if cache:
+            cache.keep(owner, train, val)
+        return train, val, encodes
+
+    @cached_property
+    def _example_cache(self) -> ExampleCache | None:
+        """Only for stacked tasks. A method with its own training code might change the examples in place."""
+        return self.resources.example_cache(self.task) if self.task.stacked and self.device == CPU else None
 
     def _selected(self, examples: Examples, part: Indices) -> Examples:
         chosen = select(examples, part).to(self.device)

@@ -42,6 +42,7 @@ from quorate.schemas.names import reading
 from quorate.schemas.splits import SplitChanges, SplitRecord
 from quorate.schemas.validation_errors import error_text
 from quorate.workers.execution.blob_client import BlobClient
+from quorate.workers.execution.example_cache import ExampleCache
 from quorate.workers.execution.run_data import RunData
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.targets import targets
@@ -79,6 +80,7 @@ class Resources:
         self._model: tuple[BlobRef | None, Tensors] = (None, {})
         self._encoded: WeakKeyDictionary[Owner, dict[str, torch.Tensor]] = WeakKeyDictionary()
         self._labels: WeakKeyDictionary[Owner, tuple[tuple[str, ...], torch.Tensor]] = WeakKeyDictionary()
+        self._examples = ExampleCache()
 
     def read_setting(self, ref: Ref) -> SentSetting:
         """A task's setting as it was sent, perhaps before the run has agreed on it. Raises BlobError, ConfigError."""
@@ -177,6 +179,13 @@ class Resources:
         """
         latest = (self._latest.clients | self._latest.held_out).values() if self._latest else ()
         self._encoded = WeakKeyDictionary({own: self._encoded[own] for own in latest if own in self._encoded})
+        self._examples = ExampleCache()
+
+    def example_cache(self, task: Task) -> ExampleCache:
+        """The cache for the setting of this task. It replaces that of any other setting."""
+        if self._examples.setting != task.setting.blob.sha256:
+            self._examples = ExampleCache(task.setting.blob.sha256)
+        return self._examples
 
     def available(self, owner: Owner, modified: dict[Path, int] | None = None) -> Owner:
         """The owner with its images where they are now, without those that were deleted since the run began.
@@ -210,7 +219,8 @@ class Resources:
 
         Returns how many were encoded. Leaves everything to `examples` if an image cannot be read.
         """
-        missing = [owner for owner in owners if _kind(setting) not in self._encoded.get(owner, {})]
+        kind = _kind(setting)
+        missing = [owner for owner in owners if kind not in self._encoded.get(owner, {})]
         if len(missing) < 2:
             return 0
         paths = PathList(*(owner.images.paths for owner in missing))
@@ -220,7 +230,7 @@ class Resources:
             return 0
         parts = torch.split(new.features, [len(owner.images) for owner in missing])
         for owner, features in zip(missing, parts, strict=True):
-            self._encoded.setdefault(owner, {})[_kind(setting)] = features
+            self._encoded.setdefault(owner, {})[kind] = features
         return new.encodes
 
     def examples(self, setting: Setting, owner: Owner) -> tuple[Examples, int]:
@@ -280,10 +290,11 @@ class Resources:
     def features_of(self, setting: Setting, owner: Owner) -> tuple[HalfFeatures, int]:
         """The features in the form that the run's method takes, and how many had to be encoded."""
         encoded, encodes = self._encoded.setdefault(owner, {}), 0
-        if _kind(setting) not in encoded:
+        kind = _kind(setting)
+        if kind not in encoded:
             new = self._encode(setting, owner.images.paths)
-            encoded[_kind(setting)], encodes = new.features, new.encodes
-        stored, unit_parts = encoded[_kind(setting)], (setting.dim, *setting.statistics) if setting.statistics else ()
+            encoded[kind], encodes = new.features, new.encodes
+        stored, unit_parts = encoded[kind], (setting.dim, *setting.statistics) if setting.statistics else ()
         return HalfFeatures(stored, torch.arange(len(stored)), unit_parts), encodes
 
     def _encode(self, setting: Setting, paths: Sequence[Path]) -> Encoded:

@@ -36,7 +36,7 @@ class TaskInputs:
     private: PrivateStore
     blobs: BlobClient
 
-    @property
+    @cached_property
     def device(self) -> torch.device:
         """Where the clients train or are evaluated."""
         return self.setting.texts.device
@@ -48,7 +48,9 @@ class TaskInputs:
 
     def owner(self, slot: ClientSlot) -> Owner:
         """A client's owner, with the images that are still there. Raises DataError."""
-        return self.resources.available(self.owners.find(slot.client), self._modified)
+        if slot.client not in self._available:
+            self._available[slot.client] = self.resources.available(self.owners.find(slot.client), self._modified)
+        return self._available[slot.client]
 
     def all_training_owners(self) -> list[Owner]:
         """The same for all owners that are not held out, also those of other tasks."""
@@ -67,6 +69,11 @@ class TaskInputs:
         except (BlobMissing, BlobCorrupt, CodecError) as e:
             log.warning("private state is lost, starting without it", who=slot.client, error=redact_urls(str(e)))
             return {}, {"private_lost": 1.0}
+
+    @cached_property
+    def _available(self) -> dict[str, Owner]:
+        """The owners that this task has looked up, by client."""
+        return {}
 
     @cached_property
     def _modified(self) -> dict[Path, int]:
