@@ -1,7 +1,7 @@
 """Saves hashing an upload twice when the worker and the orchestrator are one process.
 
-The orchestrator still reads the stored file. If that equals the bytes that were hashed, it has their hash, and comparing
-is many times as fast as hashing.
+The orchestrator still reads the stored file. If that equals the bytes that were hashed, it has their hash, and
+comparing is many times as fast as hashing.
 """
 
 import threading

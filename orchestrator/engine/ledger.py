@@ -25,12 +25,11 @@ class Ledger:
 
     def count(self, clients: Iterable[str], **changes: float) -> None:
         """Change the numbers of these clients, e.g. `rejected=1`."""
-        failed = int(changes.get("lost", 0) + changes.get("rejected", 0))  # -1 if a lost update arrives
         for client in clients:
-            numbers = vars(self.entries.get(client, _EMPTY)).copy()
-            for name, change in changes.items():
-                numbers[name] += change
-            self.entries[client] = LedgerEntry(**numbers)  # faster than `model_copy`
+            entry = self.entries.get(client, _EMPTY)
+            new = {name: getattr(entry, name) + change for name, change in changes.items()}
+            self.entries[client] = entry.model_copy(update=new)
+            failed = int(changes.get("lost", 0) + changes.get("rejected", 0))  # -1 if a lost update arrives
             if failed and not self.has_timed_out(client):
                 self.failures[client] = min(max(0, self.failures.get(client, 0) + failed), MAX_FAILURES)
 

@@ -121,7 +121,7 @@ def below(prefix: str, tensors: Tensors) -> Tensors:
 
 def on_device(tensors: Tensors, device: torch.device) -> Tensors:
     """The tensors on a device. Those that are there already are not copied."""
-    return {name: t.to(device) for name, t in tensors.items()}
+    return {name: t if t.device == device else t.to(device) for name, t in tensors.items()}
 
 
 def size(tensors: Tensors) -> int:

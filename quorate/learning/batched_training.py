@@ -52,7 +52,7 @@ def fit_many(
     start = {name: p.detach() for name, p in batch_loss.named_parameters() if p.requires_grad}
     device = next((p.device for p in start.values()), parts[0].x.device)
     stacked = {name: p.expand(count, *p.shape).clone().requires_grad_() for name, p in start.items()}
-    prepared = [batch_loss.prepared(parts[i].to(device)) for i in order]
+    prepared = [batch_loss.prepared(parts[i] if parts[i].x.device == device else parts[i].to(device)) for i in order]
     steps = _steps(prepared, [schedules[i] for i in order], device)
     losses = _train(batch_loss, stacked, steps, recipe)
     changed = {name: p.detach().sub_(start[name]).cpu().unbind() for name, p in stacked.items()}  # copied together

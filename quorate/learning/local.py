@@ -49,7 +49,10 @@ class LocalMethod(Method):
 
     @abstractmethod
     def local(self, setting: Setting, group: str, incoming: Tensors) -> Fit:
-        """What the owners that start from `incoming` train, and how. Usually `Fit(self.restore(...), recipe)`."""
+        """What the owners that start from `incoming` train, and how. Usually `Fit(self.restore(...), recipe)`.
+
+        Return a new module each time, because two threads may train at once.
+        """
 
     def train(self, client: Client) -> Update:
         """Train for one owner as `local` says."""

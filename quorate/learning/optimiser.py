@@ -8,6 +8,7 @@ from collections.abc import Iterable
 
 import torch
 
+from quorate.compute.lasting_threads import stop_if_abandoned
 from quorate.infra import activity
 
 
@@ -21,6 +22,7 @@ class Sgd:
     def zero_grad(self) -> None:
         """Delete the gradients. Every step begins with this, so steps are counted here, and a withdrawn task stops."""
         activity.check()
+        stop_if_abandoned()
         activity.advance()
         for p in self.parameters:
             p.grad = None

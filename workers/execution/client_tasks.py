@@ -6,15 +6,17 @@ client depends neither on the worker nor on the attempt.
 
 import time
 from collections import ChainMap
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
+from itertools import chain
 from typing import TypeVar
 
 import structlog
 
 from quorate.compute.device import CPU
-from quorate.compute.tensors import generator, on_device
+from quorate.compute.lasting_threads import MOST_IMAGES, side_by_side
+from quorate.compute.tensors import generator, on_device, size
 from quorate.data.encoding.augmentation import Augmentation
 from quorate.data.encoding.half_features import dense
 from quorate.data.encoding.lazy_images import augmented
@@ -24,6 +26,7 @@ from quorate.data.train_test_split import Parts
 from quorate.infra import activity
 from quorate.infra.plugins import load
 from quorate.learning.linear.folds import fold_numbers
+from quorate.learning.local import MAX_TOGETHER
 from quorate.learning.method import Client, Examples, Update
 from quorate.learning.pipeline import (
     Codec,
@@ -44,7 +47,6 @@ from quorate.schemas.messages import ClientResult, ClientSlot
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.workers.execution._ready import Ready, result_of
-from quorate.workers.execution.example_cache import ExampleCache
 from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
 from quorate.workers.execution.resources import concatenate, select
 from quorate.workers.execution.task_inputs import TaskInputs
@@ -60,7 +62,11 @@ BATCH, BATCH_OF = 64, {"cuda": 512}
 """The most clients whose examples are in memory at the same time, and that are trained together, by device. An H100 was
 faster with 512 clients together than with 64 or 4,096 (`python -m benchmarks details`)."""
 
+SMALL_OWNER = 256
+"""The most images of an owner in a crowd. Four batches of them are in memory at the same time."""
+
 T = TypeVar("T")
+Trained = tuple[Ready, Update | Exception]
 log = structlog.get_logger()
 
 
@@ -86,14 +92,14 @@ class ClientTask(TaskInputs):
             raise Refused("privacy per image or group needs a method that clips each, and no transforms")
         if self.task.stacked and self.resources.site:  # a stack would pass by the site's protections
             raise Refused("a site uploads each update by itself")
-        size = expected_size(self.method.form(self.incoming), self._encoding[0])
-        self.blobs.check_upload(len(self.task.clients) * size)
+        update_bytes = expected_size(self.method.form(self.incoming), self._encoding[0])
+        self.blobs.check_upload(len(self.task.clients) * update_bytes)
         slots, count = self.task.clients, 1 if self.method._gets_chunks else BATCH_OF.get(self.device.type, BATCH)
         batches = (slots[start : start + count] for start in range(0, len(slots), count))
         if self.task.stacked:
-            yield from self._upload_stack([done for batch in batches for done in self._train(batch, self._row)])
+            yield from self._upload_stack(self._train(batches, self._row))
         else:
-            yield from (result for batch in batches for result in self._train(batch, self._upload))
+            yield from self._train(batches, self._upload)
 
     def evaluate(self) -> Iterator[ClientResult]:
         """The results of all clients, in order, with all scores. Raises store errors and faults of this machine."""
@@ -119,25 +125,54 @@ class ClientTask(TaskInputs):
         return max((len(owners[slot.client].images) for slot in self.task.clients if slot.client in owners), default=0)
 
     @one_thread()  # if other processes are busy, two threads that wait for each other take ten times as long as one
-    def _train(self, slots: Sequence[ClientSlot], finish: Callable[[Ready, Update], T]) -> list[T | ClientResult]:
+    def _train(
+        self, batches: Iterable[Sequence[ClientSlot]], finish: Callable[[Ready, Update], T]
+    ) -> list[T | ClientResult]:
         """For each client what `finish` makes of its update, or the result that says why it failed."""
         results: dict[str, T | ClientResult] = {}
+        prepared = (self._prepare_batch(slots, results) for slots in batches)
+        for ready, update in self._updates(prepared):
+            try:
+                if isinstance(update, Exception):
+                    raise update
+                results[ready.slot.client] = finish(ready, update)
+            except Exception as e:
+                results[ready.slot.client] = self._failed(ready.slot, e)
+            del ready, update  # they may be large, and the next client is prepared before the loop replaces them
+        return [results[slot.client] for slot in self.task.clients]
+
+    def _prepare_batch(self, slots: Sequence[ClientSlot], results: dict[str, T | ClientResult]) -> list[Ready]:
+        """The clients that can train. results: gets those of the others."""
         ready: list[Ready] = []
         for slot in slots:
             try:
                 ready.append(self._prepare(slot))
             except Exception as e:
                 results[slot.client] = self._failed(slot, e)
+        return ready
+
+    def _updates(self, batches: Iterable[list[Ready]]) -> Iterator[Trained]:
+        """Train the batches. Those of a crowd take two threads; more would only wait for Python's lock."""
+        trained = map(self._train_batch, batches)
+        if not self._is_crowd:
+            return chain.from_iterable(trained)
+        return chain.from_iterable(side_by_side((partial(list, batch) for batch in trained), MOST_IMAGES))
+
+    def _train_batch(self, ready: list[Ready]) -> Iterator[Trained]:
         activity.report("training")
-        updates = self.method.train_many([r.client for r in ready])
-        for r, update in zip(ready, updates, strict=True):
-            try:
-                if isinstance(update, Exception):
-                    raise update
-                results[r.slot.client] = finish(r, update)
-            except Exception as e:
-                results[r.slot.client] = self._failed(r.slot, e)
-        return [results[slot.client] for slot in slots]
+        yield from zip(ready, self.method.train_many([r.client for r in ready]), strict=True)
+
+    @cached_property
+    def _is_crowd(self) -> bool:
+        """Whether the task has several small owners with a small model, which a bundled method trains on the CPU.
+
+        Other methods might change their examples in place, or might not be safe in threads.
+        """
+        is_plain = self.method.sends_plain_updates and ":" not in self.setting.experiment.method.name
+        if not is_plain or self.method.traits.pools or self.device != CPU or len(self.task.clients) < 2:
+            return False
+        owners = filter(None, (self.owners.clients.get(slot.client) for slot in self.task.clients))
+        return BATCH * size(self.incoming) <= MAX_TOGETHER and all(len(o.images) <= SMALL_OWNER for o in owners)
 
     def _failed(self, slot: ClientSlot, error: Exception) -> ClientResult:
         """The result of a failed client, if the task continues with the others. Otherwise raises the error.
@@ -175,7 +210,7 @@ class ClientTask(TaskInputs):
 
     def _split_examples(self, owner: Owner) -> tuple[Examples, Examples, int]:
         """An owner's training and validation examples, and how many images had to be encoded for them."""
-        cache = self._example_cache
+        cache = self.resources.example_cache(self.task) if self._is_crowd else None
         if cache and (kept := cache.examples.get(owner)):
             return *kept, 0
         parts = self._parts_in_training(owner)
@@ -184,11 +219,6 @@ class ClientTask(TaskInputs):
         if cache:
             cache.keep(owner, train, val)
         return train, val, encodes
-
-    @cached_property
-    def _example_cache(self) -> ExampleCache | None:
-        """Only for stacked tasks. A method with its own training code might change the examples in place."""
-        return self.resources.example_cache(self.task) if self.task.stacked and self.device == CPU else None
 
     def _selected(self, examples: Examples, part: Indices) -> Examples:
         chosen = select(examples, part).to(self.device)

@@ -212,6 +212,7 @@ class Resources:
         if None in paths:
             log.warning("images were deleted", who=owner.name, count=paths.count(None))
         self._encoded.pop(owner, None)
+        self._examples = ExampleCache()
         return owner.moved_to(paths)
 
     def encode(self, setting: Setting, owners: Sequence[Owner]) -> int:

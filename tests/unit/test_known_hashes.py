@@ -1,0 +1,34 @@
+"""A process does not hash its own upload twice, but still finds damage in the store."""
+
+import pytest
+
+from quorate.infra.object_store import blobs, known_hashes
+from quorate.schemas.errors import BlobCorrupt
+
+DATA = bytes(known_hashes.MIN_BYTES)
+
+
+def uploaded(folder):
+    store = blobs.FileBlobs(folder)
+    return store, blobs.put(blobs.upload_target(store, "update", 60), DATA)
+
+
+def test_an_upload_is_not_hashed_again(tmp_path, monkeypatch):
+    store, ref = uploaded(tmp_path)
+    monkeypatch.setattr(blobs, "digest", lambda _: pytest.fail("hashed again"))
+    assert store.get(ref) == DATA
+
+
+def test_a_changed_byte_is_found(tmp_path):
+    store, ref = uploaded(tmp_path)
+    (tmp_path / "update").write_bytes(DATA[:-1] + b"x")
+    with pytest.raises(BlobCorrupt):
+        store.get(ref)
+
+
+def test_memory_holds_only_the_latest_unread_uploads(monkeypatch):
+    monkeypatch.setattr(known_hashes, "MAX_BYTES", 2 * len(DATA))
+    known = known_hashes.KnownHashes()
+    for name in "abc":
+        known.add(name, DATA)
+    assert [known.confirm(name, DATA) for name in "abcc"] == [False, True, True, False]
