@@ -39,6 +39,11 @@ def stamp(where: Where, version: str = "") -> str:
     return f"_({version or release(where)}, {cpu}, {counted(where.cores, 'core')})_"
 
 
+def by_commit(where: Where) -> str:
+    """The stamp with the commit in place of the release."""
+    return stamp(where, f"commit {where.commit[:8]}")
+
+
 def release(where: Where) -> str:
     """The release of Quorate that was measured."""
     return where.versions.get("quorate-clip") or where.versions["quorate"]

@@ -6,7 +6,7 @@ from typing import Any
 
 from benchmarks import gpu, hostile, race, race_page
 from benchmarks.accuracy import SEEDS
-from benchmarks.markdown import stamp, table
+from benchmarks.markdown import by_commit, stamp, table
 from benchmarks.peers import failures
 from benchmarks.peers.comparison import QUORATE, summary
 from benchmarks.peers.measurement import Peers
@@ -45,6 +45,8 @@ def _peers(found: Peers) -> str:
     where = found.rounds.where
     peers = ", ".join(f"{name} {where.versions[name]}" for name in PEERS)
     runs, simulated = (counted(len(part.by_product()[QUORATE]), "run") for part in (found.rounds, found.simulation))
+    seconds = found.simulation.by_product()
+    ratios = ", ".join(f"{a / b:.2f}" for a, b in zip(seconds[QUORATE], seconds["pfl-research"], strict=False))
     return f"""### Beside other products
 
 `python -m benchmarks peers` (Linux, root) gives each product the same work, with the best settings that we found.
@@ -53,8 +55,9 @@ The peers are {peers}. A ratio above 1 means that Quorate is slower.
 {summary([*found.rounds.rows(), *found.simulation.rows()])}
 - In a round, four owners add 1.0 to a model of 2 MiB. S3 is the fair comparison for a deployment. Only NVFLARE uses TLS
   here, and flwr starts a process for each task. These are the median rounds of {runs}. {stamp(where)}
-- A simulated owner takes one step with a linear head. pfl-research sums the updates in memory, on all cores. Quorate
-  uses one core, and stores each update. Each product had {simulated}. {stamp(found.simulation.where)}
+- A simulated owner takes one step with a linear head, in synchronous rounds. pfl-research has a process per core, and
+  sums the updates in memory. Quorate has two threads and `clients_per_task: 250`, and stores and records each update.
+  The products had {simulated} in turns, whose ratios were {ratios}. {by_commit(found.simulation.where)}
 
 The next table has the time from a failure to the next round, in single runs. A round may close one second after three
 of four owners have answered, except in the last row. {stamp(found.failures.where)}

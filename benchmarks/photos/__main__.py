@@ -1,7 +1,4 @@
-"""Measures the generated tables of docs/photos.md. It continues after an interruption.
-
-The results of `icons` and `paper` are printed and stored, but the page does not show them.
-"""
+"""Measures the generated tables of docs/photos.md. It continues after an interruption."""
 
 import tempfile
 from collections.abc import Callable, Iterable
@@ -10,42 +7,43 @@ from pathlib import Path
 import click
 
 from benchmarks import machine, saved_results
-from benchmarks.photos import experiments, page, plot, results
+from benchmarks.photos import all_methods, experiments, page, plot, results
 from benchmarks.photos.runner import Numbers, Runner
 from quorate.infra import logs, settings
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.experiment import Experiment
 
 FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path)
+TABLES = [*experiments.ON_SETS, "methods"]
+OTHER_SAMPLES = ("aerial-labels", "chest-labels", "groceries")
+"""These have several labels or a split of their own, so other benchmarks measure them."""
 
 
 @click.command()
 @click.argument("sets", type=FOLDER)
-@click.option("--pacs", type=FOLDER, help="A folder with PACS, for the table `paper`.")
-@click.option("--table", "wanted", multiple=True, type=click.Choice([*experiments.ON_SETS, "paper"]))
+@click.option("--table", "wanted", multiple=True, type=click.Choice(TABLES))
 @click.option("--out", type=FOLDER, help="A folder for the results and the page, in place of the checkout.")
-def main(sets: Path, pacs: Path | None, wanted: tuple[str, ...], out: Path | None) -> None:
+def main(sets: Path, wanted: tuple[str, ...], out: Path | None) -> None:
     """SETS has a folder for each data set, in a form that `quorate init` reads."""
     folders = sorted(path for path in sets.iterdir() if path.is_dir() and not path.name.startswith((".", "_")))
+    folders = [folder for folder in folders if folder.name not in OTHER_SAMPLES]
     if not folders:
         raise click.UsageError(f"{sets} has no folders: it needs one for each data set")
-    if "paper" in wanted and not pacs:
-        raise click.UsageError("the table `paper` needs --pacs")
     logs.set_up_library()
     kept, docs = out or page.RESULTS, out or page.PAGE.parent
     with tempfile.TemporaryDirectory(prefix="quorate-bench-") as stores:
         runner = Runner(Path(stores), settings.read().cache)
-        special = {"opacus": runner.opacus, "visitors": runner.held_out, "resnet": runner.resnet}
-        special["default"] = runner.cross_validated
+        special = {"visitors": runner.held_out, "default": runner.cross_validated}
         try:
             real = list(filter(experiments.has_real_owners, folders))
             folders = [*real, *(folder for folder in folders if folder not in real)]
-            for name in wanted or [*experiments.ON_SETS, "paper"]:
+            for name in wanted or TABLES:
                 if name in experiments.ON_SETS:
                     run = special.get(name, runner.last_version)
                     measure(experiments.ON_SETS[name](folders), run, results.file_of(name, kept))
-                elif pacs:
-                    measure(experiments.paper(pacs), runner.best_version, results.file_of(name, kept))
+                elif real:
+                    cells = all_methods.cells(real, Path(stores, "images"))
+                    measure(cells, all_methods.on_outside_images, results.file_of(name, kept))
                 (docs / page.PAGE.name).write_text(page.text(kept), encoding="utf-8")
         except QuorateError as e:
             raise click.UsageError(str(e)) from None

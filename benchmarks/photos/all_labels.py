@@ -18,11 +18,10 @@ import click
 
 import quorate
 from benchmarks import markdown
-from benchmarks.photos.experiments import LAST_ONLY, Changes
+from benchmarks.photos.experiments import LAST_ONLY
 from quorate.infra import logs
 
 SHUFFLES, OUTER_FOLDS = 5, 5
-EPSILONS, SEEDS = (1, 3, 8), 3
 ARMS = {"60/20/20": False, "all labels": True}
 
 Figures = Iterator[tuple[str, float]]
@@ -31,15 +30,14 @@ Figures = Iterator[tuple[str, float]]
 
 @click.command()
 @click.argument("sets", nargs=-1, required=True, type=click.Path(exists=True, resolve_path=True, path_type=Path))
-@click.option("--private", is_flag=True, help="Measure privacy per image, on the runs' own test images.")
-@click.option("--versions", default=20, help="Of the runs without privacy.")
-def main(sets: tuple[Path, ...], private: bool, versions: int) -> None:
-    """Each of SETS is a folder OWNER/CLASS/IMAGE, or with --private any that `quorate init` reads."""
+@click.option("--versions", default=20, help="Of each run.")
+def main(sets: tuple[Path, ...], versions: int) -> None:
+    """Each of SETS is a folder OWNER/CLASS/IMAGE."""
     logs.set_up_library()
     rows = defaultdict[str, list[float]](list)
     for images in sets:
         found = defaultdict[str, list[float]](list)
-        for row, share in with_privacy(images) if private else on_outside_images(images, sets, versions):
+        for row, share in on_outside_images(images, sets, versions):
             found[row].append(share)
         for row, shares in sorted(found.items()):
             rows[row].append(100 * fmean(shares))
@@ -92,16 +90,6 @@ def _figures(result: quorate.Result, outside: Sequence[Path], foreign: Sequence[
 
 def _accuracy(by_owner: Mapping[str, Sequence[Path]], answers: Mapping[Path, Mapping[str, object]]) -> float:
     return fmean(fmean(answers[file]["class"] == file.parent.name for file in files) for files in by_owner.values())
-
-
-def with_privacy(images: Path) -> Figures:
-    """Both arms test on the same images. There are no masks, so each owner adds the whole noise."""
-    with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
-        experiment = quorate.init(images, verbose=False)
-        for epsilon, seed, (arm, uses_all) in product(EPSILONS, range(SEEDS), ARMS.items()):
-            changes: Changes = {"privacy": {"epsilon": epsilon, "unit": "image"}, "evaluate": LAST_ONLY, "seed": seed}
-            result = quorate.run(experiment, use_all_labels=uses_all, verbose=False, **changes)
-            yield f"epsilon {epsilon}: {arm}", result.accuracy or 0.0
 
 
 if __name__ == "__main__":

@@ -61,6 +61,13 @@ def pooled_in_folds(owners: Sequence[Split], dim: int | None = None) -> float:
     return fmean(_accuracy_in_folds(chosen, owner) for owner in owners)
 
 
+def tuned_by_folds(owners: Sequence[Split], dim: int | None = None) -> Pipeline:
+    """One model of all images, whose settings a cross-validation has chosen. owners: as from `folds`."""
+    fold = {name: joined(owners, name) for name in owners[0]}
+    right = np.sum([_count_right(_candidates(*_without(fold, name), dim), *fold[name]) for name in fold], axis=0)
+    return _candidates(*_without(fold), dim)[int(right.argmax())]
+
+
 def folds(experiment: Experiment, features: Features, cache: Path) -> list[Split]:
     """The features of the owners' images, in the folds of a first run of an experiment that cross-validates."""
     assert experiment.data is not None
@@ -92,12 +99,15 @@ def split(owner: Owner, experiment: Experiment, features: Features) -> Split:
 
 
 def _examples(owner: Owner, experiment: Experiment, features: Features) -> tuple[Array, Array]:
+    return unit_features(owner.images.paths, experiment, features), np.array(owner.images.classes)[owner.images.labels]
+
+
+def unit_features(files: Sequence[Path], experiment: Experiment, features: Features) -> Array:
     """With `model.inner_blocks` the features have the statistics, and each of their parts has length 1."""
     is_wide = experiment.model.inner_blocks
-    raw = image_features(features, with_statistics=is_wide).images(owner.images.paths).features
+    raw = image_features(features, with_statistics=is_wide).images(files).features
     widths = (features.backbone.dim, *(inner_blocks(features.backbone).statistics if is_wide else ()))
-    x = UnitParts(widths)(raw.double()).numpy()
-    return x, np.array(owner.images.classes)[owner.images.labels]
+    return np.asarray(UnitParts(widths)(raw.double()))
 
 
 def _fit(owners: Sequence[Split], dim: int | None) -> Callable[[Array], Array]:

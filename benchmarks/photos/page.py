@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 from benchmarks import machine, markdown
-from benchmarks.photos import experiments, private, resnet
+from benchmarks.photos import all_methods, experiments
 from benchmarks.photos.results import QUESTIONS, Table, newest
 
 RESULTS, PAGE = machine.ROOT / "benchmarks" / "results", machine.ROOT / "docs" / "photos.md"
@@ -17,15 +17,12 @@ Sections = Mapping[Callable[..., str], tuple[str, ...]]
 
 def text(folder: Path) -> str:
     """The page, with the sections whose tables are complete in a folder of results."""
-    default: Sections = {_default: ("default",), _questions: ("default",)}
+    default: Sections = {_default: ("default",), _questions: ("default",), _methods: ("methods",)}
     fixed_split: Sections = {
         _fixed_split: ("recommended",),
         _visitors: ("visitors",),
-        _resnet: ("resnet", "recommended"),
         _siglip2: ("siglip2", "recommended"),
         _conditions: ("disturbed", "recommended", "conditions", "embedding"),
-        _noise: ("privacy", "opacus", "private_features"),
-        _methods: ("methods", "embedding"),
     }
     return markdown.with_generated(PAGE, *("\n".join(_written(part, folder)) for part in (default, fixed_split)))
 
@@ -43,8 +40,8 @@ def _default(found: Table) -> str:
     rows["rounds"] = [mean / 100 for mean in found.means("logistic", "versions")]
     return f"""## The default beside pooled data
 
-`make bench-photos SETS=FOLDER` tests each image once, by cross-validation. These are means of
-{experiments.CONDITION_SEEDS} seeds. {_stamp(found)}
+`python -m benchmarks.photos SETS --table default` tests each image once, by cross-validation. These are means of
+{experiments.CONDITION_SEEDS} seeds. {markdown.by_commit(found.where)}
 
 {_table(found, rows)}
 *Pooled* is scikit-learn's logistic regression on all owners' frozen features, with the same folds. A nested
@@ -78,8 +75,8 @@ def _fixed_split(found: Table) -> str:
     rows = _named(found, {"pooled": "pooled", "embedding": "`logistic` without inner blocks", "joint": JOINT})
     return f"""## With a fixed split
 
-`make bench-photos` also measures this whole section. Unlike the default, these runs have a 60/20/20 split, fp32 and 20
-rounds. The table has means of {experiments.SEEDS} seeds. {_stamp(found)}
+`make bench-photos SETS=FOLDER` also measures this whole section. These runs have a 60/20/20 split, fp32 and 20
+rounds. The table has means of {experiments.SEEDS} seeds. {markdown.by_commit(found.where)}
 
 {_table(found, rows)}"""
 
@@ -88,15 +85,6 @@ def _visitors(found: Table) -> str:
     gains = [100 * (run.numbers["held_out_owners"] - run.numbers["held_out_visitors"]) for run in found.runs]
     return f"""For an owner who took no part, inner blocks changed the balanced accuracy by {min(gains):+.0f} to
 {max(gains):+.0f} points.
-"""
-
-
-def _resnet(found: Table, main: Table) -> str:
-    return f"""### Beside a fine-tuned ResNet
-
-On {" and ".join(found.columns)}, a ResNet-18 fine-tuned on pooled images averages
-{_mean(found, "resnet", "resnet"):.1f} %, and `logistic` {_mean(main.like(found)):.1f} %. The ResNet had one seed and
-{resnet.EPOCHS} epochs at {resnet.SIDE} pixels, so more tuning may do better.
 """
 
 
@@ -130,44 +118,24 @@ These are means of one to three seeds. The last three rows use {len(harder.colum
 """
 
 
-def _noise(found: Table, peer: Table, features: Table) -> str:
-    four, two, plain = (_mean(found, f"3: {arm}") for arm in experiments.PRIVATE_ARMS)
-    strict_four, strict_two, strict = (_mean(found, f"1: {arm}") for arm in experiments.PRIVATE_ARMS)
-    inner = _mean(features, "3: with statistics", "validation") - _mean(features, "3: embedding", "validation")
-    return f"""### Choices under privacy
+def _methods(found: Table) -> str:
+    rows = {f"`{row}`": found.means(row, "joint") for row in found.rows} | {
+        "*pooled*": found.means("logistic", "pooled")
+    }
+    images = sum(run.numbers["images"] for run in found.runs if run.row == "logistic")
+    return f"""## All methods
 
-At epsilon 3 with four owners, secure aggregation gains {two - plain:.1f} points with `rounds.floor: 2`, and
-{four - plain:.1f} with a floor of 4. At epsilon 1, it gains {strict_two - strict:.1f} and {strict_four - strict:.1f}.
+`python -m benchmarks.photos SETS --table methods` takes the sets with real owners, and sets a third of each aside.
+Every method trains once on the rest, with the file from `init` and its own name after `method:`. Each owner's model
+then classifies its share of the same {images:,.0f} images. {markdown.by_commit(found.where)}
 
-At epsilon 3, Opacus {private.OPACUS.version} on pooled features differs from Quorate without secure aggregation
-by {_mean(peer, "3: Opacus", "opacus") - plain:+.1f} points. These means of {len(found.columns)} sets
-rest on few draws of the noise, and Opacus wins on some sets. At epsilon 1, draws differ by several points.
-{_stamp(found)}
-
-All inner blocks would change the validation accuracy by {inner:+.1f} points, so private runs read at most two means.
-That is at epsilon 3, with four owners, secure aggregation, a floor of 4 and one draw of the noise.
+{_table(found, dict(sorted(rows.items(), key=lambda row: -row[1][-1])))}
+- Of the methods, only `logistic` and `fedclip` read inner blocks, and we tuned those two most. So the table compares
+  Quorate's defaults, and not the papers' ideas.
+- `promptfl` had only {all_methods.PROMPT_VERSIONS} rounds, because it is slow.
+- Methods that need public images got those of another set, which is a poor choice for distillation.
+- [`lora`](lora.md#measurements) and [`clipped_logistic`](private-runs.md#the-price) have their own measurements.
 """
-
-
-def _methods(found: Table, main: Table) -> str:
-    means = {"logistic": _mean(main.like(found))} | {row: _mean(found, row) for row in found.rows}
-    alike: dict[str, list[str]] = {}
-    for name in sorted(means, key=lambda name: -means[name]):
-        alike.setdefault(f"{means[name]:.0f}", []).append(f"`{name}`")
-    return f"""### All methods
-
-Here only the word after `method:` changes. The runs have one seed, no inner blocks and no blood cells, so they do not
-compare [what `init` writes](#fedclip-beside-logistic). Some are from other commits, or from an Intel Xeon.
-{_stamp(found)}
-
-{markdown.table([f"mean of {len(found.columns)} sets", "methods"], [[m, ", ".join(n)] for m, n in alike.items()])}
-`promptfl` had only {experiments.PROMPT_VERSIONS} rounds, because it is slow. Methods that need public images got those
-of another set, which is a poor choice for distillation.
-"""
-
-
-def _stamp(found: Table) -> str:
-    return markdown.stamp(found.where, f"commit {found.where.commit[:8]}")
 
 
 def _mean(found: Table, row: str = "logistic", number: str = "joint") -> float:

@@ -8,7 +8,7 @@ from statistics import fmean
 import numpy as np
 
 from benchmarks import process
-from benchmarks.photos import baselines, private, resnet
+from benchmarks.photos import baselines
 from benchmarks.photos.results import QUESTIONS
 from quorate.data.encoding.features import Features
 from quorate.infra.plugins import load
@@ -33,7 +33,6 @@ class Runner:
     def __init__(self, folder: Path, cache: Path) -> None:
         self.runtime, self.cache, self.numbers = process.runtime(folder, cache), cache, count()
         self.pooled: dict[str, float] = {}
-        self.tuned: dict[str, dict[float, Numbers]] = {}
 
     def cross_validated(self, experiment: Experiment) -> Numbers:
         """The figures of the run's report, and pooled logistic regression on the same folds."""
@@ -69,27 +68,6 @@ class Runner:
         models = {"held_out_visitors": heads.visitors, "held_out_owners": heads.owners}
         return {name: fmean((model(x[y == k]) == k).mean() for k in set(y)) for name, model in models.items()}
 
-    def resnet(self, experiment: Experiment) -> Numbers:
-        """The accuracy of a ResNet that is fine-tuned on the images of all owners."""
-        return resnet.fine_tuned(list(baselines.owners_in(experiment, self.cache).clients.values()), experiment.seed)
-
-    def best_version(self, experiment: Experiment) -> Numbers:
-        """The accuracy on the held-out domain and the mean of all domains, at the best version by validation."""
-        outcome = self._run(experiment)
-        evaluations = Evaluations(outcome.events)
-        best = evaluations.at(outcome.best.number if outcome.best else outcome.report.version)
-        ((domain, held_out),) = best.held_out.items()
-        found = {"held_out": held_out, "domains": fmean([held_out, *best.clients.values()])}
-        return found | {"version": best.version, "images": evaluations.examples[domain]}
-
-    def opacus(self, experiment: Experiment) -> Numbers:
-        """The owners' mean test accuracy with Opacus on all their training images, and its settings."""
-        assert experiment.privacy is not None
-        key = _split_key(experiment)
-        if key not in self.tuned:
-            self.tuned[key] = private.opacus(experiment, self._splits(experiment), self._features(experiment))
-        return self.tuned[key][experiment.privacy.epsilon]
-
     def _run(self, experiment: Experiment) -> Outcome:
         name = f"run-{next(self.numbers)}"
         outcome = execute(plan(experiment), self.runtime, name, process.unseen)
@@ -109,7 +87,7 @@ class Runner:
         return baselines.splits(experiment, self._features(experiment), self.cache)
 
     def _features(self, experiment: Experiment) -> Features:
-        return _features(experiment.model.backbone.model_dump_json(), self.cache)
+        return features_of(experiment.model.backbone.model_dump_json(), self.cache)
 
 
 class _Heads:
@@ -143,5 +121,5 @@ def _split_key(experiment: Experiment) -> str:
 
 
 @cache
-def _features(backbone: str, folder: Path) -> Features:
+def features_of(backbone: str, folder: Path) -> Features:
     return Features(load("quorate.models", Choice.model_validate_json(backbone)), folder)

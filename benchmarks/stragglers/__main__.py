@@ -11,7 +11,7 @@ import click
 from benchmarks.machine import ROOT, here
 from benchmarks.stragglers import results
 from benchmarks.stragglers.cases import CASES, DEATHS, GOAL_DEADLINES, LIMIT_DEADLINES, Case
-from benchmarks.stragglers.federation import Federation, sites_in
+from benchmarks.stragglers.federation import Federation, sites_in, with_largest_split
 from benchmarks.stragglers.page import duration, page
 from benchmarks.stragglers.results import Measured, Release, Trial
 from benchmarks.stragglers.trial import measure
@@ -24,19 +24,23 @@ NEW = click.Path(resolve_path=True, path_type=Path)
 @click.argument("images", type=FOLDER)
 @click.option("--beside", type=FOLDER, help="A checkout of another release, which is measured in turns with this one.")
 @click.option("--only", type=click.Choice(list(CASES)), multiple=True, help="Measure this case; may be repeated.")
+@click.option("--split", is_flag=True, help="Make two sites of the largest one.")
 @click.option("--repeats", type=click.IntRange(1), default=1, help="Runs per case and release.")
 @click.option("--set", "overrides", multiple=True, metavar="KEY=VALUE", help="Change the experiment of all runs.")
 @click.option("--keep", type=NEW, help="Keep the runs and logs in this new folder.")
 @click.option("--to", type=NEW, default=results.FILE, help="The file of results.")
 def main(
     *, images: Path, beside: Path | None, only: tuple[str, ...], repeats: int, overrides: tuple[str, ...],
-    keep: Path | None, to: Path,
+    keep: Path | None, to: Path, split: bool,
 ) -> None:  # fmt: skip
     """Each folder in IMAGES is a site, and the last one has the trouble. Cases need three or four sites.
 
     A case with a dead site takes the healthy time from the file of results. If that has none for these images and
     settings, the healthy case is measured first.
     """
+    if split:
+        scratch = click.get_current_context().with_resource(tempfile.TemporaryDirectory(prefix="quorate-bench-"))
+        images = with_largest_split(images, Path(scratch))
     sites = sites_in(images)
     only = only or tuple(name for name, case in CASES.items() if case.sites == len(sites))
     if {CASES[name].sites for name in only} != {len(sites)}:

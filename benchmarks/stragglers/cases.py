@@ -18,6 +18,7 @@ class Case:
     """method: empty for that of `quorate init`. time_share, bytes_share: the goals, as shares of the other release.
 
     masked_sites: the number of sites, in a case that measures secure aggregation.
+    is_synchronous: a baseline, whose rounds wait for all live sites.
     """
 
     trouble: Trouble
@@ -25,6 +26,12 @@ class Case:
     time_share: float | None = None
     bytes_share: float | None = None
     masked_sites: int = 0
+    is_synchronous: bool = False
+
+    @property
+    def overrides(self) -> tuple[str, ...]:
+        """The floor stays, so a synchronous round gives up a dead site instead of waiting for ever."""
+        return (f"rounds.quorum={self.sites}",) if self.is_synchronous else ()
 
     @property
     def sites(self) -> int:
@@ -38,7 +45,7 @@ class Case:
     @property
     def name(self) -> str:
         masks = f"masked{self.masked_sites}" if self.masked_sites else ""
-        return "-".join(filter(None, (masks, self.method, self.trouble)))
+        return "-".join(filter(None, (masks, self.method, self.trouble, "synchronous" if self.is_synchronous else "")))
 
     @property
     def healthy(self) -> str:
@@ -58,9 +65,14 @@ CASES = {
         Case("slow", "fedclip", time_share=0.6, masked_sites=3),  # from here on, the key holder and masks stay
         Case("healthy", "fedclip", masked_sites=4),
         Case("slow", "fedclip", time_share=0.6, masked_sites=4),
+        Case("slow", "fedclip", masked_sites=4, is_synchronous=True),
         Case("dies-in-training", "fedclip", masked_sites=4),
+        Case("dies-in-training", "fedclip", masked_sites=4, is_synchronous=True),
         Case("healthy", masked_sites=4),
+        Case("slow", masked_sites=4),
+        Case("slow", masked_sites=4, is_synchronous=True),
         Case("dies-in-training", masked_sites=4),
+        Case("dies-in-training", masked_sites=4, is_synchronous=True),
         Case("slow-lines", time_share=0.5),  # last, because its lines stay too
     )
 }

@@ -29,6 +29,20 @@ def sites_in(images: Path) -> list[str]:
     return sorted(path.name for path in images.iterdir() if path.is_dir() and not path.name.startswith("."))
 
 
+def with_largest_split(images: Path, to: Path) -> Path:
+    """A copy of the images, in which two sites take the files of the largest one in turns."""
+    files = {site: sorted(filter(Path.is_file, (images / site).rglob("*"))) for site in sites_in(images)}
+    largest = max(files, key=lambda site: len(files[site]))
+    both = files.pop(largest)
+    files |= {f"{largest}-a": both[::2], f"{largest}-b": both[1::2]}
+    for site, own in files.items():
+        for file in own:
+            copy = to.joinpath(images.name, site, *file.relative_to(images).parts[1:])
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(file, copy)
+    return to / images.name
+
+
 class Federation:
     """Its processes start when a case needs them, and end with `cleanup`. troubled: the site that is slow or dies."""
 

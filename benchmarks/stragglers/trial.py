@@ -29,7 +29,7 @@ def measure(federation: Federation, case: Case, limit_s: float | None) -> Trial:
         logs = {child.log: child.log.stat().st_size for child in federation.members.values()}
         with signals.slowed(federation.members[site], SLOWER_BY) if case.trouble == "slow" else nullcontext():
             began, began_wall = time.monotonic(), time.time()
-            run = federation.submit(case.name, case.method)
+            run = federation.submit(case.name, case.method, *case.overrides)
             watch = federation.watch(run)
             has_ended = _follow(federation, case, run, watch, began + limit_s)
             seconds, load = time.monotonic() - began if has_ended else limit_s, os.getloadavg()[0]

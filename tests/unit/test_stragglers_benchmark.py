@@ -9,6 +9,7 @@ from benchmarks.machine import Where
 from benchmarks.stragglers import results
 from benchmarks.stragglers.__main__ import chosen
 from benchmarks.stragglers.cases import CASES
+from benchmarks.stragglers.federation import with_largest_split
 from benchmarks.stragglers.line import BURST_S, Direction
 from benchmarks.stragglers.page import row
 from benchmarks.stragglers.results import Measured, Release, Trial
@@ -68,3 +69,12 @@ def test_a_cancelled_run_gives_only_a_bound() -> None:
 @pytest.mark.parametrize("facts", [{"status": "failed"}, {"flaws": ["the site was never killed"]}])
 def test_a_failed_or_flawed_run_reaches_no_goal(facts: dict[str, Any]) -> None:
     assert "reached" not in row(CASES["dies-at-scoring"], measured(trial(1, **facts), goal_s=160))[-1]
+
+
+def test_the_largest_site_is_split_without_losing_a_file(tmp_path: Path) -> None:
+    for name in ("east/cat/1", "west/cat/2", "west/cat/3", "west/dog/4"):
+        (tmp_path / "set" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "set" / name).touch()
+    copy = with_largest_split(tmp_path / "set", tmp_path / "split")
+    found = sorted(file.relative_to(copy).as_posix() for file in copy.glob("*/*/*"))
+    assert found == ["east/cat/1", "west-a/cat/2", "west-a/dog/4", "west-b/cat/3"]
