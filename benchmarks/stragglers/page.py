@@ -1,8 +1,9 @@
 """The results as a Markdown table, with their goals."""
 
 from collections.abc import Mapping
+from statistics import fmean
 
-from benchmarks.markdown import place, stamp, table, verdict
+from benchmarks.markdown import by_commit, place, table, verdict
 from benchmarks.stragglers.cases import CASES, GOAL_DEADLINES, LIMIT_DEADLINES, LINE_BITS_PER_S, SLOWER_BY, Case
 from benchmarks.stragglers.results import Measured, Trial
 
@@ -46,19 +47,25 @@ def page(results: Mapping[str, Measured]) -> str:
 def section(results: Mapping[str, Measured]) -> str:
     """The section of docs/benchmarks.md."""
     origins = dict.fromkeys(_origin(results[case.name]) for case in _shown(results))
-    slow, lines = results["masked3-fedclip-slow"], results["slow-lines"]
+    lines = results["slow-lines"]
     on_lines = lines.releases[0].typical
     return f"""## Real sites
 
-`python -m benchmarks.stragglers IMAGES --beside CHECKOUT` runs a coordinator, a key holder and invited sites on one
-machine, with what `init` writes. So all updates are masked. The images are those of `{slow.images}`, with cached
-features. For four sites, the largest owner is split in two. Times run from `submit` to the printed result.
+`python -m benchmarks.stragglers SETS/blood-cells --split` runs a coordinator, a key holder and four invited sites on
+one machine. The largest of the three laboratories makes two sites, and all features are cached. The experiment is what
+`init` writes, so all updates are masked. Times run from `submit`.
+
+The *synchronous* baseline only adds `rounds.quorum: 4`, so that each round waits for all live sites. It still gives up
+a dead one. The last column leaves out the slow or dead site, so it has the same test images in every row.
 
 {summary(results)}
 Each row is {" or ".join(origins)}.
 
-- The slow site gets 1/{SLOWER_BY} of its processor time.
-- The result waits one `rounds.deadline_s` for a dead site. The model is ready before that.
+- **Asynchronous rounds saved no time with a slow site,** which gets 1/{SLOWER_BY} of its processor time. A run waits
+  for `min_updates` answers of every site, and these methods need only a few rounds more than that. The others' extra
+  rounds also took from the same two cores. With few sites, `rounds.quorum` equal to their number can thus save
+  traffic. Asynchrony paid off in a [simulation with many owners](#stragglers).
+- The report waits one `rounds.deadline_s` for a dead site. The model is ready before that.
 - With {LINE_BITS_PER_S / 1e6:g} Mbit/s for each of three sites, `logistic` takes {on_lines.seconds:.0f} s
   and transfers {on_lines.bytes / 1e6:.0f} MB. That is {_origin(lines)}.
 """
@@ -66,24 +73,32 @@ Each row is {" or ".join(origins)}.
 
 def summary(results: Mapping[str, Measured]) -> str:
     """The table in docs/benchmarks.md."""
-    rows = []
-    for case in _shown(results):
-        for place_in_case, release in enumerate(results[case.name].releases):
-            time, _, versions, megabytes, accuracy, _, _ = _cells(case, release.typical)
-            time += "".join(f" (not valid: {flaw})" for flaw in release.typical.flaws)
-            what = f"the same with {release.version}" if place_in_case else IN_WORDS[case.trouble]
-            rows.append([f"`{case.method or 'logistic'}`", str(case.sites), what, time, versions, megabytes, accuracy])
-    return table(["method", "sites", "what happens", "time", "versions", "MB", "accuracy"], rows)
+    heads = ["method", "what happens", "model after", "report after", "versions", "MB", "accuracy", "at three sites"]
+    return table(heads, [_summary_row(case, results[case.name]) for case in _shown(results)])
+
+
+def _summary_row(case: Case, measured: Measured) -> list[str]:
+    trial = measured.releases[0].typical
+    what = "the same, synchronous" if case.is_synchronous else IN_WORDS[case.trouble]
+    what += "".join(f" (not valid: {flaw})" for flaw in trial.flaws)
+    names = [f"`{case.method or 'logistic'}`", what]
+    if not trial.has_result:
+        return [*names, "", duration(trial), "", "", "", ""]
+    scores = {owner: score for owner, score in trial.accuracies.items() if score is not None}
+    others = [score for owner, score in scores.items() if owner != measured.troubled]
+    of_all = f"{100 * fmean(scores.values()):.1f} %" if len(scores) == case.sites else ""
+    times = [f"{seconds:.0f} s" for seconds in (trial.model_seconds or trial.seconds, trial.seconds)]
+    return [*names, *times, str(trial.version), f"{trial.bytes / 1e6:.0f}", of_all, f"{100 * fmean(others):.1f} %"]
 
 
 def _shown(results: Mapping[str, Measured]) -> list[Case]:
-    return [case for case in CASES.values() if case.name in results and case.masked_sites]
+    return [case for case in CASES.values() if case.name in results and case.masked_sites == 4]
 
 
 def _origin(measured: Measured) -> str:
-    ours = measured.releases[0]
-    runs = f"the median of {len(ours.trials)} runs" if len(ours.trials) > 1 else "a single run"
-    return f"{runs} {stamp(measured.where, ours.version)}"
+    trials = measured.releases[0].trials
+    runs = f"the median of {len(trials)} runs" if len(trials) > 1 else "a single run"
+    return f"{runs} {by_commit(measured.where)}"
 
 
 def row(case: Case, measured: Measured) -> list[str]:
