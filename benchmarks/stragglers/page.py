@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from statistics import fmean
 
 from benchmarks.markdown import by_commit, place, table, verdict
-from benchmarks.stragglers.cases import CASES, GOAL_DEADLINES, LIMIT_DEADLINES, LINE_BITS_PER_S, SLOWER_BY, Case
+from benchmarks.stragglers.cases import CASES, GOAL_DEADLINES, LIMIT_DEADLINES, SLOWER_BY, Case
 from benchmarks.stragglers.results import Measured, Trial
 
 HEADS = [
@@ -47,8 +47,6 @@ def page(results: Mapping[str, Measured]) -> str:
 def section(results: Mapping[str, Measured]) -> str:
     """The section of docs/benchmarks.md."""
     origins = dict.fromkeys(_origin(results[case.name]) for case in _shown(results))
-    lines = results["slow-lines"]
-    on_lines = lines.releases[0].typical
     return f"""## Real sites
 
 `python -m benchmarks.stragglers SETS/blood-cells --split` runs a coordinator, a key holder and four invited sites on
@@ -62,12 +60,10 @@ a dead one. The last column leaves out the slow or dead site, so it has the same
 Each row is {" or ".join(origins)}.
 
 - **Asynchronous rounds saved no time with a slow site,** which gets 1/{SLOWER_BY} of its processor time. A run waits
-  for `min_updates` answers of every site, and these methods need only a few rounds more than that. The others' extra
-  rounds also took from the same two cores. With few sites, `rounds.quorum` equal to their number can thus save
+  for `min_updates` answers of every site, and these methods need only a few rounds more than that. All sites
+  also shared the same two cores. With few sites, `rounds.quorum` equal to their number can thus save
   traffic. Asynchrony paid off in a [simulation with many owners](#stragglers).
 - The report waits one `rounds.deadline_s` for a dead site. The model is ready before that.
-- With {LINE_BITS_PER_S / 1e6:g} Mbit/s for each of three sites, `logistic` takes {on_lines.seconds:.0f} s
-  and transfers {on_lines.bytes / 1e6:.0f} MB. That is {_origin(lines)}.
 """
 
 
