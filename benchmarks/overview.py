@@ -58,7 +58,7 @@ The peers are {peers}. A ratio above 1 means that Quorate is slower.
 - A simulated owner takes one step with a linear head, in synchronous rounds. pfl-research has a process per core, and
   sums the updates in memory. Quorate has two threads and `clients_per_task: 250`, and stores and records each update.
   The products had {simulated} in turns, whose ratios were {ratios}; the table has their median.
-  {by_commit(found.simulation.where)}
+  This shared machine's speed varies severalfold, so your ratio may differ. {by_commit(found.simulation.where)}
 
 The next table has the time from a failure to the next round, in single runs. A round may close one second after three
 of four owners have answered, except in the last row. {stamp(found.failures.where)}

@@ -126,12 +126,14 @@ def _methods(found: Table) -> str:
     return f"""## All methods
 
 `python -m benchmarks.photos SETS --table methods` takes the sets with real owners, and sets a third of each aside.
-Every method trains once on the rest, with the file from `init` and its own name after `method:`. Each owner's model
+Every method runs once on the rest, with the file from `init` and its own name after `method:`. Each owner's model
 then classifies its share of the same {images:,.0f} images. {markdown.by_commit(found.where)}
 
 {_table(found, dict(sorted(rows.items(), key=lambda row: -row[1][-1])))}
-- Of the methods, only `logistic` and `fedclip` read inner blocks, and we tuned those two most. So the table compares
-  Quorate's defaults, and not the papers' ideas.
+- **The table compares Quorate's defaults, and not the papers' ideas.** Only `logistic`, `fedclip` and *pooled* read
+  inner blocks, and train on all of the run's images. The others train on 60 % of them, and we tuned them less.
+- That includes `local_only` and `centralised`, so they are weaker than the baselines of the first table. Use that table
+  to judge what joining gains.
 - `promptfl` had only {all_methods.PROMPT_VERSIONS} rounds, because it is slow.
 - Methods that need public images got those of another set, which is a poor choice for distillation.
 - [`lora`](lora.md#measurements) and [`clipped_logistic`](private-runs.md#the-price) have their own measurements.

@@ -59,10 +59,10 @@ a dead one. The last column leaves out the slow or dead site, so it has the same
 {summary(results)}
 Each row is {" or ".join(origins)}.
 
-- **Asynchronous rounds saved no time with a slow site,** which gets 1/{SLOWER_BY} of its processor time. A run waits
-  for `min_updates` answers of every site, and these methods need only a few rounds more than that. All sites
-  also shared the same two cores. With few sites, `rounds.quorum` equal to their number can thus save
-  traffic. Asynchrony paid off in a [simulation with many owners](#stragglers).
+- The slow site gets 1/{SLOWER_BY} of its processor time.
+- **Asynchronous rounds were no faster with `fedclip`, and slower with `logistic`.** A run waits for `min_updates`
+  answers of every site, and these methods need only a few rounds more than that. All sites also shared two cores.
+  Asynchrony paid off in a [simulation with many owners](#stragglers).
 - The report waits one `rounds.deadline_s` for a dead site. The model is ready before that.
 """
 

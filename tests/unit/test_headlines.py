@@ -38,7 +38,7 @@ def test_the_accuracies_are_those_of_the_default():
 
 def test_the_figures_beside_the_paper_are_those_of_its_table():
     table = (ROOT / "docs" / "data-sets.md").read_text(encoding="utf-8")
-    rows = ("preset `paper`", "FedCLIP, published")
+    rows = ("preset `paper`", "FedCLIP, published", "zero-shot")
     last_column = [re.search(rf"(?m){row} \|.* (\S+) \|$", table)[1] for row in rows]
     assert re.findall(r"\d\d\.\d\d(?= %)", WORDS) == last_column
 
