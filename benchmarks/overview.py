@@ -75,7 +75,7 @@ def _recovery(results: Mapping[str, Any]) -> str:
 {median(recovery.worker):.1f} s, and a standby replaces a killed orchestrator after {median(recovery.standby):.1f} s.
 These are medians of {len(recovery.worker)} trials. {stamp(recovery.where)}
 
-`make chaos` kills, freezes, slows and disconnects parts of a running stack, and audits every run. In
+`make chaos MINUTES={chaos.minutes:g}` kills, freezes, slows and disconnects parts of a running stack, and audits every run. In
 {chaos.minutes:g} minutes with {len(chaos.blows)} faults, the audits found {counted(len(chaos.violations), "error")}.
 The longest recovery took {longest:.1f} s. {stamp(chaos.where)}
 """

@@ -51,9 +51,7 @@ def of_init(root: Path, method: str) -> Iterator[str]:
     """The row of a method, and that of its model for visitors without zero-shot."""
     runs = [run_without(domain, root, method, BACKBONE) for domain in DOMAINS]
     held_out = [own.final or 0.0 for run in runs for own in run.scores.held_out.values()]
-    owners = [[accuracy or 0.0 for accuracy in run.scores.final.values()] for run in runs]
-    of_all = [fmean([new, *others]) for new, others in zip(held_out, owners, strict=True)]
-    yield line(f"`init --method {method}`", held_out, of_all)
+    yield line(f"`init --method {method}`", held_out)  # in the training domains, it tests on other images
     yield line("the same without zero-shot's share", [float(run.right(0.0).mean()) for run in runs])
 
 

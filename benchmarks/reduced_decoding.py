@@ -11,11 +11,12 @@ megapixels, it was read 2.6 times as fast instead of 6 times.
 """
 
 import io
-import sys
 import time
 from dataclasses import replace
+from pathlib import Path
 from statistics import median
 
+import click
 import torch
 from PIL import Image
 from torch.nn import functional
@@ -91,9 +92,11 @@ def cosines(files: list[bytes], clip: OpenClip, full: ImageTransform) -> str:
     return table(["change", "files", "embedding: median (lowest)", "inner blocks, the worst part"], rows)
 
 
-def main() -> None:
+@click.command(help=__doc__)
+@click.argument("images", nargs=-1, required=True, type=click.Path(exists=True, path_type=Path))
+def main(images: tuple[Path, ...]) -> None:
     """Print both tables."""
-    files = [path.read_bytes() for path in find_images(sys.argv[1:])[0]]
+    files = [path.read_bytes() for path in find_images(images)[0]]
     clip = OpenClip(OpenClip.Params(repo=pinned()))
     assert clip.transform is not None
     print(times(files, clip.transform), cosines(files, clip, clip.transform), sep="\n\n")

@@ -113,8 +113,8 @@ backbone `small`, or synthetic data with the effect built in. These are not the 
 paper.
 
 Figures are paired differences over five seeds, ± half the 95 % interval, not corrected for multiple comparisons.
-`python -m benchmarks.study --stored NAME` prints a study's setting, tables and machine, and
-`make bench-methods METHOD=NAME` measures it again.
+`python -m benchmarks.study --stored fedprox` prints that study's setting, tables and machine, and
+`make bench-methods METHOD=fedprox` measures it again.
 
 ### Differential privacy
 

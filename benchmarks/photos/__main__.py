@@ -9,14 +9,13 @@ import click
 from benchmarks import machine, saved_results
 from benchmarks.photos import all_methods, experiments, page, plot, results
 from benchmarks.photos.runner import Numbers, Runner
+from benchmarks.photos.sets import sets_in
 from quorate.infra import logs, settings
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.experiment import Experiment
 
 FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path)
 TABLES = [*experiments.ON_SETS, "methods"]
-OTHER_SAMPLES = ("aerial-labels", "chest-labels", "groceries")
-"""These have several labels or a split of their own, so other benchmarks measure them."""
 
 
 @click.command()
@@ -25,10 +24,7 @@ OTHER_SAMPLES = ("aerial-labels", "chest-labels", "groceries")
 @click.option("--out", type=FOLDER, help="A folder for the results and the page, in place of the checkout.")
 def main(sets: Path, wanted: tuple[str, ...], out: Path | None) -> None:
     """SETS has a folder for each data set, in a form that `quorate init` reads."""
-    folders = sorted(path for path in sets.iterdir() if path.is_dir() and not path.name.startswith((".", "_")))
-    folders = [folder for folder in folders if folder.name not in OTHER_SAMPLES]
-    if not folders:
-        raise click.UsageError(f"{sets} has no folders: it needs one for each data set")
+    folders = sets_in(sets)
     logs.set_up_library()
     kept, docs = out or page.RESULTS, out or page.PAGE.parent
     with tempfile.TemporaryDirectory(prefix="quorate-bench-") as stores:

@@ -15,6 +15,7 @@ import torch
 import quorate
 from benchmarks import markdown
 from benchmarks.photos.experiments import Changes
+from benchmarks.photos.sets import split_copy, split_option
 from quorate.compute.tensors import Tensors, flatten
 from quorate.infra import logs
 from quorate.learning.method import SOLVER
@@ -29,9 +30,12 @@ SLOW_S, GOES_AT_S = 6, 2.5
 @click.argument("images", type=click.Path(exists=True, resolve_path=True, path_type=Path))
 @click.argument("owner")
 @click.option("--method", "methods", multiple=True, default=("fedclip", "fedavg"), help="May be repeated.")
-def main(images: Path, owner: str, methods: tuple[str, ...]) -> None:
+@split_option
+def main(images: Path, owner: str, methods: tuple[str, ...], split: bool) -> None:
     """IMAGES has the folders of four or more owners. OWNER is one of them, as a run names it."""
     logs.set_up_library()
+    if split:
+        images = split_copy(images)
     leaving = {"name": "sessions", "params": {"goes": {owner: GOES_AT_S}}}
     troubles: dict[str, Changes] = {
         "is in every sum": {"latency": {"name": "trace"}},

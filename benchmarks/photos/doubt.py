@@ -23,6 +23,7 @@ from benchmarks import markdown
 from benchmarks.photos import baselines, experiments, page, results
 from benchmarks.photos.__main__ import FOLDER, measure
 from benchmarks.photos.runner import Numbers, Runner
+from benchmarks.photos.sets import sets_in
 from quorate.api.functions import read
 from quorate.data.encoding._statistics import UnitParts
 from quorate.infra import logs, settings
@@ -46,7 +47,7 @@ KNOWN_DIRECTIONS = 60
 @click.option("--out", type=FOLDER, help="A folder for the results, in place of the checkout.")
 def main(sets: Path, out: Path | None) -> None:
     """SETS has a folder for each data set. Prints the tables, and continues after an interruption."""
-    folders = sorted(path for path in sets.iterdir() if path.is_dir() and not path.name.startswith((".", "_")))
+    folders = sets_in(sets)
     logs.set_up_library()
     with tempfile.TemporaryDirectory(prefix="quorate-bench-") as stores:
         trial = Trial(Runner(Path(stores), settings.read().cache), tuple(folders), Path(stores, "black.png"))

@@ -1,8 +1,5 @@
 """The runs of each table. Those on the sets start from the experiment that `quorate init` writes.
 
-OpenVINO computed most cached features of the stored tables without inner blocks, in float32. They differed from torch's
-by 4e-6, which is far less than the cache's rounding to half precision.
-
 The published sets are random samples. Most defaults were chosen on the training and validation images of their
 fixed split, but the tolerance that ends a run was chosen on all images.
 """
@@ -24,8 +21,6 @@ Changes = dict[str, Any]
 
 SEEDS, CONDITION_SEEDS = 5, 3
 LAST_ONLY = {"every": 0, "alone": False, "personal": False}
-CROWD = "100 owners"
-"""The condition that takes so long that it has one seed."""
 
 DELTA = 1e-5
 
@@ -57,12 +52,6 @@ def recommended(sets: Sequence[Path]) -> Iterator[Cell]:
         yield Cell("logistic", folder.name, read(_proposed(folder), None, {"seed": seed}))
 
 
-def embedding(sets: Sequence[Path]) -> Iterator[Cell]:
-    """The baselines of the tables that are measured without inner blocks."""
-    for seed, folder in product(range(SEEDS), sets):
-        yield Cell("logistic", folder.name, read(_on_embedding(folder), None, {"seed": seed}))
-
-
 def visitors(sets: Sequence[Path]) -> Iterator[Cell]:
     """Each real owner in turn takes no part, and is scored on all its images."""
     for folder in filter(has_real_owners, sets):
@@ -92,16 +81,8 @@ def has_real_owners(folder: Path) -> bool:
     return bool(written(folder)["data"]["partition"]["name"] == "by_domain")
 
 
-def conditions(sets: Sequence[Path]) -> Iterator[Cell]:
-    for seed, folder in product(range(CONDITION_SEEDS), sets):
-        for name, changes in _conditions(folder).items():
-            if name != CROWD or not seed:
-                experiment = read(_on_embedding(folder), None, changes | {"seed": seed, "evaluate": LAST_ONLY})
-                yield Cell(name, folder.name, experiment)
-
-
 ON_SETS: dict[str, Callable[[Sequence[Path]], Iterator[Cell]]] = {
-    table.__name__: table for table in (default, recommended, visitors, disturbed, siglip2, embedding, conditions)
+    table.__name__: table for table in (default, recommended, visitors, disturbed, siglip2)
 }
 
 
@@ -124,29 +105,14 @@ def _proposed(folder: Path) -> Changes:
     return proposed
 
 
-def _on_embedding(folder: Path) -> Changes:
-    return _proposed(folder) | {"model": _proposed(folder)["model"] | {"inner_blocks": False}}
-
-
 def _conditions(folder: Path) -> dict[str, Changes]:
     owners = _proposed(folder)["rounds"]["in_flight"]
-    classes = sorted({file.parent.name for file in folder.rglob("*") if file.is_file()})
     uneven = {"name": "lognormal", "params": {"sigma": 0, "jitter": 0.3}}
     return {
-        "class names without meaning": {"data": {"params": {"classes": {c: f"qx{i}" for i, c in enumerate(classes)}}}},
-        "Dirichlet(0.1), 4 owners": _simulated_owners(4, alpha=0.1),
-        CROWD: _simulated_owners(100, alpha=0.5),
         "a quarter late": {
             "rounds": {"quorum": max(1, 3 * owners // 4), "floor": 1, "grace_s": 0},
             "simulate": {"latency": uneven},
         },
         "a quarter absent": {"rounds": {"floor": 1, "max_staleness": 0}, "simulate": {"dropout": 0.25}},
         "secure aggregation": {"rounds": {"quorum": owners, "floor": owners}, "secure_aggregation": True},
-    }
-
-
-def _simulated_owners(count: int, alpha: float) -> Changes:
-    return {
-        "data": {"partition": {"name": "dirichlet", "params": {"clients": count, "alpha": alpha}}},
-        "rounds": {"in_flight": count, "quorum": 3 * count // 4, "floor": count // 2},
     }

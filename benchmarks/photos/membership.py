@@ -16,6 +16,7 @@ from torch.nn import functional
 
 from benchmarks import markdown
 from benchmarks.photos.experiments import BACKBONE
+from benchmarks.photos.sets import sets_in
 from quorate.compute.tensors import generator
 from quorate.data.encoding._statistics import UnitParts, image_features
 from quorate.data.encoding.features import Features
@@ -40,7 +41,7 @@ SIZES = (300, 700, 1000, 2000, 5000)
 @click.command()
 @click.argument("folder", type=click.Path(exists=True, file_okay=False, path_type=Path))
 def main(folder: Path) -> None:
-    """Print the results for sums over random images below FOLDER."""
+    """Print the results for sums over random images of the sets in FOLDER."""
     model = {"backbone": {"name": BACKBONE, "params": {"precision": "auto"}}, "inner_blocks": True}
     asked = experiment.Experiment.model_validate(
         {"name": "m", "sites": ["s"], "model": model, "method": {"name": "logistic"}}
@@ -48,7 +49,7 @@ def main(folder: Path) -> None:
     features = Features(load("quorate.models", asked.model.backbone), settings.read().cache)
     agreed = experiment.Setting(experiment=asked, classes=tuple("abcd"), fingerprint=features.backbone.fingerprint)
     setting = agree(agreed, features)
-    raw = image_features(features, with_statistics=True).images(find_images([folder])[0]).features
+    raw = image_features(features, with_statistics=True).images(find_images(sets_in(folder))[0]).features
     x = UnitParts((setting.dim, *setting.statistics))(torch.unique(raw, dim=0))  # a copy would count as trained on
     found = {size: read_from_sums(setting, x, size) for size in SIZES if size + PROBES <= len(x)}
     rows = [[f"{size:,}", *(f"{value:.2f}" for value in numbers.values())] for size, numbers in found.items()]

@@ -22,7 +22,7 @@ def text(folder: Path) -> str:
         _fixed_split: ("recommended",),
         _visitors: ("visitors",),
         _siglip2: ("siglip2", "recommended"),
-        _conditions: ("disturbed", "recommended", "conditions", "embedding"),
+        _conditions: ("disturbed", "recommended"),
     }
     return markdown.with_generated(PAGE, *("\n".join(_written(part, folder)) for part in (default, fixed_split)))
 
@@ -63,7 +63,8 @@ Every run answers [three questions](reports.md). The table above shows the first
 {_table(found, rows)}
 ![The local-only and the joint model on each set](images/photos.png)
 
-With each class counting the same, the gain is large only on the last four sets, whose owners are simulated.
+Balanced accuracy gives each class the same weight. Its gain is large only on the last four sets, whose owners are
+simulated.
 
 With a few hundred images per owner, even a large gain may not be significant. Of {len(found.runs)} runs, {first} said
 "helped" on the first question, {second} on the second and {third} on the third.
@@ -97,24 +98,17 @@ On {len(found.columns)} sets with {experiments.CONDITION_SEEDS} seeds, SigLIP 2 
 """
 
 
-def _conditions(disturbed: Table, main: Table, harder: Table, embedding: Table) -> str:
+def _conditions(disturbed: Table, main: Table) -> str:
     late, absent, secure = (_mean(disturbed, row) - _mean(main.like(disturbed)) for row in experiments.DISTURBANCES)
-    names = _mean(harder, "class names without meaning") - _mean(embedding.like(harder))
-    skewed, crowd = (
-        _mean(harder, row) - _mean(harder, row, "pooled") for row in ("Dirichlet(0.1), 4 owners", experiments.CROWD)
-    )
     changes = {
         "rounds close without their slowest quarter": late,
         "a quarter of the tasks get no answer": absent,
         "secure aggregation": secure,
-        "class names without meaning": names,
-        "strongly non-IID, Dirichlet(0.1), against pooled": skewed,
-        f"{experiments.CROWD}, against pooled": crowd,
     }
     return f"""### Harder conditions
 
 {markdown.table(["condition", "change in points"], [[name, f"{change:+z.1f}"] for name, change in changes.items()])}
-These are means of one to three seeds. The last three rows use {len(harder.columns)} sets and no inner blocks.
+These are means over the sets, with one seed.
 """
 
 

@@ -40,6 +40,8 @@ def main(images: Path, sizes: tuple[int, ...]) -> None:
     """IMAGES has class folders. A thousand random images test all models."""
     logs.set_up_library()
     files = sorted(path for path in images.rglob("*") if path.is_file())
+    if len(files) < (needed := TESTED + max(sizes)):
+        raise click.UsageError(f"{images} has {len(files):,} images, but {needed:,} are needed: use all of EuroSAT")
     drawn = [files[place] for place in np.random.default_rng(0).permutation(len(files))]
     for size in sizes:
         test, own = drawn[:TESTED], drawn[TESTED : TESTED + size]

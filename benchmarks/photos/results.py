@@ -8,7 +8,7 @@ from quorate.schemas.base import Frozen
 
 QUESTIONS = {
     "own_images": "the owner's images as they are",
-    "equal_classes": "each class counting the same",
+    "equal_classes": "balanced accuracy",
     "other_owners": "the other owners' images",
 }
 """Those of the verdict, by their keys in a report."""

@@ -56,7 +56,6 @@ class Runner:
             owners, heads = self._splits(experiment), _Heads(outcome)
             found["alone"] = baselines.alone(owners, heads.dim)
             found["embedding"] = fmean(baselines.accuracy(heads.visitors, o) for o in owners if len(o["test"][1]))
-        if "alone" in found or not experiment.model.inner_blocks:
             found["pooled"] = self._pooled(experiment)
         return found
 

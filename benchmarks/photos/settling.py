@@ -23,6 +23,7 @@ import click
 import quorate
 from benchmarks import markdown
 from benchmarks.photos.experiments import LAST_ONLY, Changes
+from benchmarks.photos.sets import split_copy, split_option
 from quorate.infra import logs
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.report import Report
@@ -46,9 +47,10 @@ Figures = Iterator[tuple[str, float]]
 @click.option("--count", "counts", multiple=True, type=int, help="With --slow: also end after so many of its updates.")
 @click.option("--method", default="logistic")
 @click.option("--masks", is_flag=True, help="Use secure aggregation.")
+@split_option
 def main(
     *, sets: tuple[Path, ...], seeds: int, rate: float | None, slow: bool, counts: tuple[int, ...], method: str,
-    masks: bool,
+    masks: bool, split: bool,
 ) -> None:  # fmt: skip
     """Each of SETS is a folder that `quorate init` reads."""
     logs.set_up_library()
@@ -58,7 +60,7 @@ def main(
     elif rate:
         measure = partial(with_error_rate, rate=rate)
     rows = {}
-    for images in sets:
+    for images in map(split_copy, sets) if split else sets:
         found = defaultdict[str, list[float]](list)
         with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
             experiment = quorate.init(images, method=method, defaults=NEWEST_DEFAULTS, verbose=False)

@@ -6,7 +6,6 @@ regression on the pooled, standardised features with inner blocks. A quarter of 
 It prints the table of docs/photos.md.
 """
 
-import argparse
 import csv
 import tempfile
 from collections.abc import Iterator
@@ -16,6 +15,7 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any
 
+import click
 import numpy as np
 import numpy.typing as npt
 from sklearn.linear_model import LogisticRegression
@@ -133,14 +133,13 @@ def scores(y: Labels, probabilities: Numbers, given: Mask) -> list[float]:
     return [*ranking, *recalls, f1_score(y, given, average="macro")]
 
 
-def main() -> None:
+@click.command(help=__doc__)
+@click.argument("sets", nargs=-1, required=True, type=click.Path(exists=True, resolve_path=True, path_type=Path))
+@click.option("--score", help="evaluate.score, which chooses the thresholds.")
+def main(sets: tuple[Path, ...], score: str | None) -> None:
     """Print the table."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("sets", nargs="+", type=Path)
-    parser.add_argument("--score", help="evaluate.score, which chooses the thresholds")
-    given = parser.parse_args()
-    changes: dict[str, Any] = {"evaluate": {"score": given.score}} if given.score else {}
-    print(table(HEAD, [row for folder in given.sets for row in rows_of(folder, changes)]))
+    changes: dict[str, Any] = {"evaluate": {"score": score}} if score else {}
+    print(table(HEAD, [row for folder in sets for row in rows_of(folder, changes)]))
 
 
 if __name__ == "__main__":

@@ -18,6 +18,7 @@ import numpy as np
 import torch
 
 from benchmarks import markdown
+from benchmarks.photos.sets import sets_in
 from quorate.discovery.reading import Choices
 from quorate.infra import logs, settings
 from quorate.use.labelled.source import Labelled, read_labelled
@@ -38,7 +39,7 @@ def main(sets: Path, seeds: int, draws: int) -> None:
     logs.set_up_library()
     cache, rows, means = settings.read().cache, [], []
     rare = {}
-    for folder in sorted(path for path in sets.iterdir() if path.is_dir() and not path.name.startswith((".", "_"))):
+    for folder in sets_in(sets):
         labelled = read_labelled(folder, Choices(), cache)
         labelled, features = suspects.with_features(labelled, suspects.model_for(labelled), cache)
         found = [share_found(labelled, features, seed) for seed in range(seeds)]

@@ -4,7 +4,6 @@ It prints a table of the results. FOLDER keeps the sets for the next time; 200,0
 With `--against CHECKOUT` it also runs that release on each set, and scikit-learn on the pooled features. For Linux.
 """
 
-import argparse
 import json
 import os
 import shutil
@@ -14,6 +13,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+import click
 import yaml
 
 from benchmarks.machine import ROOT, here
@@ -69,19 +69,19 @@ def _in_own_process(module: str, *words: str) -> str:
     return subprocess.check_output(command, cwd=ROOT, encoding="utf-8")
 
 
-def main() -> None:
+@click.command(help=__doc__)
+@click.argument("root", metavar="FOLDER", type=click.Path(path_type=Path))
+@click.argument("sizes", metavar="IMAGES,CLASSES,OWNERS...", nargs=-1, required=True)
+@click.option("--against", metavar="CHECKOUT", type=click.Path(exists=True, path_type=Path))
+def main(root: Path, sizes: tuple[str, ...], against: Path | None) -> None:
     """Print the table."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("folder", type=Path)
-    parser.add_argument("sizes", nargs="+", metavar="IMAGES,CLASSES,OWNERS")
-    parser.add_argument("--against", type=Path, metavar="CHECKOUT")
-    given, where, rows = parser.parse_args(), here(), []
-    for size in given.sizes:
-        folder = given.folder.absolute() / size.replace(",", "-")
+    where, rows = here(), []
+    for size in sizes:
+        folder = root.absolute() / size.replace(",", "-")
         _in_own_process("made_up", str(folder), *size.split(","))
         measured = [Checkout(ROOT, folder).measured_run()]
-        if given.against:
-            measured.append(Checkout(given.against.absolute(), folder).measured_run())
+        if against:
+            measured.append(Checkout(against.absolute(), folder).measured_run())
             measured.append(json.loads(_in_own_process("pooled", str(folder))))
         rows += [[*(f"{int(number):,}" for number in size.split(",")), *cells] for cells in measured]
     print(table(HEAD, rows), place(where), sep="\n")

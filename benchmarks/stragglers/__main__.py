@@ -9,10 +9,11 @@ from pathlib import Path
 import click
 
 from benchmarks.machine import ROOT, here
+from benchmarks.photos.sets import split_copy, split_option
 from benchmarks.stragglers import results
 from benchmarks.stragglers.cases import CASES, DEATHS, GOAL_DEADLINES, LIMIT_DEADLINES, Case
-from benchmarks.stragglers.federation import Federation, sites_in, with_largest_split
-from benchmarks.stragglers.page import duration, page
+from benchmarks.stragglers.federation import Federation, sites_in
+from benchmarks.stragglers.page import duration, page, summary
 from benchmarks.stragglers.results import Measured, Release, Trial
 from benchmarks.stragglers.trial import measure
 
@@ -24,7 +25,7 @@ NEW = click.Path(resolve_path=True, path_type=Path)
 @click.argument("images", type=FOLDER)
 @click.option("--beside", type=FOLDER, help="A checkout of another release, which is measured in turns with this one.")
 @click.option("--only", type=click.Choice(list(CASES)), multiple=True, help="Measure this case; may be repeated.")
-@click.option("--split", is_flag=True, help="Make two sites of the largest one.")
+@split_option
 @click.option("--repeats", type=click.IntRange(1), default=1, help="Runs per case and release.")
 @click.option("--set", "overrides", multiple=True, metavar="KEY=VALUE", help="Change the experiment of all runs.")
 @click.option("--keep", type=NEW, help="Keep the runs and logs in this new folder.")
@@ -39,8 +40,7 @@ def main(
     settings, the healthy case is measured first.
     """
     if split:
-        scratch = click.get_current_context().with_resource(tempfile.TemporaryDirectory(prefix="quorate-bench-"))
-        images = with_largest_split(images, Path(scratch))
+        images = split_copy(images)
     sites = sites_in(images)
     only = only or tuple(name for name, case in CASES.items() if case.sites == len(sites))
     if {CASES[name].sites for name in only} != {len(sites)}:
@@ -61,7 +61,10 @@ def main(
             healthy = results.read(to)[case.healthy] if case.trouble in DEATHS else None
             releases = _in_turns(federations if case.is_compared else federations[:1], case, repeats, healthy)
             results.keep(to, case.name, setting.model_copy(update={"releases": releases}))
-    click.echo(page(results.read(to)))
+    measured = {name: found for name, found in results.read(to).items() if found.where == where}
+    click.echo(page(measured))
+    if len(sites) == 4:
+        click.echo(f"\n{summary(measured)}")
 
 
 def chosen(only: Sequence[str], stored: dict[str, Measured], setting: Measured, releases: int) -> list[Case]:

@@ -4,7 +4,6 @@
 """
 
 import copy
-import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -13,6 +12,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import cast
 
+import click
 import torch
 from torch.nn import functional
 
@@ -89,9 +89,16 @@ def _train(model: torch.nn.Module, examples: Examples, texts: torch.Tensor, epoc
     return float(loss.detach())
 
 
-if __name__ == "__main__":
+@click.command()
+@click.argument("files", nargs=-1, required=True, type=click.Path(exists=True, dir_okay=False, path_type=Path))
+def main(files: tuple[Path, ...]) -> None:
+    """Time the steps of the method `lora` on these images, beside PEFT."""
     torch.set_num_threads(1)
     backbone = Choice(name="open_clip", params={"model": "ViT-B-32-quickgelu", "pretrained": "openai"})
     for choice in backbone, SIGLIP:
-        row = method_steps(load("quorate.models", choice), [*map(Path, sys.argv[1:])], repetitions=5)
+        row = method_steps(load("quorate.models", choice), list(files), repetitions=5)
         print(f"{choice.params}: {row.ratio('PEFT'):.2f} of PEFT's time, {row.seconds}", flush=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -2,7 +2,7 @@
 
 Each fifth of a shuffle is kept outside of the run in turn. The runs of a fold differ only in their features, and each
 model answers for the features of every precision. It needs a processor without bf16, and continues after an
-interruption; delete its file to measure again. The figures go to benchmarks/results/tower/precisions.json.
+interruption. The figures go to benchmarks/results/tower/precisions.json, and replace those of other commits.
 
 With one laboratory of blood-cells in each of int8, simulated bf16 and fp32, the accuracy was 0.1 points below fp32.
 The int8 scheme was chosen by the distances between the features of 20 of these images, without their labels.
@@ -204,6 +204,8 @@ def main(sets: tuple[Path, ...], bf16: tuple[str, ...]) -> None:
         raise click.UsageError("name two or more sets: each serves as the unfamiliar images of the others")
     logs.setup("error")
     stored = json.loads(FILE.read_text(encoding="utf-8")) if FILE.exists() else {}
+    commit = here().commit
+    stored = {name: found for name, found in stored.items() if found["where"]["commit"] == commit}
     for images in sets:
         if images.name not in stored:
             figures = measure(images, sets, with_bf16=images.name in bf16)

@@ -1,11 +1,17 @@
 """The benchmark on photographs, with toy images."""
 
-import pytest
+from functools import partial
 
-from benchmarks.photos import baselines, page, results
+import pytest
+from click.testing import CliRunner
+
+import quorate
+from benchmarks.photos import all_methods, baselines, page, privacy_price, results
 from benchmarks.photos.__main__ import measure
 from benchmarks.photos.experiments import Cell
 from benchmarks.photos.runner import Runner
+from benchmarks.photos.sets import sets_in
+from benchmarks.samples.catalogue import SAMPLES
 from quorate.data.encoding.features import Features
 from tests.support.toys import TOY, experiment, paint
 
@@ -52,3 +58,39 @@ def test_the_baselines_do_not_learn_from_test_images(tmp_path):
     for owner in owners:
         owner["test"][1][:] = "new"
     assert baselines.pooled(owners) == baselines.alone(owners) == 0
+
+
+def test_of_all_built_samples_the_benchmarks_take_those_of_the_published_table(tmp_path):
+    for name in SAMPLES:
+        (tmp_path / name).mkdir()
+    assert [folder.name for folder in sets_in(tmp_path)] == sorted(results.newest("default", page.RESULTS).columns)
+
+
+def test_the_price_of_privacy_is_refused_with_too_few_images(tmp_path):
+    done = CliRunner().invoke(privacy_price.main, [str(paint(tmp_path, per_class=1)), "--size", "500"])
+    assert done.exit_code == 2 and "1,500 are needed" in done.output
+
+
+def names_in(folder):
+    return {file.relative_to(folder) for file in folder.glob("*/*/*")}
+
+
+def test_a_third_of_the_images_stays_outside_the_runs_of_all_methods(tmp_path):
+    images = paint(tmp_path / "images", per_class=3)
+    inside = names_in(all_methods.set_aside(images, tmp_path))
+    outside = names_in(tmp_path / "outside")
+    assert outside == names_in(images) - inside and len(inside) == 2 * len(outside) > 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("method", ["ridge", "local_only"])
+def test_joint_and_personal_models_are_scored_on_the_outside_images(tmp_path, monkeypatch, method):
+    inside = all_methods.set_aside(paint(tmp_path / "images"), tmp_path)
+    right, *others = sorted((tmp_path / "outside").iterdir())
+    for folder in [folder for owner in others for folder in owner.iterdir()]:
+        folder.rename(folder.with_name(f"not {folder.name}"))
+    data = {"params": {"root": str(inside)}, "partition": {"name": "by_domain"}}
+    made = experiment(inside, data=data, method={"name": method}, rounds=ROUNDS | {"in_flight": 3, "quorum": 3})
+    monkeypatch.setattr(quorate, "load", partial(quorate.load, plugins=[made.model.backbone.name]))
+    found = all_methods.on_outside_images(made)
+    assert found["joint"] == 1 / len([right, *others]) < 1

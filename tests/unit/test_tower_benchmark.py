@@ -5,6 +5,7 @@ from pathlib import Path
 from statistics import fmean
 
 import pytest
+from click.testing import CliRunner
 
 from benchmarks.machine import here
 from benchmarks.tower import encoding, int8, lora, parts, precisions
@@ -46,3 +47,22 @@ def test_the_parts_run_with_a_bundled_model(tmp_path: Path, monkeypatch: pytest.
         *lora.last_blocks(clip, paths, 1, 1),
     ]
     assert [len(row.seconds) for row in rows] == [2, 2, 2, 1]
+
+
+@pytest.mark.slow
+def test_published_figures_do_not_stand_in_for_a_new_measurement(tmp_path, monkeypatch):
+    published, where, measured = precisions.FILE.read_text(), here(), []
+
+    def measure(images, *_, **__):
+        measured.append(images.name)
+        return json.loads(published)[images.name]["figures"]
+
+    monkeypatch.setattr(precisions, "measure", measure)
+    monkeypatch.setattr(precisions, "here", lambda: where)
+    monkeypatch.setattr(precisions.logs, "setup", lambda _: None)
+    monkeypatch.setattr(precisions, "FILE", tmp_path / "precisions.json")
+    precisions.FILE.write_text(published)
+    sets = [str(paint(tmp_path / name, per_class=1)) for name in ("cracks", "steel")]
+    for _ in range(2):
+        assert CliRunner().invoke(precisions.main, sets).exit_code == 0
+    assert measured == ["cracks", "steel"]
