@@ -4,7 +4,7 @@ A set has a folder for each owner. Each is held out in turn, and the others trai
 The figures are balanced accuracies in percent, as means over the owners.
 
 `fedclip` gets three quarters of zero-shot. That share was chosen on blood-cells, cracks and PACS: for each of their ten
-owners, validation among the others preferred it to a half. It gained 0.0 and 1.9 points on the first two (0.24.0).
+owners, validation among the others preferred it to a half.
 """
 
 import contextlib

@@ -58,7 +58,9 @@ The peers are {peers}. A ratio above 1 means that Quorate is slower.
 - A simulated owner takes one step with a linear head, in synchronous rounds. pfl-research has a process per core, and
   sums the updates in memory. Quorate has two threads and `clients_per_task: 250`, and stores and records each update.
   The products had {simulated} in turns, whose ratios were {ratios}; the table has their median.
-  This shared machine's speed varies severalfold, so your ratio may differ. {by_commit(found.simulation.where)}
+  To repeat them, run `python -m benchmarks.peers simulation --only quorate --only pfl`, and add runs with `--more`.
+  The ratio depends on the processor, and we measured this commit only on a shared Xeon of 2.0 GHz.
+  {by_commit(found.simulation.where)}
 
 The next table has the time from a failure to the next round, in single runs. A round may close one second after three
 of four owners have answered, except in the last row. {stamp(found.failures.where)}
@@ -75,8 +77,8 @@ def _recovery(results: Mapping[str, Any]) -> str:
 {median(recovery.worker):.1f} s, and a standby replaces a killed orchestrator after {median(recovery.standby):.1f} s.
 These are medians of {len(recovery.worker)} trials. {stamp(recovery.where)}
 
-`make chaos MINUTES={chaos.minutes:g}` kills, freezes, slows and disconnects parts of a running stack, and audits every run. In
-{chaos.minutes:g} minutes with {len(chaos.blows)} faults, the audits found {counted(len(chaos.violations), "error")}.
+`make chaos MINUTES={chaos.minutes:g}` kills, freezes, slows and disconnects parts of a running stack,
+and audits every run. With {len(chaos.blows)} faults, the audits found {counted(len(chaos.violations), "error")}.
 The longest recovery took {longest:.1f} s. {stamp(chaos.where)}
 """
 

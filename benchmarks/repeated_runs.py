@@ -2,8 +2,6 @@
 
 IMAGES has a folder for each owner, and in it one for each class. Each run finds two new images in a copy of it, so each
 needs the image tower. python: `quorate.run` does all the work in this process. site: a Celery worker has all images.
-
-The published figures are single measurements with 219 cached photographs and glibc.
 """
 
 import argparse

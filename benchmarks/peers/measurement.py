@@ -7,6 +7,9 @@ import sys
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
+from statistics import StatisticsError
+
+import click
 
 from benchmarks.machine import ROOT, here
 from benchmarks.peers import failures, lora, rounds, simulation
@@ -62,8 +65,16 @@ def measure(
         before = getattr(found, part).model_dump()["runs"] if more and getattr(found, part) else ()
         result = {"where": where.model_copy(update={"versions": versions}), "runs": [*before, *runs]}
         found = found.model_copy(update={part: PARTS[part].model_validate(result)})
+        _check_comparable(found, part)
         path.write_text(found.model_dump_json(indent=1) + "\n", encoding="utf-8")
     return read(path)
+
+
+def _check_comparable(found: Peers, part: str) -> None:
+    try:
+        found.rows()
+    except (KeyError, StatisticsError):
+        raise click.UsageError(f"{part} needs Quorate and one of its peers: add both with --only") from None
 
 
 def read(path: Path) -> Peers:

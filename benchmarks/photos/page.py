@@ -63,8 +63,8 @@ Every run answers [three questions](reports.md). The table above shows the first
 {_table(found, rows)}
 ![The local-only and the joint model on each set](images/photos.png)
 
-Balanced accuracy gives each class the same weight. Its gain is large only on the last four sets, whose owners are
-simulated.
+Balanced accuracy gives each class the same weight. By that measure, joining helps a lot only on the last four sets,
+whose owners are simulated.
 
 With a few hundred images per owner, even a large gain may not be significant. Of {len(found.runs)} runs, {first} said
 "helped" on the first question, {second} on the second and {third} on the third.

@@ -2,7 +2,7 @@
 
 Each fifth of a shuffle is kept outside of the run in turn. The runs of a fold differ only in their features, and each
 model answers for the features of every precision. It needs a processor without bf16, and continues after an
-interruption. The figures go to benchmarks/results/tower/precisions.json, and replace those of other commits.
+interruption. The figures go to benchmarks/results/tower/precisions.json, and replace a set's older ones.
 
 With one laboratory of blood-cells in each of int8, simulated bf16 and fp32, the accuracy was 0.1 points below fp32.
 The int8 scheme was chosen by the distances between the features of 20 of these images, without their labels.
@@ -181,9 +181,10 @@ BY_USE = {
 }
 
 
-def summary() -> list[str]:
-    """A table by set, and the table of means in docs/measured-speed.md."""
-    sets = {name: found["figures"] for name, found in json.loads(FILE.read_text(encoding="utf-8")).items()}
+def summary(names: Sequence[str] = ()) -> list[str]:
+    """A table by set, and the table of means in docs/measured-speed.md. names: only these sets."""
+    stored = json.loads(FILE.read_text(encoding="utf-8"))
+    sets = {name: stored[name]["figures"] for name in names or stored}
 
     def mean(figure: str) -> str:
         return f"{fmean(figures[figure] for figures in sets.values()):.1f}"
@@ -205,13 +206,13 @@ def main(sets: tuple[Path, ...], bf16: tuple[str, ...]) -> None:
     logs.setup("error")
     stored = json.loads(FILE.read_text(encoding="utf-8")) if FILE.exists() else {}
     commit = here().commit
-    stored = {name: found for name, found in stored.items() if found["where"]["commit"] == commit}
+    done = {name for name, found in stored.items() if found["where"]["commit"] == commit}
     for images in sets:
-        if images.name not in stored:
+        if images.name not in done:
             figures = measure(images, sets, with_bf16=images.name in bf16)
             stored[images.name] = {"figures": figures, "where": here().model_dump(mode="json")}
             FILE.write_text(json.dumps(stored, indent=1) + "\n", encoding="utf-8")
-    click.echo("\n\n".join(summary()))
+    click.echo("\n\n".join(summary([images.name for images in sets])))
 
 
 if __name__ == "__main__":

@@ -8,8 +8,9 @@ import click
 import pytest
 
 from benchmarks.machine import ROOT
+from benchmarks.peers import measurement
 
-TEXT = "\n".join(page.read_text(encoding="utf-8") for page in (ROOT / "docs").glob("*.md"))
+TEXT = "\n".join(page.read_text(encoding="utf-8") for page in (ROOT / "docs").rglob("*.md"))
 COMMANDS = sorted({
     *re.findall(r"`python -m (benchmarks[^`]*)`", TEXT),
     *re.findall(r"(?m)^python -m (benchmarks.*)", TEXT),
@@ -38,3 +39,12 @@ def test_the_benchmark_accepts_the_command(line, monkeypatch):
         parse(main, arguments)
     else:
         assert arguments == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("product", ["Quorate", "pfl-research"])
+def test_a_comparison_with_one_product_is_not_stored(product, tmp_path, monkeypatch):
+    monkeypatch.setattr(measurement, "_alone", lambda *_: [{"product": product, "load": 0, "seconds": [1]}])
+    with pytest.raises(click.UsageError, match="simulation needs Quorate and one of its peers"):
+        measurement.measure(tmp_path / "peers.json", tmp_path, ["simulation"], only=["quorate"])
+    assert not (tmp_path / "peers.json").exists()

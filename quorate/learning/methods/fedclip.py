@@ -45,7 +45,8 @@ class FedClip(LocalMethod):
 
     Preset `paper` follows the released code: Adam with learning rate 5e-5 and L2 0.2, reset in each round, the
     contrastive loss over pairs of image and prompt, one epoch with batches of 32, equal weights. On the demo's data
-    both codes have the same accuracy after each of 20 rounds (`python -m benchmarks.released_fedclip`). Preset
+    both codes have the same accuracy after each of 20 rounds
+    (`python -m benchmarks.released_fedclip --code FOLDER`, with the authors' folder `fedclip`). Preset
     `default` uses AdamW with cross-entropy over the classes, and weights owners by images. It trains on centred
     features, and lowers the learning rate in proportion for features of more than 256 numbers.
 
