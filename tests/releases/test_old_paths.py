@@ -37,7 +37,7 @@ def test_every_module_still_has_its_old_name(name: str, monkeypatch: pytest.Monk
 
 
 @pytest.mark.filterwarnings("ignore:.* is now quorate:DeprecationWarning")
-@pytest.mark.parametrize("release", ["0_3", *(f"0_{minor}" for minor in range(9, 30)), "0_31", "0_32"])
+@pytest.mark.parametrize("release", ["0_3", *(f"0_{minor}" for minor in range(9, 30)), "0_31", "0_32", "0_33"])
 def test_no_module_of_a_release_is_missing(release: str) -> None:
     released = (HERE / f"modules_of_{release}.txt").read_text().split()
     assert [name for name in released if importlib.util.find_spec(name) is None] == []
