@@ -4,7 +4,6 @@ There is no registry. `package.module:Class` names a class outside of Quorate.
 """
 
 import ast
-import glob
 import importlib
 import importlib.util
 import os
@@ -78,16 +77,15 @@ def plugin_class(package: str, name: str, *, allowed: Collection[str] | None = N
     """The class of a plugin. Raises PluginError for an unknown name, or if the module does not hold exactly one."""
     if ":" in name:
         return _dotted(name, allowed)
-    files = _files(package)
-    if name not in files:
+    home = next((home for home, folder in _folders(package) if f"{name}.py" in _plugin_files(folder)), None)
+    if home is None:
         hint = suggestion(name, names(package))
         raise PluginError(f"no {package.rpartition('.')[2]} plugin {shorten(name)!r}", hint=hint)
-    package, _ = files[name]
-    module = importlib.import_module(f"{package}.{name}")
+    module = importlib.import_module(f"{home}.{name}")
     classes = [v for v in vars(module).values() if isinstance(v, type) and v.__module__ == module.__name__]
     plugins = [c for c in classes if "Params" in vars(c)]
     if len(plugins) != 1:
-        raise PluginError(f"{package}.{name} has {len(plugins)} classes with Params instead of one")
+        raise PluginError(f"{home}.{name} has {len(plugins)} classes with Params instead of one")
     return plugins[0]
 
 
@@ -164,19 +162,28 @@ def _literals(node: ast.ClassDef) -> Iterator[tuple[str, Any]]:
 
 
 def _files(family: str) -> dict[str, tuple[str, str]]:
-    """The package and the file of each plugin. Without Path, which is slow: every task loads several plugins."""
+    """The package and the file of each plugin."""
     found: dict[str, tuple[str, str]] = {}
-    for package, folder in _folders(renamed(family)):
-        for file in sorted(glob.glob("[!_]*.py", root_dir=folder)):
+    for package, folder in _folders(family):
+        for file in sorted(_plugin_files(folder)):
             found.setdefault(file.removesuffix(".py"), (package, os.path.join(folder, file)))
     return found
 
 
-def _folders(family: str) -> list[tuple[str, str]]:
+def _plugin_files(folder: str) -> list[str]:
+    """Their names. Path and glob are too slow for this, because every task loads several plugins."""
+    try:
+        return [file for file in os.listdir(folder) if file.endswith(".py") and file[0] not in "_."]
+    except OSError:
+        return []
+
+
+def _folders(family: str) -> Iterator[tuple[str, str]]:
     """The folder of a family, and then its former ones, where users may have plugins. Each comes with its package."""
-    spec = importlib.util.find_spec(family)
-    present = [(family, folder) for folder in spec.submodule_search_locations or ()] if spec else []
-    return present + [(old, folder) for old in former_names(family) for folder in old_folders(old)]
+    family = renamed(family)
+    if spec := importlib.util.find_spec(family):
+        yield from ((family, folder) for folder in spec.submodule_search_locations or ())
+    yield from ((old, folder) for old in former_names(family) for folder in old_folders(old))
 
 
 def _dotted(name: str, allowed: Collection[str] | None) -> type[Any]:

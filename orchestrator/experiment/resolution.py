@@ -104,8 +104,10 @@ class _Resolution:
 
 def _overruled(draft: Draft, change: Change) -> Iterator[Adjustment]:
     """The written values that a change replaces. A null leaves the choice to Quorate."""
-    after = dict(leaves(change.experiment))
-    for key, value in leaves(draft.experiment):
+    old, new = vars(draft.experiment), vars(change.experiment)
+    replaced = [section for section in old if old[section] is not new[section]]
+    after = dict(leaves({section: new[section] for section in replaced}))
+    for key, value in leaves({section: old[section] for section in replaced}):
         if key in draft.written and value not in (None, after.get(key)):
             yield Adjustment(key.removesuffix(".name"), value, after.get(key), change.reason, change.cure)
 

@@ -1,7 +1,8 @@
 """Experiments resolve as in release 0.28, and none of their values is changed in silence."""
 
+import json
+
 import pytest
-import yaml
 
 from quorate.infra.terminal.formatting import dotted
 from quorate.orchestrator.experiment.loader import resolve_file
@@ -29,7 +30,7 @@ def changed_keys(written, used):
 def test_each_recorded_experiment_is_unchanged_and_names_what_it_does_not_use(part):
     for *case, expected in recorded()["cases"][part::PARTS]:
         name, edits, overrides = case
-        written = yaml.safe_load(edited(recorded()["files"][name], [*edits, *overrides]).read_text())
+        written = json.loads(edited(recorded()["files"][name], [*edits, *overrides]).read_text())
         file = edited(recorded()["files"][name], edits)
         assert outcome(file, overrides) == expected, case
         if expected:

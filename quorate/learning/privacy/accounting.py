@@ -3,7 +3,7 @@
 Releases with the noise multipliers z_i together equal one release with the noise 1 / sqrt(sum of 1 / z_i^2).
 """
 
-from functools import cache
+from functools import cache, lru_cache
 from math import sqrt
 from types import ModuleType
 
@@ -12,6 +12,7 @@ from quorate.infra.settings import require_extra
 NEXT_TO_NONE = 1e-7
 
 
+@lru_cache(maxsize=1024)
 def epsilon(noise_multiplier: float, releases: int, delta: float) -> float:
     """The epsilon of one or more releases of a Gaussian mechanism."""
     return float(_library().get_epsilon_gaussian(noise_multiplier / sqrt(releases), delta))
