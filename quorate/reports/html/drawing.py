@@ -15,6 +15,7 @@ from typing import Any
 import matplotlib
 from matplotlib.axes import Axes
 from matplotlib.axis import Axis
+from matplotlib.backends.backend_svg import FigureCanvasSVG
 from matplotlib.figure import Figure
 from matplotlib.ticker import MaxNLocator
 
@@ -44,7 +45,8 @@ def svg(name: str, draw: Callable[[Axes], None], width: float, height: float) ->
         warnings.filterwarnings("ignore", message="Glyph")  # the browser has fonts for missing letters
         figure = Figure(figsize=(width, height))
         draw(figure.add_subplot())
-        figure.savefig(out, format="svg", metadata=dict.fromkeys(("Creator", "Date", "Format", "Type")))
+        canvas: Any = FigureCanvasSVG(figure)  # `savefig` would draw the figure twice
+        canvas.print_svg(out, metadata=dict.fromkeys(("Creator", "Date", "Format", "Type")))
     text = out.getvalue()
     text = re.sub(r'<g id="(place|note)">', r'<g class="\1">', text[text.index("<svg") :])
     text = re.sub(r'<g id="\w+">', "<g>", text)  # unused, and not unique on a page with many plots
