@@ -58,6 +58,8 @@ def best_cosine(experiment: Changes, owner: str) -> float:
     with patch("quorate.workers.execution.client_tasks.encode_update", wraps=encode_update) as encoding:
         quorate.run(experiment | changes, verbose=False)
     sent = [call.args for call in encoding.call_args_list]
+    if owner not in (owners := {client.name for client, _ in sent}):
+        raise click.UsageError(f"{owner} has sent no update; choose one of {', '.join(sorted(owners))}")
     versions = {client.base: _weights(client.incoming) for client, _ in sent}
     updates = torch.stack([_weights(update.tensors) for client, update in sent if client.name == owner])
     basis = torch.linalg.qr(torch.stack(list(versions.values()), dim=1)).Q
