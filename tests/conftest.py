@@ -47,6 +47,13 @@ def pytest_collection() -> Iterator[None]:
         atexit.register(gc.unfreeze)  # or nanobind reports leaks
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _short_collections() -> None:
+    """Hide what earlier files have imported and cached, too. Otherwise each collection takes longer than the last."""
+    gc.collect()
+    gc.freeze()
+
+
 @pytest.fixture(autouse=True)
 def _default_folder_of_weights() -> None:
     """A command with a site's file sets this variable, and one that ends early in this process leaves it behind."""

@@ -166,11 +166,12 @@ def logs(*services: str) -> str:
     return compose("logs", "--no-color", "--no-log-prefix", *services)
 
 
-def eventually(fact: Callable[[], object], what: str) -> None:
+def eventually(fact: Callable[[], object], what: str, every_s: float = 2) -> None:
+    """Wait for a fact. Each question to Docker takes processor time from the containers, so it asks seldom."""
     deadline = time.monotonic() + HANGS_S
     while not fact():
         assert time.monotonic() < deadline, f"{what}\n{compose('logs', '--no-color', '--tail', '25')}"
-        time.sleep(0.5)
+        time.sleep(every_s)
 
 
 def hint(text: str, start: str) -> str:
@@ -190,4 +191,4 @@ def version_of(name: str) -> int:
 def wait_for_versions(name: str, more: int) -> None:
     """Wait until a run has made so many more versions."""
     wanted = version_of(name) + more
-    eventually(lambda: version_of(name) >= wanted, f"version {wanted} of {name}")
+    eventually(lambda: version_of(name) >= wanted, f"version {wanted} of {name}", every_s=0.5)

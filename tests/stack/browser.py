@@ -16,7 +16,7 @@ WITHIN_S = 120.0
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Browser]:
     """A Chromium that asks nothing of the network by itself."""
-    names = ("chromium", "chromium-browser", "google-chrome")
+    names = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")  # the first is the fastest
     program = needed(next((p for p in map(shutil.which, names) if p), None), "Chromium")
     quiet = ["--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-component-update"]
     quiet += ["--disable-dev-shm-usage"]  # which may be as small as a container makes it
