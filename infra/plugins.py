@@ -171,7 +171,7 @@ def _files(family: str) -> dict[str, tuple[str, str]]:
 
 
 def _plugin_files(folder: str) -> list[str]:
-    """Their names. Path and glob are too slow for this, because every task loads several plugins."""
+    """The names of the plugin files in a folder. Path and glob are too slow, because every task loads plugins."""
     try:
         return [file for file in os.listdir(folder) if file.endswith(".py") and file[0] not in "_."]
     except OSError:

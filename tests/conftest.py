@@ -49,7 +49,7 @@ def pytest_collection() -> Iterator[None]:
 
 @pytest.fixture(scope="module", autouse=True)
 def _short_collections() -> None:
-    """Hide what earlier files have imported and cached, too. Otherwise each collection takes longer than the last."""
+    """Freeze what earlier test modules have left behind, so that garbage collections stay short."""
     gc.collect()
     gc.freeze()
 

@@ -167,7 +167,7 @@ def logs(*services: str) -> str:
 
 
 def eventually(fact: Callable[[], object], what: str, every_s: float = 2) -> None:
-    """Wait for a fact. Each question to Docker takes processor time from the containers, so it asks seldom."""
+    """Wait for a fact. Poll slowly, because each Docker command takes CPU time from the containers."""
     deadline = time.monotonic() + HANGS_S
     while not fact():
         assert time.monotonic() < deadline, f"{what}\n{compose('logs', '--no-color', '--tail', '25')}"
