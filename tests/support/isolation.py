@@ -52,7 +52,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
 
 
 def has_room(folder: Path) -> bool:
-    """Whether it has more than twice the 3 GB that the slow tier writes, and programs may run from it."""
+    """Whether it has ample room for the 5 GB that both tiers write, and programs may run from it."""
     if not os.access(folder, os.W_OK):
         return False
     return shutil.disk_usage(folder).free > 8 * 2**30 and not os.statvfs(folder).f_flag & os.ST_NOEXEC
