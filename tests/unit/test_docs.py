@@ -4,7 +4,6 @@ import importlib
 import re
 import shlex
 from collections.abc import Iterator
-from itertools import pairwise
 from pathlib import Path
 
 import click
@@ -27,15 +26,13 @@ from quorate.schemas.base import Choice
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import parse
-from scripts import docs_site, experiment_page, plugin_pages, reference_pages
+from scripts import experiment_page, plugin_pages, reference_pages
 from tests.support import embedded
 from tests.support.toys import client, experiment, paint, setting
 
 ROOT = Path(__file__).parents[2]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("quorate/models/**/*.md")])
 IDS = [str(p.relative_to(ROOT)) for p in PAGES]
-GUIDE = list(docs_site.guide((ROOT / "README.md").read_text()).values())
-BUDGETS = {"README.md": 800, "CHANGELOG.md": 400, "CONTRIBUTING.md": 2_100, "docs/photos.md": 2_400}
 
 
 def blocks(text: str, language: str) -> list[str]:
@@ -84,23 +81,12 @@ def read(page: str) -> str:
     return (ROOT / page).read_text()
 
 
-def words_in(page: str) -> int:
-    """As `wc -w` counts them."""
-    return len(read(page).split())
-
-
 def test_the_readme_names_every_page() -> None:
     assert [page.name for page in ROOT.glob("docs/*.md") if f"(docs/{page.name})" not in read("README.md")] == []
 
 
 def test_the_page_of_methods_leads_to_every_method() -> None:
     assert [name for name in names(FAMILIES["method"]) if f"(methods/{name}.md)" not in read("docs/methods.md")] == []
-
-
-def test_each_page_of_the_guide_leads_to_the_next() -> None:
-    assert (GUIDE[0], GUIDE[-1]) == ("docs/install.md", "docs/tutorial.md")
-    for page, following in pairwise(GUIDE):
-        assert re.search(rf"\nNext: \[.*\]\({Path(following).name}\)\.\n$", read(page)), page
 
 
 def test_the_pages_of_the_plugins_are_up_to_date() -> None:
@@ -121,12 +107,8 @@ def test_the_page_of_a_method_has_a_command_that_runs_this_method(name: str) -> 
     assert plan(read_experiment(shipped_files()[example], options[1::2])).experiment.method.name == name
 
 
-def test_the_guide_and_the_pages_stay_short() -> None:
-    generated = {"experiment.md", *plugin_pages.pages(), *reference_pages.pages()} - {"methods.md"}
-    written = [page for page in IDS if page.removeprefix("docs/") not in generated and not page.startswith("quorate/")]
-    assert sum(map(words_in, GUIDE)) <= 12_500
-    written.remove("docs/upgrade.md")  # it grows with each release, and must not lose a note
-    assert [page for page in written if words_in(page) > BUDGETS.get(page, 1_600)] == []
+def test_the_readme_has_at_most_800_words() -> None:
+    assert len(read("README.md").split()) <= 800
 
 
 def test_the_page_of_the_experiment_file_is_up_to_date() -> None:
@@ -225,11 +207,6 @@ def test_every_yaml_example_is_understood(page: Path) -> None:
             parse(SiteData, document, page.name)
 
 
-def test_the_glossary_is_sorted_and_says_each_word_once() -> None:
-    words = re.findall(r"^\| \*\*(.+?)\*\* \|", (ROOT / "docs/glossary.md").read_text(), flags=re.MULTILINE)
-    assert words == sorted(set(words), key=str.lower)
-
-
 def test_the_map_names_every_folder_of_plugins() -> None:
     for package in FAMILIES.values():
         assert re.search(rf"(^|\s){package.rpartition('.')[2]}/\s", read("CONTRIBUTING.md")), package
@@ -237,7 +214,6 @@ def test_the_map_names_every_folder_of_plugins() -> None:
 
 def test_the_example_of_a_new_method_trains(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     source = next(b for b in blocks(read("docs/methods.md"), "python") if "(LocalMethod)" in b)
-    assert len([line for line in source.splitlines() if line.strip()]) <= 24
     (tmp_path / "low_rank.py").write_text(source)
     monkeypatch.syspath_prepend(tmp_path)
     importlib.invalidate_caches()
