@@ -1,4 +1,4 @@
-"""The results of `make chaos` and `make soak`, as they are saved in benchmarks/results/."""
+"""The results of `make chaos` and `make soak`. Those of `make chaos` are saved in benchmarks/results/."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -6,6 +6,7 @@ from pathlib import Path
 from statistics import linear_regression, median
 
 from benchmarks.machine import Where
+from benchmarks.markdown import place, table
 from quorate.schemas.base import Frozen
 
 RESULTS = Path(__file__).parent / "results"
@@ -88,3 +89,28 @@ class Soak(Frozen):
     versions: int
     updates: int
     series: tuple[Series, ...]
+
+
+def section(found: Chaos) -> str:
+    """The part of the full report on `make chaos`."""
+    rows = [[kind, f"{n}", f"{longest:.1f}", f"{middle:.1f}"] for kind, n, longest, middle in found.table()]
+    return f"""## Chaos: what a running stack survives
+
+`make chaos MINUTES=10` runs three workers, and Valkey and S3 behind proxies that can cut or slow the connections. Two
+runs are always active: a long asynchronous one (a version at every second update, staleness up to 3) and a
+synchronous one that must end with known bytes. When one ends, the next one starts. Faults are drawn at random and
+last up to 8 s, in three of ten cases two at once, and the next fault waits until every run has committed again. Each
+run is audited at its end (`quorate audit`), and no log may contain a grant.
+
+**{found.minutes:g} minutes, {len(found.blows)} faults (seed {found.seed}): {found.done}.**
+
+*Recovery* is the time from the end of the fault, when a killed part is started again, to the next version of the
+slowest run. It counts as a violation if an orchestrator exits by itself, even if it was started while Redis was away.
+
+{table(["fault", "times", "longest recovery, s", "median, s"], rows)}{_violations(found)}
+{place(found.where)}
+"""
+
+
+def _violations(found: Chaos) -> str:
+    return "".join(f"\n- {violation}" for violation in found.violations)

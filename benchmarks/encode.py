@@ -1,10 +1,9 @@
 """The share of the encoding time in which the backbone works: JPEG files through ViT-B/32, nothing cached.
 
-Again: `python -m benchmarks encode` (a few minutes on 2 cores, 1.5 GB of temporary files).
+benchmarks/gpu.py measures this. Other benchmarks use the random weights and the JPEG files too.
 """
 
 import json
-import tempfile
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -14,17 +13,15 @@ import numpy as np
 import torch
 from PIL import Image
 
-from benchmarks.machine import Where, here
-from benchmarks.markdown import place, table
+from benchmarks.machine import Where
 from quorate.compute.tensors import pack
 from quorate.data.encoding.features import Features
-from quorate.infra.plugins import load
 from quorate.models._base import Backbone
 from quorate.pixels.image_files import decode, read
-from quorate.schemas.base import Choice, Frozen
+from quorate.schemas.base import Frozen
 
-MODEL, IMAGES, SIDE, BUSY = "ViT-B-32", 2000, 500, 0.9
-"""open_clip's name; JPEG files and their pixels a side; the goal: the least share of the time."""
+MODEL = "ViT-B-32"
+"""open_clip's name."""
 
 
 class Encode(Frozen):
@@ -60,17 +57,6 @@ class Timed:
 
     def encode_texts(self, texts: Sequence[str]) -> torch.Tensor:
         return self.inner.encode_texts(texts)
-
-
-def measure() -> Encode:
-    """Make images and weights in a temporary folder, and encode."""
-    where = here()
-    with tempfile.TemporaryDirectory(prefix="quorate-bench-") as name:
-        folder = Path(name)
-        chosen = Choice(name="open_clip", params={"weights": str(random_weights(folder / "clip"))})
-        return measured(
-            where, load("quorate.models", chosen), photos(folder / "images", IMAGES, SIDE), folder / "cache"
-        )
 
 
 def measured(where: Where, backbone: Backbone, paths: Sequence[Path], cache: Path) -> Encode:
@@ -115,23 +101,3 @@ def random_weights(folder: Path, name: str = MODEL) -> Path:
         json.dumps({"model_cfg": library().get_model_config(name)}), encoding="utf-8"
     )
     return folder
-
-
-def section(found: Encode) -> str:
-    """Its part of the full report."""
-    share = found.busy_s / found.seconds
-    rows = [
-        ["from files to kept features", f"{found.seconds:.1f}", f"{found.images / found.seconds:.1f}"],
-        ["of it inside the backbone", f"{found.busy_s:.1f}", f"{found.images / found.busy_s:.1f}"],
-        ["decoding and resizing alone, one thread", f"{found.decode_s:.1f}", f"{found.images / found.decode_s:.1f}"],
-    ]
-    return f"""## Encoding: decoding beside the backbone
-
-{found.images:,} JPEG files of {SIDE} x {SIDE} pixels pass through {MODEL} with random weights; device {found.device},
-{found.threads} torch threads, nothing cached. Goal: the backbone is busy at least {100 * BUSY:.0f} % of the time.
-**{100 * share:.1f} %, {"reached" if share >= BUSY else "missed"}.** `python -m benchmarks encode` measures this
-again.
-
-{table(["", "seconds", "images per second"], rows)}
-{place(found.where)}
-"""

@@ -1,12 +1,11 @@
 """How much time it saves to encode images once: FedCLIP's epoch with both encoders in every step, against ours on kept
 features.
 
-Again: `python -m benchmarks epoch` (some minutes on 2 cores). ViT-B/32 with random weights: time does not know them.
+benchmarks/gpu.py measures this with ViT-B/32 and random weights, which take as long as trained ones.
 The other way's step is written here from its description (github microsoft/PersonalizedFL, folder fedclip): both towers
 forward on the batch, the gate, the contrastive loss over image-prompt pairs, a step of Adam.
 """
 
-import tempfile
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -16,26 +15,21 @@ import torch
 from torch import nn
 from torch.nn import functional
 
-from benchmarks.encode import photos, random_weights
-from benchmarks.machine import Where, here
-from benchmarks.markdown import place, table
+from benchmarks.machine import Where
 from quorate.compute.tensors import generator
 from quorate.data.encoding.features import Features
-from quorate.infra.plugins import load
 from quorate.learning.adapters.gate import AttentionGate
 from quorate.learning.method import Examples
 from quorate.learning.training import Recipe, fit, one_thread
 from quorate.models._clip import DTYPES, Clip
 from quorate.pixels.image_files import decode, read
-from quorate.schemas.base import Choice, Frozen
+from quorate.schemas.base import Frozen
 
 BATCH, IMAGES, SIDE, REPETITIONS, STEPS = 32, 256, 227, 5, 2
 EPOCHS = 10
 """Of ours, one after the other as the rounds of a run are: the first alone finds cold caches and untouched memory."""
 CLASSES = ("dog", "elephant", "giraffe", "guitar", "horse", "house", "person")
 PAPER = Recipe(optimiser="adam", lr=5e-5, weight_decay=0.2, loss="contrastive", smallest=2)
-FASTER, TOTAL = 200, 250
-"""The goals: for an epoch, and for all rounds."""
 ROUNDS, TRAIN = 200, 1228 + 1406 + 1002
 """PACS with sketch held out: the training images of three owners, by the code's split."""
 
@@ -76,16 +70,6 @@ class Epoch(Frozen):
     def _total(self, turn: Turn) -> tuple[float, float]:
         ours = turn.encode + (turn.reading + ROUNDS * turn.epoch) / IMAGES
         return ROUNDS * TRAIN * turn.other / BATCH, TRAIN * ours
-
-
-def measure() -> Epoch:
-    """By turns, in one process."""
-    where = here()
-    with tempfile.TemporaryDirectory(prefix="quorate-bench-") as name:
-        folder = Path(name)
-        chosen = Choice(name="open_clip", params={"weights": str(random_weights(folder / "clip"))})
-        clip: Clip = load("quorate.models", chosen)
-        return measured(where, clip, photos(folder / "images", IMAGES, SIDE), folder / "cache")
 
 
 def measured(where: Where, clip: Clip, paths: Sequence[Path], cache: Path, steps: int = STEPS) -> Epoch:
@@ -164,41 +148,3 @@ def _seconds(work: Callable[[], object]) -> float:
     if torch.cuda.is_available():
         torch.cuda.synchronize()
     return time.perf_counter() - began
-
-
-def section(found: Epoch) -> str:
-    """Its part of the full report."""
-    steps = IMAGES // BATCH
-    rows = [[str(i), f"{t.other:.2f}", f"{1000 * t.epoch:.1f}", f"{1000 * t.reading:.1f}", f"{1000 * t.encode:.1f}",
-             f"{steps * t.other / (t.epoch + t.reading):,.0f}"] for i, t in enumerate(found.turns, 1)]  # fmt: skip
-    other, ours = found.totals()
-    reached = {True: "reached", False: "missed"}
-    heads = [
-        "repetition",
-        "their step, s",
-        "our epoch, ms",
-        "reading features, ms",
-        "encoding, ms an image",
-        "times faster",
-    ]
-    return f"""## What it saves to encode once
-
-FedCLIP on ViT-B/32 with random weights, {IMAGES} JPEG files of {SIDE} pixels, batches of {BATCH}. The code of the
-paper passes every batch through both encoders; Quorate trains on features from the cache. Both are measured in turn
-in one process; ours is the mean of {EPOCHS} epochs in a row, as in the rounds of a run. *Times faster*: an epoch of
-{steps} steps their way, divided by one of ours plus the time to read its features from disk, which a worker does once
-per run. Neither includes the decoding of images.
-
-Goal: {FASTER} times. **{found.faster:,.0f} times, {reached[found.faster >= FASTER]}.**
-
-{table(heads, rows)}
-Computed from these costs, not run: all {ROUNDS} rounds on {TRAIN:,} images (PACS, sketch held out) take
-{other / 3600:,.1f} hours their way, and {ours / 60:,.1f} minutes our way, with the encoding of each image once.
-Neither includes decoding. The ratio is the median over the repetitions; by FLOPs alone it could be 315.
-
-Goal: {TOTAL} times. **{other / ours:,.0f} times, {reached[other / ours >= TOTAL]}.**
-
-`python -m benchmarks epoch` measures this again.
-
-{place(found.where)}
-"""

@@ -234,8 +234,9 @@ One {found.device}; random weights and pixels, TF32 off.
 - *ViT*: from pixels to features, both in the main memory.
 - *JPEG to feature*: {FILES:,} files, decoded by the machine's {found.where.cores} cores.
 - *a step*: 32 images of FedCLIP's training. One side runs both towers on the card, with the pixels already there; the
-  other trains on cached features, on one thread of the CPU. *an epoch* and *200 rounds* are defined under "What it
-  saves to encode once".
+  other trains on cached features, on one thread of the CPU. *an epoch* divides the time of an epoch with both towers
+  by that of one on features, which includes reading them. *200 rounds* is computed from these costs for PACS, and
+  includes encoding each image once. Neither includes decoding.
 - *clients together*: gates, {IMAGES_OF_A_CLIENT} images each, one epoch in batches of 8.
 - *one client*: it trains alone, one epoch of {IMAGES_ALONE} images in batches of 32. The number is the length of a
   feature.
@@ -244,10 +245,9 @@ One {found.device}; random weights and pixels, TF32 off.
 {_age(found)}
 
 {table(heads, [_row(rate) for rate in found.rates] + [[what, "", NOT_MEASURED, "", "", ""] for what in missing(found)])}
-In Quorate 0.1.0 threads decoded the files, and the card was busy a fifth of the time. Now processes
-[decode them](#from-image-files-to-features). Workers encode 64 images per pass on CUDA, because two passes of ViT-L/14
-at 336 pixels must fit into 8 GB. The rule of `device: auto` comes from these figures
-(docs/gpus.md).
+Processes decode the files, because threads kept the card busy only a fifth of the time. Workers encode 64 images per
+pass on CUDA, because two passes of ViT-L/14 at 336 pixels must fit into 8 GB. The rule of `device: auto` comes from
+these figures (docs/gpus.md).
 
 `python -m scripts.bench_gpu` measures this again and writes docs/benchmarks.md, in at most ten minutes.
 

@@ -13,7 +13,7 @@ from typing import Literal, get_args
 import torch
 
 from benchmarks import process, saved_results
-from benchmarks.accuracy import SEEDS, interval
+from benchmarks.intervals import SEEDS, interval
 from benchmarks.machine import Where
 from benchmarks.markdown import place, table
 from benchmarks.saved_results import Kept

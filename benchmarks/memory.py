@@ -17,6 +17,7 @@ from statistics import median
 
 from benchmarks import overhead_job, process
 from benchmarks.machine import Where, here
+from benchmarks.markdown import place, table, verdict
 from benchmarks.stack import environment, stack
 from quorate.infra import logs
 from quorate.infra.runtime import connect
@@ -37,6 +38,14 @@ EIGHT = {"in_flight": 8, "quorum": 8, "floor": 8, "refill": "at_arrival", "max_s
 EVERYBODY = ("all", "apart")
 EMBEDDED, STACK, VERSIONS = (10, 100, 1000), (10, 100), (20, 200)
 ROOT = Path(__file__).parent.parent
+MOST_MB = 30.0
+"""The goal: the memory that many clients may take beyond few."""
+RUNS = {
+    "eight": "one process, 8 in flight (asynchronous)",
+    "all": "one process, all in every version",
+    "apart": "one process, all in every version, each at a moment of its own",
+    "stack": "the orchestrator of the real stack, 8 in flight",
+}
 
 
 class Cost(Frozen):
@@ -96,6 +105,40 @@ def ms_per_update(closed: list[tuple[float, int]]) -> float:
     """
     pairs = itertools.pairwise(closed)
     return 1000 * median((now - before) / counted for (before, _), (now, counted) in pairs)
+
+
+def section(found: Memory) -> str:
+    """Its part of the full report."""
+    rows = [[RUNS[kind], *row] for kind, costs in found.costs.items() for row in _costs(costs)]
+    heads = ["run", "clients", "peak memory, MB", "beyond the fewest", "goal", "ms of processor per update", "wall ms"]
+    disk = [[f"{d.versions}", f"{d.peak_mb:g}", f"{d.end_mb:g}"] for d in found.disk]
+    slower = ", ".join(f"{costs[-1].ms / costs[0].ms:.1f}" for costs in found.costs.values())
+    return f"""## Memory, time per update and disk, by number of clients
+
+A model of 4 kB and training that only adds 1.0. Every run has a process of its own. Runs of one kind count the same
+number of updates, because the whole journal is read at the end. In one process the memory includes torch and the
+training itself. Updates stay in memory until they are added up, to a budget of {found.budget_mb:g} MB, and are read
+again beyond it; these updates are too small to reach it. *ms of processor* is the CPU time of the process (median
+over the versions). `python -m benchmarks memory` measures this again.
+
+Goal: at most {MOST_MB:g} MB more with many clients than with few, and no more time per update. **Time per update with
+the most clients, divided by that with the fewest, for each kind: {slower}.**
+
+{table(heads, rows)}
+Disk: an asynchronous run of 8 clients with adapters of {found.adapter_mb:g} MB. The bytes in the store were counted
+at every commit. Every tenth model is kept; everything else is deleted:
+
+{table(["versions", "peak, MB", "at the end, MB"], disk)}
+{place(found.where)}
+"""
+
+
+def _costs(costs: tuple[Cost, ...]) -> list[list[str]]:
+    few = costs[0].peak_mb
+    return [
+        [f"{c.clients}", f"{c.peak_mb:.0f}", f"{c.peak_mb - few:+.0f}", verdict(c.peak_mb - few, MOST_MB),
+         f"{c.ms:.2f}", f"{c.wall_ms:.2f}"] for c in costs
+    ]  # fmt: skip
 
 
 def _cost(kind: str, clients: int, env: Mapping[str, str]) -> Cost:

@@ -1,4 +1,4 @@
-"""The job of the overhead benchmarks: owners with almost no data, and clients that only add 1.0 to a model.
+"""The job that measures overhead: owners with almost no data, and clients that only add 1.0 to a model.
 
 Plugins like any other, named in the experiment as `benchmarks.overhead_job:AddOne`. The data, the backbone and the
 training cost next to nothing, so what remains is the system.

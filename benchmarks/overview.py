@@ -5,7 +5,7 @@ from statistics import mean, median
 from typing import Any
 
 from benchmarks import gpu, hostile, race, race_page
-from benchmarks.accuracy import SEEDS
+from benchmarks.intervals import SEEDS
 from benchmarks.markdown import by_commit, stamp, table
 from benchmarks.peers import failures
 from benchmarks.peers.comparison import QUORATE, summary
@@ -17,7 +17,7 @@ from quorate.infra.terminal.formatting import counted
 
 HEAD = """## The engine alone
 
-`python -m benchmarks details` prints the full methods and all stored results, including throughput and memory.
+`python -m benchmarks details` prints the full methods and all stored results of this section.
 """
 
 AGGREGATORS = ("mean", "norm_bound", "median", "krum", "geometric_median", "centered_clipping")
@@ -54,10 +54,10 @@ The peers are {peers}. A ratio above 1 means that Quorate is slower.
 
 {summary([*found.rounds.rows(), *found.simulation.rows()])}
 - In a round, four owners add 1.0 to a model of 2 MiB. S3 is the fair comparison for a deployment. Only NVFLARE uses TLS
-  here, and flwr starts a process for each task. These are the median rounds of {runs}. {stamp(where)}
+  here, and flwr starts a process for each task. Each figure is the median round of {runs}. {stamp(where)}
 - A simulated owner takes one step with a linear head, in synchronous rounds. pfl-research has a process per core, and
   sums the updates in memory. Quorate has two threads and `clients_per_task: 250`, and stores and records each update.
-  The products had {simulated} in turns, whose ratios were {ratios}; the table has their median.
+  The products took turns for {simulated} each. The ratios were {ratios}, and the table has their median.
   To repeat them, run `python -m benchmarks.peers simulation --only quorate --only pfl`, and add runs with `--more`.
   The ratio depends on the processor, and we measured this commit only on a shared Xeon of 2.0 GHz.
   {by_commit(found.simulation.where)}
@@ -90,14 +90,15 @@ def _stragglers(found: race.Race) -> str:
     return f"""### Stragglers
 
 In `python -m benchmarks sprint`, 60 simulated owners with 2 of 40 classes each train a linear head on synthetic points.
-Twenty work at once, and the slowest takes about ten times as long as the median.
+Twenty work at once, and the slowest takes about ten times as long as the median. The clock is simulated too.
+The [modes](rounds.md#fedavg-fedbuff-and-fedasync) use `fedavg`, and FedBuff is not the default.
 
-{table(["mode", f"virtual seconds to {100 * race.TARGET:.0f} % accuracy", "uploads"], rows)}
-FedBuff is **{middle:.1f} times** ({low:.1f} to {high:.1f}) as fast as synchronous rounds. The intervals are 95 %, over
-{len(SEEDS)} seeds. {stamp(found.where)}
+{table(["mode", f"simulated seconds to {100 * race.TARGET:.0f} % accuracy", "uploads"], rows)}
+FedBuff is **{middle:.1f} times** ({low:.1f} to {high:.1f}) as fast as synchronous rounds, as a geometric mean
+of the ratios of {len(SEEDS)} seeds. The intervals are 95 %. {stamp(found.where)}
 
-We chose the task's difficulty, and tuned SGD's learning rate for synchronous rounds. With AdamW, FedBuff did much
-worse, probably because fast owners keep suppressing the classes that they lack.
+We chose the task's difficulty, and tuned SGD's learning rate for synchronous rounds. **With AdamW, FedBuff did much
+worse,** probably because fast owners keep suppressing the classes that they lack.
 """
 
 

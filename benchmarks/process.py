@@ -1,8 +1,7 @@
 """Does a run in this process and a temporary folder, as `quorate run` does without servers, but prints nothing."""
 
-import shlex
 import tempfile
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from pathlib import Path
 
 from quorate.infra.runtime import Runtime, connect
@@ -43,8 +42,3 @@ def runtime(folder: Path, cache: Path) -> Runtime:
         Settings.model_validate(values),
         lambda stream, state: Worker(name="here", stream=stream, state=state, cache=cache).handle,
     )
-
-
-def sets(overrides: Iterable[str]) -> str:
-    """The overrides as options of the command."""
-    return " ".join(f"--set {shlex.quote(o)}" for o in (f"defaults={DEFAULTS}", *overrides))

@@ -15,7 +15,7 @@ from statistics import mean
 from typing import Any
 
 from benchmarks import process, saved_results
-from benchmarks.accuracy import SEEDS, interval
+from benchmarks.intervals import SEEDS, interval
 from benchmarks.machine import Where
 from benchmarks.saved_results import Kept
 from quorate.orchestrator.experiment.loader import plan

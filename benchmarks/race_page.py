@@ -2,7 +2,7 @@
 
 import json
 
-from benchmarks.accuracy import SEEDS, interval
+from benchmarks.intervals import SEEDS, interval
 from benchmarks.markdown import place, table, verdict
 from benchmarks.race import (
     EVERY,
@@ -28,11 +28,6 @@ NEAR = 0.1
 def section(found: Race) -> str:
     """The table and what to make of it."""
     return f"""## Time to target under stragglers, in virtual time
-
-![Accuracy over virtual time, a line per mode](docs/images/race.png)
-
-Lines are means over the seeds, bands are one standard deviation on either side, and dashed lines show the same mode
-with other numbers.
 
 60 owners of 2 of 40 classes each train a linear head (64 x 40) on 60 noisy points each, with 3 epochs of plain SGD.
 An owner takes exp(z) seconds for an update; z ~ N(0, 1) is drawn once per owner, so the slowest of 60 takes about ten
@@ -60,7 +55,7 @@ The goal is the factor published for FedBuff over synchronous training. The diff
 looking at the synchronous mode and FedBuff: noise 3, so that the synchronous mode needs about a minute, and of the
 learning rates 0.2, 0.5, 1 and 2 the one with which *the synchronous mode* was fastest on seed 0.
 
-**The optimiser of the clients matters.** With AdamW (noise 2, seeds 0 to 2, 23 November 2026) FedBuff reached 44 to
+**The optimiser of the clients matters.** With AdamW (noise 2, seeds 0 to 2) FedBuff reached 44 to
 54 % after 60 s, and the synchronous mode 46 to 68 % after 120 s. With plain SGD FedBuff reached 75 to 88 %, and the
 synchronous mode 49 to 81 %. The likely reason: a fast owner answers more often, and a step of AdamW does not shrink
 with the gradient, so fast owners keep pushing down the classes that they do not have. If clients are replaced as they

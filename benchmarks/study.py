@@ -17,7 +17,7 @@ from pathlib import Path
 import click
 
 from benchmarks import saved_results, studies
-from benchmarks.accuracy import SEEDS, interval
+from benchmarks.intervals import SEEDS, interval
 from benchmarks.machine import here
 from benchmarks.markdown import place, table
 from benchmarks.saved_results import Kept

@@ -2,6 +2,7 @@
 
 All runs have the same orchestrator process. After each, its objects in the store are deleted. After the first fifth of
 the time, the memory of orchestrator and workers, keys and memory in Valkey and objects in the S3 must stay constant.
+Keys that expire, such as heartbeats and leases, are not counted. A worker's memory includes that of its child process.
 The exit status is 1 if one of them grows faster than its bound.
 """
 
@@ -19,7 +20,7 @@ from rich.console import Console
 from rich.table import Table
 
 from benchmarks import overhead_job
-from benchmarks.chaos_and_soak import RESULTS, Series, Soak
+from benchmarks.chaos_and_soak import Series, Soak
 from benchmarks.machine import here
 from benchmarks.stack import crew, environment
 from quorate.infra import logs
@@ -155,7 +156,6 @@ def _pages(pid: int) -> int:
 @click.command(help=__doc__)
 @click.option("--minutes", default=30.0, show_default=True)
 @click.option("--versions", default=VERSIONS, show_default=True, help="Of each run.")
-@click.option("--record", is_flag=True, help="Keep the figures for `python -m benchmarks details`.")
 @click.option(
     "--orchestrate",
     "orchestrate_versions",
@@ -163,15 +163,13 @@ def _pages(pid: int) -> int:
     hidden=True,
     help="Act as the orchestrator, with runs of so many versions.",
 )
-def main(minutes: float, versions: int, orchestrate_versions: int | None, *, record: bool) -> None:
+def main(minutes: float, versions: int, orchestrate_versions: int | None) -> None:
     logs.setup("error")
     if orchestrate_versions is not None:
         orchestrate(orchestrate_versions)
         return
     result = soak(minutes, versions)
     show(result, Console())
-    if record:
-        (RESULTS / "soak.json").write_text(result.model_dump_json(indent=1) + "\n", encoding="utf-8")
     sys.exit(not all(s.flat for s in result.series))
 
 

@@ -50,19 +50,19 @@ def section(results: Mapping[str, Measured]) -> str:
     return f"""## Real sites
 
 `python -m benchmarks.stragglers SETS/blood-cells --split --repeats 3` runs a coordinator, a key holder and four
-invited sites on one machine. The largest of the three laboratories makes two sites, and all features are cached.
-The experiment is what
-`init` writes, so all updates are masked. Times run from `submit`.
+invited sites on one machine. The largest of the three laboratories is split into two sites, and all features are
+cached. The experiment is what `init` writes, so it uses secure aggregation. Times are measured from `submit`.
 
-The *synchronous* baseline only adds `rounds.quorum: 4`, so that each round waits for all live sites. It still gives up
+The *synchronous* baseline only adds `rounds.quorum: 4`, so that each round waits for all live sites. It still drops
 a dead one. The last column leaves out the slow or dead site, so it has the same test images in every row.
 
 {summary(results)}
-Each row is {" or ".join(origins)}. The report's time picks that run.
+Each row is {" or ".join(origins)}.
+All its figures come from one run: that with the median time under *report after*.
 
 - The slow site gets 1/{SLOWER_BY} of its processor time.
 - **Asynchronous rounds were about as fast as synchronous ones.** A run waits for `min_updates`
-  answers of every site, and these methods need only a few rounds more than that. All sites also shared two cores.
+  updates from every site, and these methods need only a few rounds more than that. All sites also shared two cores.
   Asynchrony paid off in a [simulation with many owners](#stragglers).
 - The report waits one `rounds.deadline_s` for a dead site. The model is ready before that.
 """

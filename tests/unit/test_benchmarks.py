@@ -5,7 +5,6 @@ import re
 import shutil
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 import torch
@@ -13,24 +12,8 @@ from click.testing import CliRunner
 from PIL import Image
 from torch.nn.functional import normalize
 
-from benchmarks import (
-    accuracy,
-    batched_training,
-    embedded,
-    encode,
-    epoch,
-    many_clients,
-    memory,
-    overhead,
-    overhead_job,
-    page,
-    process,
-    saved_results,
-    study,
-    throughput,
-)
+from benchmarks import encode, epoch, intervals, memory, overhead_job, page, process, saved_results, study
 from benchmarks.__main__ import main
-from benchmarks.accuracy import Score, Scores
 from benchmarks.chaos_and_soak import Chaos, Injection, Series
 from benchmarks.claims import CLAIMS
 from benchmarks.machine import here
@@ -41,45 +24,22 @@ from quorate.learning.method import Examples
 from quorate.learning.training import fit
 from quorate.models.tiny import Tiny
 from quorate.schemas.messages import ALL
-from quorate.schemas.run_records import Event
 from tests.support.toys import ToyBackbone
 
 
-def asked(version: int, wall: float) -> Event:
-    return Event(event="asked", at=0.0, wall=wall, version=version, client="a")
-
-
 def test_t_leaves_two_and_a_half_percent_on_each_side() -> None:
-    t = accuracy.T[3]  # the distribution functions for 2 and 4 degrees of freedom, in closed form
+    t = intervals.T[3]  # the distribution functions for 2 and 4 degrees of freedom, in closed form
     assert 0.5 + t / (2 * math.sqrt(2 + t * t)) == pytest.approx(0.975, abs=1e-4)
-    t = accuracy.T[5]
+    t = intervals.T[5]
     ratio = t * t / (1 + t * t / 4)
     below = 0.5 + 3 / 8 * t / math.sqrt(1 + t * t / 4) * (1 - ratio / 12)
     assert below == pytest.approx(0.975, abs=1e-4)
 
 
 def test_an_interval_is_the_mean_and_t_standard_errors() -> None:
-    middle, half = accuracy.interval([1.0, 2.0, 3.0, 4.0, 5.0])  # variance (4 + 1 + 0 + 1 + 4) / 4 = 2.5
+    middle, half = intervals.interval([1.0, 2.0, 3.0, 4.0, 5.0])  # variance (4 + 1 + 0 + 1 + 4) / 4 = 2.5
     assert middle == 3.0
     assert half == pytest.approx(2.776 * math.sqrt(2.5 / 5))
-
-
-def test_differences_are_taken_seed_by_seed() -> None:
-    def score(value: float) -> Score:
-        return Score(mean=value, worst=0.0, held_out=0.0, bytes_up=0, bytes_down=0, seconds=0.0)
-
-    better = {seed: score(0.5 + seed / 10 + 0.01) for seed in accuracy.SEEDS}
-    plain = {seed: score(0.5 + seed / 10) for seed in accuracy.SEEDS}
-    found = Scores(where=here(), scores={"better": better, "plain": plain, "slow": {2: score(0.5)}})
-    assert accuracy.differences(found, "better", "plain", "mean") == pytest.approx([1.0] * 5)
-    assert accuracy.differences(found, "slow", "plain", "mean") == pytest.approx([-20.0])
-
-
-def test_a_version_lasts_from_its_first_asking_to_the_next_ones() -> None:
-    events = [asked(0, 10.0), asked(0, 10.1), asked(1, 10.5), asked(1, 10.6), asked(2, 12.5)]
-    assert overhead.seconds_per_version(events) == pytest.approx([0.5, 2.0])
-    times = [(e.version, e.wall) for e in events]
-    assert embedded.ms_per_update(times) == pytest.approx(1000 * (0.5 / 2 + 2.0 / 2) / 2)
 
 
 def test_the_job_adds_one_in_every_version(tmp_path: Path) -> None:
@@ -133,13 +93,6 @@ def test_faults_that_came_together_share_their_recovery() -> None:
     assert list(found.table()) == [("a", 2, 5.0, 4.0), ("b", 1, 5.0, 5.0)]
 
 
-def test_updates_per_second_leave_out_the_first_versions() -> None:
-    def closed(wall: float) -> Event:
-        return Event(event="closed", at=0.0, wall=wall, version=1, facts={"counted": 8})
-
-    assert throughput.updates_per_s([closed(t) for t in (0.0, 9.0, 10.0, 12.0)], warm=2) == pytest.approx(16 / 3)
-
-
 def test_the_time_of_an_update_is_its_share_of_its_version() -> None:
     assert memory.ms_per_update([(0.0, 10), (0.5, 10), (0.6, 10), (0.8, 10)]) == pytest.approx(20.0)  # 50, 10, 20
 
@@ -158,59 +111,6 @@ def test_encoding_is_timed_inside_the_backbone_and_as_a_whole(tmp_path: Path) ->
     found = encode.measured(here(), ToyBackbone(ToyBackbone.Params()), paths, tmp_path / "cache")
     assert found.images == 5
     assert 0 < found.busy_s < found.seconds and found.decode_s > 0
-
-
-def test_a_part_within_another_counts_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    clock = iter(range(100))
-    monkeypatch.setattr(many_clients.time, "perf_counter", lambda: float(next(clock)))
-    inner, outer = SimpleNamespace(go=lambda: next(clock)), SimpleNamespace()
-    outer.go = lambda: (inner.go(), inner.go(), next(clock))
-    monkeypatch.setattr(many_clients, "PARTS", {"in": ((inner, "go"),), "out": ((outer, "go"),)})
-    before = inner.go
-    with many_clients.timing() as spent:
-        outer.go()
-    assert spent == {"in": 4.0, "out": 4.0}  # begun at 0, ended at 8; within it 1 to 3, and 4 to 6
-    assert inner.go is before
-
-
-def test_a_crowd_is_walked_with_one_client_in_a_task_and_with_many(tmp_path: Path) -> None:
-    few = {"owners": 12, "per_class": 3}
-    asked = [many_clients.experiment(n, 2, clients=12, asked=6) for n in (1, 4)]
-    small = [a.model_copy(update={"data": a.data.model_copy(update={"params": few})}) for a in asked if a.data]
-    alone, shared = (many_clients.walk(a, tmp_path) for a in small)
-    assert (alone.clients_per_task, shared.clients_per_task) == (1, 4)
-    for walk in (alone, shared):
-        for version in walk.versions:
-            assert version.whole == pytest.approx(sum(version.parts.values()), abs=1e-3)
-            # What a commit still takes after it has been told counts in the version behind it, where the remainder
-            # may fall short by as much.
-            timed = [seconds for part, seconds in version.parts.items() if part != "other"]
-            assert min(timed) >= 0 and version.parts["training"] > 0
-            assert version.parts["other"] >= -version.parts["commit"]
-    assert shared.accuracy == pytest.approx(alone.accuracy, abs=0.1)
-    told = many_clients.section(many_clients.Crowded(where=here(), clients=12, asked=6, walks=(alone, shared)))
-    assert "| part | 1 per task | 4 per task |" in told
-
-
-def test_what_was_faster_together_is_told_with_its_goal() -> None:
-    case = batched_training.Case(
-        adapter="linear", dim=512, epochs=1, alone_ms=((6.0, 6.0), (8.0, 9.0)), together_ms=((1.0, 2.0), (1.0, 3.0)),
-        apart=(1e-6, 1e-7), accuracy=(0.5, 0.5),
-    )  # fmt: skip
-    assert case.faster(0) == [6.0, 8.0] and case.faster(1) == [3.0, 3.0]
-    found = batched_training.Many(where=here(), clients=64, images=32, cases=(case,))
-    assert "| 7.00 | 1.00 | 7.0 (6.0 to 8.0) | 3.0 | reached |" in batched_training.section(found)
-    slower = case.model_copy(update={"together_ms": ((2.0, 2.0), (2.0, 3.0))})
-    assert "| missed |" in batched_training.section(found.model_copy(update={"cases": (slower,)}))
-
-
-def test_the_share_of_the_backbone_is_told_with_its_goal() -> None:
-    found = encode.Encode(
-        where=here(), images=2000, threads=2, device="cpu", seconds=50.0, busy_s=46.0, decode_s=10.0
-    )  # fmt: skip
-    assert "**92.0 %, reached.**" in encode.section(found)
-    assert "**88.0 %, missed.**" in encode.section(found.model_copy(update={"busy_s": 44.0}))
-    assert "| 200.0 |" in encode.section(found)
 
 
 def test_the_backbone_is_at_work_for_the_sum_of_its_passes(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -246,7 +146,6 @@ def test_what_encoding_once_saves_by_hand() -> None:
     assert found.faster == pytest.approx(8 * 4 / 0.076)
     other, ours = found.totals()
     assert other == pytest.approx(90_900) and ours == pytest.approx(3636 * (0.1 + 4.056 / 256))
-    assert "**421 times, reached.**" in epoch.section(found)
 
 
 def studied(first: list[float], other: list[float]) -> study.Studied:
@@ -269,7 +168,7 @@ def test_a_study_may_have_seeds_of_its_own(tmp_path: Path) -> None:
     made = study.Study("", "", {"a": planted}, (), seeds=(5, 6, 7, 8, 9))
     path = tmp_path / "some.json"
     assert study.measure(made, path, tmp_path).values("a", "x") == [5, 6, 7, 8, 9]
-    assert study.published(replace(made, seeds=accuracy.SEEDS), path) is None, "measured on other seeds"
+    assert study.published(replace(made, seeds=intervals.SEEDS), path) is None, "measured on other seeds"
 
 
 def planted(seed: int, cache: Path) -> dict[str, float]:

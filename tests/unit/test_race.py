@@ -9,8 +9,8 @@ import torch
 from PIL import Image
 from torch import nn
 
-from benchmarks import race, race_page, race_plot, saved_results
-from benchmarks.accuracy import SEEDS, T
+from benchmarks import race, race_page, saved_results
+from benchmarks.intervals import SEEDS, T
 from benchmarks.machine import here
 from benchmarks.point_data import DIM, Pixels, Points
 from benchmarks.race import Course, Race, Referee
@@ -186,13 +186,3 @@ def test_the_page_says_nothing_of_half_a_race_and_names_who_missed_the_target(tm
     assert [f.where.commit for f in saved_results.read(path, Race)] == [HERE.commit, "later"]
     missed = {**courses, "k of n": {**courses["k of n"], 3: course(None)}}
     assert "| k of n | missed by 1 of 5 |" in race_page.section(Race(where=HERE, courses=missed))
-
-
-def test_the_picture_is_drawn(tmp_path: Path) -> None:
-    race_plot.draw(whole(), tmp_path / "race.png")
-    with Image.open(tmp_path / "race.png") as image:
-        assert image.width == 1344
-
-
-def test_every_mode_has_a_colour() -> None:
-    assert set(race_plot.COLOURS) == set(race.MODES)
