@@ -4,13 +4,14 @@ from pathlib import Path
 
 from benchmarks import page
 from benchmarks.photos import page as photos
-from scripts import experiment_page, feature_table, plugin_pages, reference_pages
+from scripts import experiment_page, feature_table, name_lists, plugin_pages, reference_pages
 
 DOCS = Path(__file__).parent.parent / "docs"
 
 
 def main() -> None:
     pages = plugin_pages.pages() | reference_pages.pages() | experiment_page.pages() | feature_table.pages()
+    pages |= name_lists.pages()
     for stale in [*DOCS.glob("methods/*.md"), *DOCS.glob("plugins/*.md")]:
         stale.unlink()
     for path, text in pages.items():

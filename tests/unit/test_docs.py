@@ -26,7 +26,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import parse
-from scripts import experiment_page, plugin_pages, reference_pages
+from scripts import experiment_page, name_lists, plugin_pages, reference_pages
 from tests.support import embedded
 from tests.support.toys import client, experiment, paint, setting
 
@@ -97,6 +97,11 @@ def test_the_pages_of_the_plugins_are_up_to_date() -> None:
 
 def test_the_references_of_site_yaml_and_report_json_are_up_to_date() -> None:
     written = reference_pages.pages()
+    assert {path: read(f"docs/{path}") for path in written} == written, "run: make docs"
+
+
+def test_the_lists_of_commands_and_public_names_are_up_to_date() -> None:
+    written = name_lists.pages()
     assert {path: read(f"docs/{path}") for path in written} == written, "run: make docs"
 
 
