@@ -1,4 +1,4 @@
-"""What zero-shot's share gives an owner that took no part: `python -m benchmarks.new_owner SET...`.
+"""What mixing in zero-shot gives a new owner: `python -m benchmarks.new_owner SET...`.
 
 A set has a folder for each owner. Each is held out in turn, and the others train with what `quorate init` writes.
 The figures are balanced accuracies in percent, as means over the owners.

@@ -52,7 +52,7 @@ def of_init(root: Path, method: str) -> Iterator[str]:
     runs = [run_without(domain, root, method, BACKBONE) for domain in DOMAINS]
     held_out = [own.final or 0.0 for run in runs for own in run.scores.held_out.values()]
     yield line(f"`init --method {method}`", held_out)  # in the training domains, it tests on other images
-    yield line("the same without zero-shot's share", [float(run.right(0.0).mean()) for run in runs])
+    yield line("the same, not mixed with zero-shot", [float(run.right(0.0).mean()) for run in runs])
 
 
 @click.command("pacs_table", help=__doc__)

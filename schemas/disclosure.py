@@ -106,7 +106,7 @@ RARE = Disclosure(
     is_allowed=lambda policy: policy.per_class,
 )
 NEAR_COPIES = Disclosure(
-    "how many test images have a near copy in training, and the others' accuracy",
+    "how many test images have a near-duplicate in training, and the others' accuracy",
     {"metrics": "copies_searched near_copies accuracy_without_copies"},
     when=_WITH_SCORES,
     is_sent=_sends_scores,
@@ -130,7 +130,7 @@ RANKING = Disclosure(
         "metrics": "auc auc_variance zero_shot_auc",
         "comparisons": "auc_own_images auc_other_owners auc_personal auc_earlier",
     },
-    when="with several labels and `evaluate.per_class`",
+    when="with multi-label data and `evaluate.per_class`",
     is_sent=lambda experiment: _has_labels(experiment) and _sends_per_class(experiment),
     is_allowed=lambda policy: policy.per_class,
 )
@@ -149,9 +149,9 @@ DOUBT = Disclosure(
     is_allowed=lambda policy: policy.allows_all_counts,
 )
 VISITOR_COUNTS = Disclosure(
-    "how many test and validation images each class has, and how many the main model and that for visitors find",
+    "how many test and validation images each class has, and how many the main model and that for new owners find",
     {"ClientResult": "visitors", "MixCounts": "images grouped_pairs main mixed"},
-    when="with a model for visitors and `evaluate.per_class`, and never with `privacy` or a `min_count`",
+    when="with a model for new owners and `evaluate.per_class`, and never with `privacy` or a `min_count`",
     is_sent=lambda experiment: _has_visitors(experiment) and DOUBT.is_sent(experiment),
     is_allowed=DOUBT.is_allowed,
 )
@@ -175,7 +175,7 @@ DISCLOSURES = (
     Disclosure(
         "which labels each owner records, and whether the policy has `share_lone_labels`",
         {"Description": "recorded shares_lone_labels"},
-        when="with several labels",
+        when="with multi-label data",
         is_sent=_has_labels,
     ),
     Disclosure(
@@ -280,7 +280,7 @@ DISCLOSURES = (
     ),
     PRIVATE_STATE,
     Disclosure(
-        "the privacy and the masks that its policy demands, the epsilon that is left, whether it is enrolled, and "
+        "the privacy and secure aggregation that its policy demands, the epsilon left, whether it is enrolled, and "
         "whether its images have patients",
         {"Description": "trial_seeds", "SealedSeed": "client task_id sealed"},
         when="since release 0.32",

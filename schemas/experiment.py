@@ -101,7 +101,7 @@ class Model(Frozen):
     backbone: the frozen CLIP: a plugin, or the name of a model on the Hugging Face hub.
     inner_blocks: also encode statistics of three intermediate layers of the image tower, which keep the texture that
     the embedding has lost. `logistic` and FedCLIP's preset `narrow` use them, and no other method can.
-    zero_shot_for_visitors: the highest share of zero-shot's logits in the model for new and held-out owners.
+    zero_shot_for_visitors: the highest weight of zero-shot's logits in the model for new and held-out owners.
     The run lowers it to keep every class. Methods that train the tower, variants or personal models cannot use it.
     prompts: texts with `{}` for the class name; their features are averaged.
     classes: the names of the classes, in their order; null takes the classes of all owners, sorted.

@@ -100,7 +100,7 @@ class SecureAggregation(Frozen):
     max_value: the largest absolute value in an update; numbers are rounded to a millionth of it. Leave it out with
     `privacy`, which bounds the updates itself. The sums of `logistic` take 96 bits per number, and may be a million
     times as large.
-    running_sum: weigh the owners as the method does without masks, and keep the sum of their latest updates, so that
+    running_sum: weigh the owners as without secure aggregation, and keep the sum of their latest updates, so that
     `rounds.keep_latest` works. It needs a method that simply averages models, and no `privacy`.
     """
 

@@ -146,7 +146,7 @@ class Report(Frozen):
     ranking: Ranking | None = Field(None, exclude_if=operator.not_, description="if multi-label: the AUC")
     missing: tuple[Absence, ...] = Field((), exclude_if=operator.not_, description="who missed versions or scores")
     pace: tuple[Pace, ...] = Field((), exclude_if=operator.not_, description="if a site cost much time")
-    why_waited: str = Field("", exclude_if=operator.not_, description="if masks made all sites wait")
+    why_waited: str = Field("", exclude_if=operator.not_, description="if secure aggregation made all sites wait")
     cross_validated: tuple[Name, ...] = Field(
         (),
         exclude_if=operator.not_,
@@ -157,7 +157,7 @@ class Report(Frozen):
     not_compared: str = Field("", exclude_if=operator.not_, description="why there is no `benefit`")
     change: Change | None = Field(None, exclude_if=operator.not_, description="against the model of `start_from`")
     tuning: Question | None = Field(None, exclude_if=operator.not_, description="with `lora`: against a frozen probe")
-    trust: Trust | None = Field(None, exclude_if=operator.not_, description="near copies, contradicting labels")
+    trust: Trust | None = Field(None, exclude_if=operator.not_, description="near-duplicates, contradicting labels")
     review: Review | None = Field(None, exclude_if=operator.not_, description="if one has or may have shaped the test")
     untested: Untested | None = Field(None, exclude_if=operator.not_, description="owners and classes without a test")
     scores: Scores = Field(Scores(), description="of the last version, on the test images of all training owners")

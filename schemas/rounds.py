@@ -80,7 +80,7 @@ class Rounds(Frozen):
     task, and unset `in_flight`, `quorum` and `floor` follow the number of sites, so that the others go on without it.
     keep_latest: while a slow owner works, its latest model stays in the mean of every version. Late updates then get no
     discount by default. It needs a method that simply averages models (docs/combinations.md). It does not work with
-    privacy, `at_arrival` or `mix`, and masks need `secure_aggregation.running_sum`.
+    privacy, `at_arrival` or `mix`, and secure aggregation needs `secure_aggregation.running_sum`.
     grace_factor: extends the grace period by so many times the time that the quorum took, so that it suits short and
     long tasks. The deadline does not cut it short. An owner that has already missed a round gets only `grace_s`.
     """

@@ -1,7 +1,7 @@
 """The page docs/experiment.md: the keys of `quorate list experiment`, and a table of the methods' best settings."""
 
 import json
-from typing import Any
+from typing import Any, get_args
 
 from benchmarks.markdown import table
 from quorate.discovery.show.new_experiment import averages_models
@@ -16,19 +16,27 @@ from quorate.orchestrator.experiment.best_settings import (
     best_settings,
 )
 from quorate.schemas.base import Choice
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS, Release
 from scripts.plugin_pages import GENERATED
 
 METHODS = ("logistic", "fedclip", "lora", "fedavg", "gda")
 NEXT_HEADING = "## Keys of the file"
 
 SECTION = """\
+### Which value of `defaults` to write
+
+Write `"{newest}"`, the newest. The value names the release that introduced a set of defaults, so it stays the same in
+releases that change none. The older values keep existing files running as before. From the oldest to the newest, they
+are {older}.
+A file without the key gets `"0.4"`: the plain defaults of release 0.4, which is much older than release {newest}.
+
 ### The best values
 
 These hold for sites, SigLIP and one class per image. An empty cell stands for the plain default.
 
 {table}
 - Other methods that simply average models are like `fedavg`, and `ridge` is like `gda`.
-- With masks and without `privacy`, the averaging methods get a [running sum](masked-rounds.md).
+- With secure aggregation and without `privacy`, the averaging methods get a [running sum](masked-rounds.md).
 - `in_flight`, `quorum` and `floor` [follow the number of owners](rounds.md#how-many-owners-a-round-needs).
 - A bundled backbone gets no preset, and none of the values under `model`. FedCLIP then has no folds either, and the
   rounds of `fedavg`.
@@ -46,7 +54,8 @@ These hold for sites, SigLIP and one class per image. An empty cell stands for t
 def pages() -> dict[str, str]:
     """Return the page by its path below docs/."""
     start, keys = key_list.as_markdown().rpartition("<!--")[0].split(NEXT_HEADING)
-    section = SECTION.format(table=_table(), images=4 * TUNING_IMAGES)
+    older = ", ".join(f'`"{release}"`' for release in get_args(get_args(Release)[0]) if release != NEWEST_DEFAULTS)
+    section = SECTION.format(table=_table(), images=4 * TUNING_IMAGES, newest=NEWEST_DEFAULTS, older=older)
     return {"experiment.md": f"{start}{section}{NEXT_HEADING}{keys}{GENERATED}\n"}
 
 

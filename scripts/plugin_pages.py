@@ -48,7 +48,7 @@ CHOICES = {
 
 WITHOUT_STUDY = {
     "logistic": "Quorate's own method; [measured](photos.md)",
-    "clipped_logistic": "[measured](private-runs.md#the-price)",
+    "clipped_logistic": "[measured](private-runs.md#the-cost-in-accuracy)",
     "fedclip": "[reproduced](data-sets.md#the-papers-table-with-its-backbone) on PACS",
     "lora": "[measured](lora.md#measurements)",
     "promptfl": "no study; [weak on photographs](photos.md#all-methods)",
@@ -81,6 +81,8 @@ A method decides what the owners train, and how the orchestrator aggregates thei
   [rare classes](accuracy.md#rare-classes).
 - **Choose `fedclip`** to train the adapter of the FedCLIP paper. With few classes it is about as accurate. Write
   `method: fedclip` in the file from `init`. Each method brings its [best settings](experiment.md#defaults).
+- **With very few images per class and owner,** as in the demo, avoid `fedavg` and `ridge`. The linear head of `fedavg`
+  overfits, and `ridge` favours the classes with more images. `fedclip` and `gda` do better there.
 - **For [differential privacy](privacy.md),** add `privacy: {{epsilon: 3, unit: image}}`. That turns `logistic` into
   `clipped_logistic`.
 - **To fine-tune the image tower,** use [`lora`](lora.md). It cannot train on cached features, so it needs GPUs.
@@ -104,7 +106,9 @@ Each method's page has an example, and says what the method costs and sends. `qu
 [Measurements](photos.md#all-methods) compare their accuracy. The last four rows are other kinds of plugins.
 
 {table}
-No plugin is known to have been checked against the full text of its paper. Each page lists its deviations.
+`tests/papers/` checks the methods against numbers derived from their papers, and `fedclip` was also compared with its
+authors' code. There is no record that any plugin was checked against the full text of its paper, so it may differ in
+more ways than its page lists.
 
 ### How the claims were tested
 
@@ -118,7 +122,7 @@ Figures are paired differences over five seeds, ± half the 95 % interval, not c
 
 ### Differential privacy
 
-Hiding a whole owner (`unit: client`) needs many owners. {privacy}
+Protecting a whole owner (`unit: client`) needs many owners. {privacy}
 
 ## Other plugins
 

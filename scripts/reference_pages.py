@@ -91,7 +91,7 @@ A site with a `min_count` never rounds a count from which a score is computed. I
 | a class's training images | refuses runs without secure aggregation |
 | a cell of a confusion matrix, or a class's patients in the test | withholds that owner's scores per class |
 | test images of rare classes, or of the others | withholds the number and the accuracy of the rare ones |
-| test images with a near copy, or without one | withholds both counts |
+| test images with a near-duplicate, or without one | withholds both counts |
 | images with a label, or without it | withholds its mean AUC |
 | the patients in an owner's test | withholds that owner's part of the verdict |
 | unreadable files; with `start_from`, new images or those left out of the test | sends 0, so the run does not warn |
@@ -102,7 +102,7 @@ number, which is smaller. Confidence intervals use the same number.
 With a `min_count` or `per_class: false`, the site also refuses runs with `evaluate.thresholds: true`, or with an
 `evaluate.score` other than accuracy. With `thresholds: auto` it takes part, and the other sites choose the thresholds.
 
-## The own model
+## The local-only model
 
 With `share_own_model: true`, a site uploads two linear probes per owner, for at most 16 owners. One gives every image
 the same weight, and the other every class. With 10 classes and SigLIP, a pair has 62 kB, or 430 kB with inner blocks.

@@ -24,7 +24,6 @@ LAST_ONLY = {"every": 0, "alone": False, "personal": False}
 
 DELTA = 1e-5
 
-DISTURBANCES = ("a quarter late", "a quarter absent", "secure aggregation")
 SIGLIP2, SIGLIP2_SETS = "google/siglip2-base-patch16-224", ("blood-cells", "solar-cells", "trashnet")
 
 BACKBONE = "google/siglip-base-patch16-224"
@@ -62,14 +61,6 @@ def visitors(sets: Sequence[Path]) -> Iterator[Cell]:
             yield Cell("logistic", folder.name, read(_proposed(folder), None, changes), number)
 
 
-def disturbed(sets: Sequence[Path]) -> Iterator[Cell]:
-    """The conditions that test the solver, with inner blocks and seed 0."""
-    for folder, name in product(sets, DISTURBANCES):
-        yield Cell(
-            name, folder.name, read(_proposed(folder), None, _conditions(folder)[name] | {"evaluate": LAST_ONLY})
-        )
-
-
 def siglip2(sets: Sequence[Path]) -> Iterator[Cell]:
     backbone = {"name": SIGLIP2, "params": {"precision": "auto"}}
     for seed, folder in product(range(CONDITION_SEEDS), (folder for folder in sets if folder.name in SIGLIP2_SETS)):
@@ -82,7 +73,7 @@ def has_real_owners(folder: Path) -> bool:
 
 
 ON_SETS: dict[str, Callable[[Sequence[Path]], Iterator[Cell]]] = {
-    table.__name__: table for table in (default, recommended, visitors, disturbed, siglip2)
+    table.__name__: table for table in (default, recommended, visitors, siglip2)
 }
 
 
@@ -103,16 +94,3 @@ def _proposed(folder: Path) -> Changes:
     if params := proposed["model"]["backbone"].get("params"):
         params["precision"] = "auto"
     return proposed
-
-
-def _conditions(folder: Path) -> dict[str, Changes]:
-    owners = _proposed(folder)["rounds"]["in_flight"]
-    uneven = {"name": "lognormal", "params": {"sigma": 0, "jitter": 0.3}}
-    return {
-        "a quarter late": {
-            "rounds": {"quorum": max(1, 3 * owners // 4), "floor": 1, "grace_s": 0},
-            "simulate": {"latency": uneven},
-        },
-        "a quarter absent": {"rounds": {"floor": 1, "max_staleness": 0}, "simulate": {"dropout": 0.25}},
-        "secure aggregation": {"rounds": {"quorum": owners, "floor": owners}, "secure_aggregation": True},
-    }

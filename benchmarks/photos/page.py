@@ -22,7 +22,6 @@ def text(folder: Path) -> str:
         _fixed_split: ("recommended",),
         _visitors: ("visitors",),
         _siglip2: ("siglip2", "recommended"),
-        _conditions: ("disturbed", "recommended"),
     }
     return markdown.with_generated(PAGE, *("\n".join(_written(part, folder)) for part in (default, fixed_split)))
 
@@ -54,61 +53,53 @@ def _questions(found: Table) -> str:
     rows = Rows()
     for key, words in list(QUESTIONS.items())[1:]:
         rows |= _named(found, {f"{key}_alone": f"{words}: local-only", f"{key}_joint": f"**{words}: joint**"})
-    signs = [[run.numbers[f"{key}_sign"] for run in found.runs] for key in QUESTIONS]
-    first, second, third = (each.count(1) for each in signs)
+    signs = {words: [run.numbers[f"{key}_sign"] for run in found.runs] for key, words in QUESTIONS.items()}
+    counts = [[words, str(each.count(1)), str(each.count(-1))] for words, each in signs.items()]
     return f"""## Where joining helps
 
-Every run answers [three questions](reports.md). The table above shows the first, and this one shows the other two.
+Every run answers [three questions](reports.md#the-three-questions). The table above shows the first, and this one shows
+the other two.
 
 {_table(found, rows)}
 ![The local-only and the joint model on each set](images/photos.png)
 
-Balanced accuracy gives each class the same weight. By that measure, joining helps a lot only on the last four sets,
-whose owners are simulated.
+- **Balanced accuracy** gives each class the same weight. By that measure, joining helps a lot only on the last four
+  sets, whose owners are simulated.
+- **The other owners' images** shows how badly a local-only model transfers. Each owner's test images are classified by
+  the other owners' local-only models, and by the joint model. All these owners trained the joint model, so its row
+  repeats the table above. It says nothing about [a new owner](#a-new-owner).
 
-With a few hundred images per owner, even a large gain may not be significant. Of {len(found.runs)} runs, {first} said
-"helped" on the first question, {second} on the second and {third} on the third.
-They said "hurt" {sum(each.count(-1) for each in signs)} times.
+With a few hundred images per owner, even a large gain may not be significant. This table counts how many of the
+{len(found.runs)} runs found a significant difference between the joint and the local-only model:
+
+{markdown.table(["question", "significant gain", "significant loss"], counts).strip()}
 """
 
 
 def _fixed_split(found: Table) -> str:
     rows = _named(found, {"pooled": "pooled", "embedding": "`logistic` without inner blocks", "joint": JOINT})
-    return f"""## With a fixed split
+    return f"""## Inner blocks
 
-`make bench-photos SETS=FOLDER` also measures this whole section. These runs have a 60/20/20 split, fp32 and 20
-rounds. The table has means of {experiments.SEEDS} seeds. {markdown.by_commit(found.where)}
+`make bench-photos SETS=FOLDER` also measures what the features of intermediate layers add. These runs have a 60/20/20
+split, fp32 and 20 rounds, and the table has means of {experiments.SEEDS} seeds. {markdown.by_commit(found.where)}
 
 {_table(found, rows)}"""
 
 
 def _visitors(found: Table) -> str:
     gains = [100 * (run.numbers["held_out_owners"] - run.numbers["held_out_visitors"]) for run in found.runs]
-    return f"""For an owner who took no part, inner blocks changed the balanced accuracy by {min(gains):+.0f} to
+    return f"""For a new owner, who took no part, inner blocks changed the balanced accuracy by {min(gains):+.0f} to
 {max(gains):+.0f} points.
 """
 
 
 def _siglip2(found: Table, main: Table) -> str:
     validation, test = (_mean(found, number=n) - _mean(main.like(found), number=n) for n in ("validation", "joint"))
-    return f"""### SigLIP 2
+    return f"""## SigLIP 2
 
-On {len(found.columns)} sets with {experiments.CONDITION_SEEDS} seeds, SigLIP 2 changes the validation accuracy by
-{validation:+.1f} points, and the test accuracy by {test:+.1f}. So `init` writes the smaller SigLIP.
-"""
-
-
-def _conditions(disturbed: Table, main: Table) -> str:
-    late, absent, secure = (_mean(disturbed, row) - _mean(main.like(disturbed)) for row in experiments.DISTURBANCES)
-    changes = {
-        "rounds close without their slowest quarter": late,
-        "a quarter of the tasks get no answer": absent,
-        "secure aggregation": secure,
-    }
-    return f"""### Harder conditions
-
-{markdown.table(["condition", "change in points"], [[name, f"{change:+z.1f}"] for name, change in changes.items()])}
-These are means over the sets, with one seed.
+The same command replaces SigLIP with SigLIP 2 on {len(found.columns)} sets, with {experiments.CONDITION_SEEDS} seeds.
+That changes the validation accuracy by {validation:+.1f} points, and the test accuracy by {test:+.1f}.
+So `init` chooses SigLIP, which is smaller.
 """
 
 
@@ -130,7 +121,8 @@ then classifies its share of the same {images:,.0f} images. {markdown.by_commit(
   to judge what joining gains.
 - `promptfl` had only {all_methods.PROMPT_VERSIONS} rounds, because it is slow.
 - Methods that need public images got those of another set, which is a poor choice for distillation.
-- [`lora`](lora.md#measurements) and [`clipped_logistic`](private-runs.md#the-price) have their own measurements.
+- [`lora`](lora.md#measurements) and [`clipped_logistic`](private-runs.md#the-cost-in-accuracy) have their own
+  measurements.
 """
 
 

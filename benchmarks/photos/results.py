@@ -7,7 +7,7 @@ from benchmarks import saved_results
 from quorate.schemas.base import Frozen
 
 QUESTIONS = {
-    "own_images": "the owner's images as they are",
+    "own_images": "the owners' own images",
     "equal_classes": "balanced accuracy",
     "other_owners": "the other owners' images",
 }

@@ -1,4 +1,4 @@
-"""What it costs to end a run when the model has settled, and to go on beside a slow owner: docs/benchmarks.md.
+"""What it costs to end a run when the model has converged, and to go on beside a slow owner: docs/benchmarks.md.
 
 Two defaults of `logistic` rest on it (0.16.0). Without the longer steps, ending early cost 0.3 points instead of 0.04;
 their length was chosen on blood-cells, brain-mri, groceries, trashnet and the icons. A slow owner lost up to 1.6 points

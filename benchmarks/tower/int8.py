@@ -140,7 +140,7 @@ def compare(images: Path, folder: Path, *, with_peers: bool = True) -> Compariso
 
 
 def summary(file: Path = FILE) -> str:
-    """A table in docs/measured-speed.md."""
+    """The table of the stored results. docs/measured-speed.md quotes Quorate's times."""
     row = Comparison.model_validate_json(file.read_text(encoding="utf-8"))
     cells = [
         [name, f"{median(seconds) / FILES:.2f}", f"{1 / row.ratio(name):.2f}",

@@ -182,7 +182,7 @@ BY_USE = {
 
 
 def summary(names: Sequence[str] = ()) -> list[str]:
-    """A table by set, and the table of means in docs/measured-speed.md. names: only these sets."""
+    """A table by set, and a table of means over the sets. names: only these sets."""
     stored = json.loads(FILE.read_text(encoding="utf-8"))
     sets = {name: stored[name]["figures"] for name in names or stored}
 

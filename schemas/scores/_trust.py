@@ -21,9 +21,9 @@ USUAL_SHARE, USUAL_SHARE_OF_OWNER = 0.15, 0.25
 
 
 class CopyCounts(Frozen):
-    """Test images with a near copy among the training or validation images."""
+    """Test images with a near-duplicate among the training or validation images."""
 
-    searched: NonNegativeInt = Field(description="test images for which a near copy was sought")
+    searched: NonNegativeInt = Field(description="test images for which a near-duplicate was sought")
     found: NonNegativeInt = Field(description="those that have one")
     accuracy_of_others: Share | None = Field(default=None, description="on the searched images without one, 0 to 1")
 

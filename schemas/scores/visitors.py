@@ -65,16 +65,16 @@ class Found(Frozen):
 
     images: int
     main: int = Field(description="found by the main model")
-    visitors: int = Field(description="found by the model for visitors")
+    visitors: int = Field(description="found by the model for new owners")
 
 
 Reason = Literal["", "loses", "guesses", "few", "no counts", "privacy"]
 
 
 class Visitors(Frozen):
-    """The model for visitors, on the training owners' test and validation images."""
+    """The model for new owners, on the training owners' test and validation images."""
 
-    share: Share = Field(description="of zero-shot")
+    share: Share = Field(description="the weight of zero-shot in the mix")
     asked: Share = Field(description="`model.zero_shot_for_visitors`")
     reason: Reason = Field(description="why the share is lower")
     limiting: tuple[Label, ...] = Field((), exclude_if=operator.not_, description="the classes that have lowered it")

@@ -3,8 +3,9 @@
 import re
 from pathlib import Path
 
-from benchmarks import stragglers
+from benchmarks import race, stragglers
 from benchmarks.machine import ROOT
+from benchmarks.page import sprint
 from benchmarks.peers import measurement
 from benchmarks.photos import page, results
 from benchmarks.stragglers.page import summary
@@ -34,7 +35,20 @@ def test_the_accuracies_are_those_of_the_default():
         return [f"{found.means('logistic', name)[-1]:.1f}" for name in names]
 
     assert figures("photos.md#the-default-beside-pooled-data") == [means("joint", "pooled")]
-    assert figures("photos.md#where-joining-helps") == [means("other_owners_joint", "other_owners_alone")]
+    assert means("other_owners_joint") == means("joint")
+    assert figures("photos.md#where-joining-helps") == [means("joint", "own_images_alone", "other_owners_alone")]
+
+
+def test_the_figures_of_a_new_owner_are_those_of_the_worst_set():
+    section = page.PAGE.read_text(encoding="utf-8").split("\n## A new owner\n")[1].split("\n#")[0]
+    heads, *rows = (row.split(" | ") for row in re.findall(r"(?m)^\| (.*) \|$", section))
+    worst = dict(zip(heads, min(rows, key=lambda row: float(row[1])), strict=True))
+    assert figures("photos.md#a-new-owner") == [[worst["0"], worst["5"]]]
+
+
+def test_the_gain_with_simulated_stragglers_is_the_stored_one():
+    factor, _, _ = race.times_faster(sprint(), "FedBuff", "synchronous, 20")
+    assert figures("benchmarks.md#stragglers") == [[f"{factor:.1f}"]]
 
 
 def test_the_figures_beside_the_paper_are_those_of_its_table():

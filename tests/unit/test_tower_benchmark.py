@@ -1,6 +1,7 @@
 """The benchmark of the towers: its arithmetic, its parts with a bundled model, and its table in the docs."""
 
 import json
+import re
 from pathlib import Path
 from statistics import fmean
 
@@ -20,8 +21,11 @@ def test_the_stored_times_can_be_shown() -> None:
 
 def test_the_docs_show_the_stored_speed_and_accuracy_of_int8() -> None:
     page = (Path(__file__).parents[2] / "docs" / "measured-speed.md").read_text(encoding="utf-8")
-    on_avx512 = int8.summary(int8.FILE.with_name("int8_avx512.json"))
-    assert all(table.strip() in page for table in (int8.summary(), on_avx512, precisions.summary()[1]))
+    for file in (int8.FILE, int8.FILE.with_name("int8_avx512.json")):
+        seconds = dict(re.findall(r"(?m)^\| (.+?) \| ([\d.]+) \|", int8.summary(file)))
+        assert f"| {seconds['Quorate in fp32']} | {seconds[QUORATE]} |" in page
+    accuracies = re.search(r"\| accuracy \| (\S+) \| (\S+) \|", precisions.summary()[1]).groups()
+    assert all(f"{accuracy} %" in page for accuracy in accuracies)
 
 
 def test_int8_loses_at_most_0_3_points_on_average_and_1_on_any_set() -> None:

@@ -37,6 +37,8 @@ PRESETS = {
     "default": Recipe(optimiser="adamw", lr=3e-3, weight_decay=0.0, loss="cross_entropy", batch=32, weight="images"),
     "narrow": Recipe(optimiser="adamw", lr=1e-3, weight_decay=0.0, loss="cross_entropy", batch=32, weight="images"),
 }
+"""The learning rate of `default` was chosen on the validation images of the demo, where 0.01 was far worse."""
+
 HIDDEN, MOST_HIDDEN = 8, 64
 
 
@@ -67,7 +69,7 @@ class FedClip(LocalMethod):
     sends = (
         "Up and down: the gate, two D x D layers for features of length D; many times a linear head of few classes. "
         "With preset `narrow`: smaller gates, and the mean and the deviation of the owner's features; with "
-        "masks, these two only once. With `track_error`, the error on its training images. With "
+        "secure aggregation, these two only once. With `track_error`, the error on its training images. With "
         "`use_all_labels` also five gates that each learn from three fifths of the images, test images included."
     )
     paper = (

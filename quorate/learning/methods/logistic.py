@@ -86,7 +86,7 @@ class Logistic(Method):
         "Start here, for single-label or multi-label data (docs/labels.md). It needs no tuning and few "
         "rounds, even with non-IID data (docs/photos.md). It trains on the images that an owner "
         "had at its first update, so start a new run for new images. With `model.inner_blocks` it trains one model "
-        "for the owners and one for visitors, who took no part (docs/backbones.md). Try `quorate run "
+        "for the owners and one for new owners, who took no part (docs/backbones.md). Try `quorate run "
         "experiments/logistic.yaml`."
     )
     costs = (
