@@ -1,7 +1,7 @@
 """Runs on several labels and on captions, from the table to the export.
 
-docs/photos.md quotes a figure for captions from here. The test pictures combine only 30 drawings, none of which is
-trained on. So the scores show that training helps, but cannot rank the methods.
+The test pictures combine only 30 drawings, none of which is trained on. So the scores show that training helps, but
+cannot rank the methods.
 """
 
 import json

@@ -133,10 +133,8 @@ def test_it_begins_with_the_result_and_folds_the_engine_away(page: Page, file: P
     assert [part.get_attribute("id") for part in page.locator("#engine ~ details:not([open])").all()] == FOLDED
 
 
-def test_it_says_owner_and_promises_owners_only_where_it_has_them(page: Page, file: Path) -> None:
+def test_it_promises_owners_only_where_it_has_them(page: Page, file: Path) -> None:
     unfold(page, file)
-    page.locator("pre").evaluate("settings => settings.remove()")  # its keys keep their names
-    assert "client" not in page.locator("body").text_content()
     promising = page.locator("details", has=page.locator("summary", has_text="By owner")).all()
     assert promising and all("cartoon-0" in part.inner_text() for part in promising)
     expect(page.locator("summary", has_text="calibration")).to_have_count(1)

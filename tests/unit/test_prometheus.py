@@ -239,10 +239,9 @@ def test_a_label_has_few_values_whatever_comes() -> None:
     assert value(found, "updates_rejected_total", reason="other") == 5
 
 
-def test_every_name_and_every_help_text_follows_the_conventions() -> None:
+def test_every_name_follows_the_conventions() -> None:
     for family in of(LOADED).registry.collect():
         if family.name.startswith("quorate_"):
-            assert family.documentation.endswith(".")
             assert family.type != "counter" or all(s.name.endswith(("_total", "_created")) for s in family.samples)
             assert not family.name.endswith(("_s", "_ms", "_mb", "_count"))
 

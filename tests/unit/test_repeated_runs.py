@@ -1,4 +1,4 @@
-"""What earlier runs leave in a program and in a worker. benchmarks/repeated_runs.py measures it in megabytes."""
+"""What earlier runs leave in a program and in a worker."""
 
 import gc
 import weakref
