@@ -150,7 +150,7 @@ class Attendance:
         """Whether the round lacks updates, and replacements are too few or have been asked for the last time."""
         state = self.state
         progress, floor = state.progress(group), state.round_numbers(group).floor
-        if not self._trains(absent, group) or (progress.accepted >= floor and not progress.clients_needed):
+        if not self._trains(absent, group) or progress.reaches(floor):
             return False
         able = (client for client in state.willing_clients(group) if not state.ledger.is_exhausted(client))
         present = {client for client in able if state.roster.sites[client] not in absent} | state.accepted_clients()

@@ -42,6 +42,10 @@ class Progress:
         """Updates that count so far."""
         return len(self.accepted_at)
 
+    def reaches(self, updates: int) -> bool:
+        """Whether the round has so many updates, and has them from enough clients."""
+        return self.accepted >= updates and not self.clients_needed
+
 
 @dataclass(frozen=True)
 class Wait:
@@ -71,7 +75,7 @@ def needed(spec: Rounds, asked: int) -> int:
 def quorum_at(spec: Rounds, progress: Progress) -> float | None:
     """When the quorum was reached, or None."""
     enough = needed(spec, progress.asked)
-    if progress.accepted < enough or progress.clients_needed:
+    if not progress.reaches(enough):
         return None
     return max(progress.opened_at, progress.accepted_at[enough - 1])
 
@@ -87,7 +91,7 @@ def grace_end_at(spec: Rounds, progress: Progress, reached: float) -> float:
 def deadline_at(spec: Rounds, progress: Progress) -> float:
     """When the round does without its quorum. With `grace_factor`, the floor gets a whole grace period first."""
     deadline = progress.opened_at + spec.deadline_s
-    if not _has_long_grace(spec, progress) or progress.accepted < spec.floor or progress.clients_needed:
+    if not _has_long_grace(spec, progress) or not progress.reaches(spec.floor):
         return deadline
     return max(deadline, grace_end_at(spec, progress, progress.accepted_at[spec.floor - 1]))
 
@@ -113,7 +117,7 @@ def decide(spec: Rounds, progress: Progress, now: float) -> Verdict:
     if reached is not None and (all_answered or spec.refill == "at_arrival" or now >= grace_end):
         return Close()
     if all_answered or now >= deadline:
-        if progress.accepted >= spec.floor and not progress.clients_needed:
+        if progress.reaches(spec.floor):
             return Close()
         if now >= deadline or (not progress.in_flight and progress.next_return == inf):
             return Retry()

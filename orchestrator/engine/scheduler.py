@@ -65,7 +65,7 @@ class Scheduler:
         spec, scale = self.state.round_numbers(group), self.simulator.scale
         if self.state.goes_on_at_once and progress.offline:  # or else the quorum could not spare a slow site too
             spec = spec.model_copy(update={"quorum": max(spec.floor, spec.quorum - progress.offline)})
-        if scale >= 1 or progress.accepted < spec.floor or progress.clients_needed:
+        if scale >= 1 or not progress.reaches(spec.floor):
             return spec
         only_dropouts = all(self.simulator.drops(task) for task in self.state.training_tasks() if task.group == group)
         return spec.model_copy(update={"deadline_s": spec.deadline_s * scale}) if only_dropouts else spec

@@ -33,7 +33,7 @@ def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
         return []
     live = [task for task in _live_tasks(state, now) if task.group == group]
     progress, joining = state.progress(group), joining_tasks(state, now)
-    if progress.accepted < min(state.round_numbers(group).floor, progress.asked) or progress.clients_needed:
+    if not progress.reaches(min(state.round_numbers(group).floor, progress.asked)):
         return live
     begins_sum = state.is_masked and state.spec.keep_latest and not state.latest
     if begins_sum or (state.begins_with_moments and not state.version) or needs_other_versions(state):
