@@ -174,6 +174,7 @@ MOVED = {
     "quorate.orchestrator.discovery.tables": "compat.discovery orchestrator.discovery.propose.tables",
     "quorate.orchestrator.engine.tasks": "orchestrator.engine.task_state",
     "quorate.orchestrator.experiment.plugins": "orchestrator.experiment.plugin_list",
+    "quorate.orchestrator.experiment.slow_site_rules": "orchestrator.experiment.straggler_policy",
     "quorate.orchestrator.export.result_lookup": "orchestrator.use.result_lookup orchestrator.storage.kept_versions",
     "quorate.orchestrator.use.labelled_for_model": "orchestrator.use.labelled.for_model",
     "quorate.learning.adapters._activation_cache": "data.encoding.tensor_cache",

@@ -6,7 +6,7 @@ from quorate.learning.setting import ImageTower, TextTower
 from quorate.orchestrator.experiment.following import against_all_labels
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_conflicts
-from quorate.orchestrator.experiment.slow_site_rules import against_latest_models
+from quorate.orchestrator.experiment.straggler_policy import against_latest_models
 from quorate.schemas.experiment import Experiment, Simulate
 from quorate.schemas.objective import IN_WORDS
 

@@ -27,7 +27,7 @@ from quorate.orchestrator.experiment.inherited_params import inheriting
 from quorate.orchestrator.experiment.older_files import IsChosen
 from quorate.orchestrator.experiment.plan import load_plugin
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.orchestrator.experiment.slow_site_rules import against_latest_models
+from quorate.orchestrator.experiment.straggler_policy import against_latest_models
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError

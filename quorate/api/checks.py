@@ -30,8 +30,8 @@ from quorate.orchestrator.experiment.owner_count_rules import owner_count_warnin
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_price import expected_price, private_data_warnings
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
-from quorate.orchestrator.experiment.slow_site_rules import about_slow_sites
 from quorate.orchestrator.experiment.start_differences import start_warnings
+from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
 from quorate.orchestrator.monitoring.progress_display import backbone_name
 from quorate.pixels import image_files
 from quorate.schemas.disclosure import disclosures

@@ -64,7 +64,7 @@ def _submit(
         from quorate.orchestrator.experiment.loader import resolve_file  # noqa: PLC0415
         from quorate.orchestrator.experiment.preflight import doomed_warnings  # noqa: PLC0415
         from quorate.orchestrator.experiment.privacy_rules import privacy_warnings  # noqa: PLC0415
-        from quorate.orchestrator.experiment.slow_site_rules import about_slow_sites  # noqa: PLC0415
+        from quorate.orchestrator.experiment.straggler_policy import about_slow_sites  # noqa: PLC0415
         from quorate.orchestrator.experiment.vote_rules import submission_warnings  # noqa: PLC0415
         from quorate.orchestrator.service import submission  # noqa: PLC0415
 

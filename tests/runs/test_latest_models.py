@@ -12,7 +12,7 @@ from quorate.learning.method import Method, Update
 from quorate.learning.readout import Cosine
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.orchestrator.experiment.slow_site_rules import about_slow_sites
+from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
 from quorate.schemas.base import Choice, Frozen, canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting

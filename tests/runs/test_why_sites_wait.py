@@ -5,7 +5,7 @@ import pytest
 from quorate.api.functions import read
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.preflight import floor_warnings
-from quorate.orchestrator.experiment.slow_site_rules import about_slow_sites
+from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
 from quorate.schemas.from_events.protection import protection_label
 from tests.support.hospitals import BACKBONE
 
