@@ -14,6 +14,7 @@ from quorate.learning.pipeline import Codec, Transform
 from quorate.learning.unused_params import is_bundled, own_warnings, under, unused
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Data, Experiment, Simulate
@@ -103,6 +104,11 @@ class Plan:
         if not (self.uses_weights or ":" in experiment.method.name or ":" in aggregator):
             cause = "with masks or privacy" if experiment.is_protected else f"for {aggregator}"
             yield from unused(self.method.params, "weight", because=f"all owners count alike {cause}")
+
+    @cached_property
+    def straggler_policy(self) -> StragglerPolicy:
+        """What replaces a missing update."""
+        return StragglerPolicy.of(self.experiment, self.method, self.aggregator, self.transforms)
 
     @cached_property
     def privacy_budget(self) -> Budget | None:

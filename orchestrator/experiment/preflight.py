@@ -65,9 +65,10 @@ def needs_all_sites(plan: Plan) -> bool:
 def floor_warnings(plan: Plan) -> Iterator[str]:
     """A warning if the run cannot go on while one site is away, unless `about_slow_sites` says why."""
     sites, floor = plan.experiment.sites or (), plan.experiment.rounds.floor
+    needs_all = plan.straggler_policy.needs_all(len(sites))
     if doomed := doomed_warnings(plan):
         yield from doomed
-    elif 1 < len(sites) <= floor and plan.versions and not why_all_wait(plan.experiment.model_dump()):
+    elif needs_all and plan.versions and not why_all_wait(plan.experiment.model_dump()):
         cure = "add a site" if plan.experiment.secure_aggregation else "add a site, or lower rounds.floor"
         yield (
             f"rounds.floor is {floor} and there are {len(sites)} sites: if each is one owner, the run pauses while one "

@@ -1,6 +1,12 @@
-"""Says whether a run can keep a slow owner's latest model in every version (`rounds.keep_latest`)."""
+"""Says what replaces a missing update, and names the reasons for which a round waits (docs/rounds.md).
+
+The policy follows from the experiment, and is never stored. `engine.stragglers` applies it to the open round.
+"""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import Enum
+from typing import Literal, Self
 
 from quorate.learning.method import Method
 from quorate.learning.orchestrator_plugins import Aggregator
@@ -8,6 +14,100 @@ from quorate.learning.pipeline import Transform
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.protection import why_all_wait
+from quorate.schemas.rounds import Rounds
+
+MASKS_HIDE_MODELS = "masks hide each owner's model"
+
+
+class Reason(Enum):
+    """Why a round waits for an owner. `StragglerPolicy.explain` fills in the text."""
+
+    FLOOR = "rounds.floor is {floor}"
+    TOO_FEW_OWNERS = "the version needs updates of more owners"
+    JOINT_START = "masks admit no owner after round 1"
+    MOMENTS = "only round 1 takes the moments of the features"
+    NEW_SUM = "the running sum starts with a share of every owner"
+    TURNS = "owners take turns"
+    NO_REUSE = "{against_reuse}"
+    STALE = "the update would be too stale for the next version"
+    MIN_UPDATES = "the remaining versions are needed for rounds.min_updates"
+    HOLD = "the remaining versions are kept for an offline site"
+    CONVERGED = "the other owners have converged"
+    MOST_IMAGES = "one site has most of the images"
+    POOL = "the pool is still working through its tasks"
+    NEW_SITE = "nothing replaces the first update of a new site"
+
+
+@dataclass(frozen=True)
+class StragglerPolicy:
+    """How a run treats an owner whose update is missing. Without `min_updates`, no round waits for a particular owner.
+
+    against_reuse: why an owner's latest model cannot replace its update; empty if it can.
+    reuses_shares: the latest models are kept in a masked running sum, from which no single one can be taken.
+    goes_on_at_once: a silent site is offline within seconds, and its place is kept for one deadline. Otherwise the
+    rounds wait that deadline for it.
+    """
+
+    rounds: Rounds
+    against_reuse: str = ""
+    reuses_shares: bool = False
+    goes_on_at_once: bool = False
+
+    @classmethod
+    def of(
+        cls, experiment: Experiment, method: Method, aggregator: Aggregator, transforms: Sequence[Transform]
+    ) -> Self:
+        """Return the policy of an experiment with these plugins."""
+        rounds, plugins = experiment.rounds, (method, aggregator, transforms)
+        unmasked = experiment.model_copy(update={"secure_aggregation": None})  # masks come last: they have a cure
+        return cls(
+            rounds,
+            against_reuse=against_latest_models(unmasked, *plugins) or against_latest_models(experiment, *plugins),
+            reuses_shares=experiment.has_running_sum and rounds.keep_latest,
+            goes_on_at_once=_goes_on_at_once(experiment, method),
+        )
+
+    @property
+    def replacement(self) -> Literal["drop", "reuse", "nothing"]:
+        """What replaces a missing update, for up to `rounds.max_staleness` versions.
+
+        drop: the version is made without it, and it is aggregated when it arrives.
+        reuse: the owner's latest model stays in the mean.
+        nothing: the round waits for it.
+        """
+        if self.rounds.waits_for_slow_sites and not self.rounds.max_staleness:
+            return "nothing"
+        return "reuse" if self.rounds.keep_latest else "drop"
+
+    def why_rounds_wait(self, owners: int) -> Reason | None:
+        """Return why every round of so many owners waits for the slowest; None if the others go on."""
+        if self.replacement == "nothing" and self.against_reuse:
+            return Reason.NO_REUSE
+        if self.needs_all(min(owners, self.rounds.in_flight)):
+            return Reason.FLOOR
+        if self.replacement == "nothing":
+            return Reason.STALE
+        return Reason.TURNS if self.takes_turns(owners) else None
+
+    def needs_all(self, owners: int) -> bool:
+        """Whether the floor spares none of several owners."""
+        return 1 < owners <= self.rounds.floor
+
+    def takes_turns(self, owners: int) -> bool:
+        """Whether the running sum restarts in every round, because not all owners can be asked at once."""
+        return self.reuses_shares and owners > self.rounds.in_flight
+
+    def explain(self, reason: Reason) -> str:
+        """Return the reason as a clause that can follow "because"."""
+        return reason.value.format(floor=self.rounds.floor, against_reuse=self.against_reuse)
+
+
+def _goes_on_at_once(experiment: Experiment, method: Method) -> bool:
+    rounds, traits = experiment.rounds, method.traits
+    if not (experiment.sites and traits.trains and rounds.versions > 1 and experiment.has_defaults_of("0.31")):
+        return False
+    tolerates_stragglers = rounds.waits_for_slow_sites and rounds.max_staleness > 0
+    return tolerates_stragglers and not (experiment.may_end_anywhere or traits.groups)
 
 
 def against_latest_models(
@@ -16,7 +116,7 @@ def against_latest_models(
     """Return why an owner's latest model cannot stand in for it; empty if it can."""
     rounds = experiment.rounds
     reasons = {
-        "masks hide each owner's model": experiment.secure_aggregation and not experiment.has_running_sum,
+        MASKS_HIDE_MODELS: experiment.secure_aggregation and not experiment.has_running_sum,
         "with privacy, each update may count only once": experiment.privacy,
         f"method {experiment.method.name} does not simply average the owners' models": not method.averages_models,
         f"aggregator {experiment.aggregator.name} uses earlier updates in its own way": aggregator.recalls,
@@ -30,26 +130,30 @@ def about_slow_sites(
     experiment: Experiment, method: Method, aggregator: Aggregator, transforms: Sequence[Transform]
 ) -> str:
     """Return what a slow site does to a run that makes all its sites count; empty if there is nothing to say."""
-    rounds = experiment.rounds
-    unmasked = experiment.model_copy(update={"secure_aggregation": None})
-    other_reason = against_latest_models(unmasked, method, aggregator, transforms)
-    waits = rounds.waits_for_slow_sites and method.traits.trains and not rounds.max_staleness
-    upgrade = ""
-    if waits and experiment.secure_aggregation and not (other_reason or experiment.has_running_sum):
+    if not method.traits.trains:
+        return ""
+    rounds, policy = experiment.rounds, StragglerPolicy.of(experiment, method, aggregator, transforms)
+    reason = policy.why_rounds_wait(rounds.in_flight)
+    cure = _cure(experiment, policy, reason)
+    if why := why_all_wait(experiment.model_dump()):
+        if reason is Reason.NO_REUSE and not cure:
+            return f"{why.capitalize()}. More sites would wait too, because {policy.explain(reason)}."
+        return f"{why.capitalize()}{cure}."
+    if reason and policy.replacement != "drop":
+        return f"Each round waits for the slowest site, because {policy.explain(reason)}{cure}."
+    if not (policy.replacement == "reuse" and rounds.max_staleness):
+        return ""
+    how_often = f"at least once in {rounds.max_staleness + 1} versions"
+    return f"The others go on beside a slow site: it answers {how_often}, and its model stays in the mean."
+
+
+def _cure(experiment: Experiment, policy: StragglerPolicy, reason: Reason | None) -> str:
+    """What follows the reason if a key would let the others go on; else empty."""
+    if reason is Reason.STALE:
+        key = "a higher rounds.max_staleness" if policy.rounds.keep_latest else "rounds.keep_latest: true"
+        return f"; with {key} the others go on"
+    if reason is Reason.NO_REUSE and policy.against_reuse == MASKS_HIDE_MODELS:
         is_old = not experiment.has_defaults_of("0.31")
         key = f'defaults: "{NEWEST_DEFAULTS}"' if is_old else "secure_aggregation.running_sum: true"
-        upgrade = f" In a new run with {key} and four or more sites, the others go on."
-    if method.traits.trains and (why := why_all_wait(experiment.model_dump())):
-        more = f" More sites would wait too, because {other_reason}." if waits and other_reason else upgrade
-        return f"{why.capitalize()}.{more}"
-    if rounds.keep_latest and rounds.floor >= rounds.in_flight > 1:
-        return f"Each round waits for the slowest site, because rounds.floor is {rounds.floor}."
-    if rounds.keep_latest and rounds.max_staleness:
-        how_often = f"at least once in {rounds.max_staleness + 1} versions"
-        return f"The others go on beside a slow site: it answers {how_often}, and its model stays in the mean."
-    if not waits:
-        return ""
-    if reason := other_reason or against_latest_models(experiment, method, aggregator, transforms):
-        return f"Each round waits for the slowest site, because {reason}.{upgrade}"
-    cure = "a higher rounds.max_staleness" if rounds.keep_latest else "rounds.keep_latest: true"
-    return f"Each round waits for the slowest site; with {cure} the others go on."
+        return f". In a new run with {key} and four or more sites, the others go on"
+    return ""

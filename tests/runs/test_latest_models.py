@@ -175,6 +175,7 @@ def test_check_says_what_a_slow_site_does():
     assert "once in 4 versions" in said(joint())
     assert "with rounds.keep_latest: true" in said(joint({"min_updates": 1}))
     assert said(joint({"min_updates": 3}, method="logistic")) == said(joint({})) == ""
+    assert said(joint({"keep_latest": True, "max_staleness": 0, "in_flight": 3, "quorum": 2, "floor": 2})) == ""
 
 
 def test_the_methods_that_average_can_keep_models():
