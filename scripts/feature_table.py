@@ -1,6 +1,6 @@
 """The page docs/combinations.md. Each cell comes from resolving and planning an experiment. Downloads nothing."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -43,11 +43,17 @@ default parameters, and that one feature. `no` means that it refuses the experim
 {table}
 After a `yes`, the cell names what the feature changes:
 
-- **rounds wait:** each round waits for the [slowest site](rounds.md#slow-sites). A slow site's latest model cannot stay
-  in the average, because with privacy an update may count only once.
+- **rounds wait:** each round waits for the [slowest site](rounds.md#slow-sites), for a
+  [reason below](#why-rounds-wait).
 - **no folds:** the run does without [cross-validation](how-logistic-works.md#cross-validation).
 - **preset `default`:** [FedCLIP](methods/fedclip.md) cannot use its preset `narrow`. It takes the less accurate one,
   which reads no [inner blocks](backbones.md#inner-blocks).
+
+## Why rounds wait
+
+`quorate check` and a waiting run give the same reasons:
+
+{reasons}
 
 ## What the table leaves out
 
@@ -65,10 +71,15 @@ After a `yes`, the cell names what the feature changes:
 def pages() -> dict[str, str]:
     """Return the page by its path below docs/."""
     methods = plugins.names(FAMILIES["method"])
-    ordered = (name for name in dict.fromkeys([*CHOICES, *methods]) if name in methods)
+    ordered = [name for name in dict.fromkeys([*CHOICES, *methods]) if name in methods]
     rows = [[f"[`{name}`](methods/{name}.md)", *cells(name).values()] for name in ordered]
-    text = table(["method", "slow sites", *FEATURES], rows)
-    page = PAGE.format(table=text, defaults=NEWEST_DEFAULTS, sites=len(SITES["sites"]), generated=GENERATED)
+    page = PAGE.format(
+        table=table(["method", "slow sites", *FEATURES], rows),
+        reasons="\n".join(f"- {reason}" for reason in _reasons(ordered)),
+        defaults=NEWEST_DEFAULTS,
+        sites=len(SITES["sites"]),
+        generated=GENERATED,
+    )
     return {"combinations.md": page}
 
 
@@ -114,13 +125,24 @@ def _cell(plain: Plan, found: Plan | None) -> str:
 
 
 def _slow_sites(plan: Plan) -> str:
-    """The others go on if a round can close without a site, and its late update still counts."""
-    rounds = plan.experiment.rounds
     if not plan.experiment.sites:
         return "simulation only"
     if not plan.method.traits.trains:
         return "no rounds"
-    return "others go on" if rounds.max_staleness and rounds.quorum < rounds.in_flight else "rounds wait"
+    return "rounds wait" if _why_rounds_wait(plan) else "others go on"
+
+
+def _reasons(methods: Iterable[str]) -> list[str]:
+    """The distinct reasons for which rounds wait, in the order of the table."""
+    plans = (_accepted(method, {**SITES, **keys}) for method in methods for keys in ({}, *FEATURES.values()))
+    reasons = (_why_rounds_wait(plan) for plan in plans if plan and plan.method.traits.trains)
+    return list(dict.fromkeys(filter(None, reasons)))
+
+
+def _why_rounds_wait(plan: Plan) -> str:
+    policy = plan.straggler_policy
+    reason = policy.why_rounds_wait(len(SITES["sites"]))
+    return policy.explain(reason) if reason else ""
 
 
 def _has_folds(plan: Plan) -> bool:
