@@ -172,6 +172,7 @@ MOVED = {
     "quorate.orchestrator.discovery.table_patterns": "orchestrator.discovery.propose.tables "
     "orchestrator.discovery.propose.joined_fields",
     "quorate.orchestrator.discovery.tables": "compat.discovery orchestrator.discovery.propose.tables",
+    "quorate.orchestrator.engine.absent_sites": "compat.functions orchestrator.engine.stragglers",
     "quorate.orchestrator.engine.tasks": "orchestrator.engine.task_state",
     "quorate.orchestrator.experiment.plugins": "orchestrator.experiment.plugin_list",
     "quorate.orchestrator.experiment.slow_site_rules": "orchestrator.experiment.straggler_policy",

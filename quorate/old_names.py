@@ -120,6 +120,7 @@ RENAMED = {
         "MOST_MASKED_CLASSES": "orchestrator.experiment.fold_rules.MOST_MASKED_CLASSES",
         "WITHOUT_ALL_LABELS": "orchestrator.experiment.fold_rules.WITHOUT_ALL_LABELS",
     },
+    "quorate.orchestrator.engine.stragglers": {"awaited_tasks": "compat.functions.awaited_tasks"},
     "quorate.reports.html.pictures": {"of_test_splits": "compat.functions.of_test_splits"},
     "quorate.reports.plain_text": {"closing_lines": "compat.functions.closing_lines"},
     "quorate.orchestrator.storage.run_folder": {"find_best": "compat.functions.find_best"},

@@ -11,7 +11,7 @@ from quorate.schemas.run_records import OpenTask
 SETTLED, ON_REQUEST = "the model has settled", "it was ended with `quorate finish`"
 """Two reasons of `Stopped`."""
 ON_HOLD = "an offline site may still return"
-"""The reason of a stop that is always taken back (see `engine.absent_sites`)."""
+"""The reason of a stop that is always taken back (see `engine.stragglers`)."""
 
 
 class DecisionHeader(Frozen):

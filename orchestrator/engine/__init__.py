@@ -10,7 +10,6 @@ later. After a crash, or with `--resume`, `Loop.replay` continues from the last 
 
 What goes wrong: `liveness` notices dead workers. `dispatch` gives up clients that are silent until their deadline.
 `decision_log` decides whether a task is sent again, `round_rule` whether a round is retried. `attendance`
-pauses the run for sites that it needs, and `site_monitor` tells it which are offline. `stragglers` says which slow
-clients a round waits for, and when the model has settled. `lost_tasks` tells monitors why a task was given up.
-`absent_sites` says how a run keeps the place of a site that has died.
+pauses the run for sites that it needs, and `site_monitor` tells it which are offline. `stragglers` says which owners a
+round needs and why, and when the run is on hold or has settled. `lost_tasks` tells monitors why a task was given up.
 """

@@ -7,7 +7,7 @@ retried. A site that comes back answers them, or reports that their grants have 
 sends nothing, and the round closes with the updates that it would have had anyway.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from math import inf
 
 from quorate.orchestrator.engine.awaited_clients import pause_reason
@@ -17,7 +17,7 @@ from quorate.orchestrator.engine.lost_tasks import NOT_BEGUN
 from quorate.orchestrator.engine.registration import postponed
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.site_monitor import SiteMonitor, silence_s
-from quorate.orchestrator.engine.stragglers import may_keep_encoding
+from quorate.orchestrator.engine.stragglers import may_keep_encoding, needs_sites
 from quorate.orchestrator.engine.task_state import ATTEMPTS
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.decisions import ON_REQUEST, Invited, Offline, Paused
@@ -31,7 +31,8 @@ class Attendance:
     def __init__(self, plan: Plan, state: RunState, decisions: DecisionLog) -> None:
         self.plan, self.state, self.decisions = plan, state, decisions
         self.sites, self.spec = plan.experiment.sites or (), plan.experiment.rounds
-        self.monitor = SiteMonitor(decisions.runtime.state, silence_s(plan.experiment), is_quick=state.goes_on_at_once)
+        is_quick = state.policy.goes_on_at_once
+        self.monitor = SiteMonitor(decisions.runtime.state, silence_s(plan.experiment), is_quick=is_quick)
 
     def invite(self, *, again: bool) -> None:
         """Ask new sites to join. again: also those that have refused, or were refused, or were offline."""
@@ -87,7 +88,7 @@ class Attendance:
         described = offline.intersection(found.site for found in state.commit.descriptions)
         state.expected = self.monitor.expected(described if state.stopped != ON_REQUEST else (), now)
         self._pause_if_needed(now, {})
-        if state.has_last_version() and not (state.awaited_sites(now) and self._needs(offline)):
+        if state.has_last_version() and not (state.awaited_sites(now) and needs_sites(state, offline)):
             for task in state.unanswered():
                 if task.kind == "evaluate" and task.site in offline - state.expected:
                     self.decisions.give_up(task, "the site is offline")
@@ -111,7 +112,7 @@ class Attendance:
 
     def pause_end(self, group: str, now: float) -> float | None:
         """Until when the round of a group waits for a site in place of a retry; None if it does not."""
-        if self.state.pause and self._trains(self.state.awaited_sites(now), group):
+        if self.state.pause and self.state.is_training_at(self.state.awaited_sites(now), group):
             return min(self.state.pause.until, self.state.open.next_due())
         return None
 
@@ -122,7 +123,7 @@ class Attendance:
         if not may_pause or (state.pause and now >= state.pause.until):
             return
         absent = sorted({*self._absent_sites(now), *unready})
-        if not state.awaited_sites(now).issuperset(absent) and self._needs(absent):
+        if not state.awaited_sites(now).issuperset(absent) and needs_sites(state, absent):
             reason = pause_reason(state, absent, unready)
             self.decisions.decide(Paused(version=state.version, sites=tuple(absent), reason=reason))
 
@@ -136,27 +137,3 @@ class Attendance:
     def _waits_since(self, task: OpenTask) -> float:
         current = self.state.rounds.get(task.group) if task.kind == "train" else None
         return min(task.asked_at, current.opened_at) if current else task.asked_at
-
-    def _needs(self, absent: Collection[str]) -> bool:
-        """Whether a round, or the last evaluation, stays below its floor without these sites."""
-        state = self.state
-        if not state.has_last_version():
-            return any(self._round_needs(absent, group) for group in state.groups_online())
-        evaluating = {t.site for t in state.open.values() if t.kind == "evaluate" and t.base == state.version}
-        present = [site for site in state.roster.sites.values() if site not in absent and site not in state.refused]
-        return not evaluating.isdisjoint(absent) and len(present) < self.spec.floor
-
-    def _round_needs(self, absent: Collection[str], group: str) -> bool:
-        """Whether the round lacks updates, and replacements are too few or have been asked for the last time."""
-        state = self.state
-        progress, floor = state.progress(group), state.round_numbers(group).floor
-        if not self._trains(absent, group) or progress.reaches(floor):
-            return False
-        able = (client for client in state.willing_clients(group) if not state.ledger.is_exhausted(client))
-        present = {client for client in able if state.roster.sites[client] not in absent} | state.accepted_clients()
-        return (
-            len(present) < max(floor, state.fewest_clients(group)) or state.rounds[group].retries >= self.spec.retries
-        )
-
-    def _trains(self, sites: Collection[str], group: str) -> bool:
-        return any(task.site in sites and task.group == group for task in self.state.training_tasks())

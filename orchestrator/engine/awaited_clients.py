@@ -59,8 +59,10 @@ def in_round(state: RunState, now: float, offline_at: Callable[[str | None], flo
     if paused := in_pause(state, now):
         return paused
     groups = () if state.has_last_version() else state.rounds
-    if slow := [task for group in groups for task in stragglers.awaited_tasks(state, group, now)]:
-        return _waiting(_names(state, slow), _sites(slow), now, state.version, end_of(slow))
+    if required := [found for group in groups for found in stragglers.required_owners(state, group, now)]:
+        slow = [found.task for found in required]
+        reasons = sorted({state.policy.explain(found.reason) for found in required})
+        return _waiting(_names(state, slow), _sites(slow), now, state.version, end_of(slow), reasons=reasons)
     asked = [task for task in state.open.values() if task.kind == "train" and not state.lag(task)]
     if asked and groups:
         deadline = max(deadline_at(state.round_numbers(g), state.progress(g)) for g in {task.group for task in asked})
@@ -133,7 +135,7 @@ def _with_reasons(tasks: TaskState, sites: Iterable[str], news: Mapping[str, str
 
 
 def _waiting(
-    who: Sequence[str], sites: Iterable[str | None], now: float, version: int, until: float, **more: bool
+    who: Sequence[str], sites: Iterable[str | None], now: float, version: int, until: float, **more: object
 ) -> Event | None:
     if not who:
         return None

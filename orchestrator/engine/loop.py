@@ -15,15 +15,7 @@ from quorate.infra.queues.bus import LocalBus
 from quorate.infra.queues.early_scores import early_scores_to
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.stream import Entry
-from quorate.orchestrator.engine import (
-    absent_sites,
-    awaited_clients,
-    lost_tasks,
-    round_rule,
-    stragglers,
-    unwanted_tasks,
-    validation,
-)
+from quorate.orchestrator.engine import awaited_clients, lost_tasks, round_rule, stragglers, unwanted_tasks, validation
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
 from quorate.orchestrator.engine.attendance import Attendance
@@ -67,9 +59,9 @@ class Loop:
             self.spec, least=plan.least, trains=plan.method.traits.trains, journal=self.journal,
             ledger=Ledger(plan.privacy_budget.participations if plan.privacy_budget else None),
             once_per_version=plan.experiment.is_protected, joint_start=needs_all_sites(plan),
-            is_masked=bool(plan.experiment.secure_aggregation), goes_on_at_once=absent_sites.goes_on_at_once(plan),
-            begins_with_moments=plan.method.traits.probes,
+            is_masked=bool(plan.experiment.secure_aggregation), begins_with_moments=plan.method.traits.probes,
         )  # fmt: skip
+        state.policy = plan.straggler_policy
         self.protected = ProtectedRounds(plan, state, runtime, lease) if plan.experiment.is_protected else None
         self.admission = Admission(plan, commits, state, simulator, self.protected)
         aggregation = Aggregation(plan, commits, state, self.admission, self.protected, lease)
@@ -205,19 +197,11 @@ class Loop:
             for task in state.training_tasks():
                 self.decisions.give_up(task, "the run is on hold")
             self._stop(ON_HOLD)
-        elif self._has_settled():
+        elif stragglers.has_settled(state, self.scheduler.away(), self.clock.now()):
             self._stop(SETTLED)
 
     def _must_hold(self) -> bool:
-        """Whether the run can do nothing more until an expected site returns (see `absent_sites`)."""
-        state = self.state
-        if not state.expected:
-            return False
-        is_idle = all(task.site in state.offline for task in state.training_tasks())
-        return (is_idle and absent_sites.needs_other_versions(state)) or self._has_settled()
-
-    def _has_settled(self) -> bool:
-        return bool(self.spec.tolerance) and stragglers.has_settled(self.state, self.scheduler.away(), self.clock.now())
+        return stragglers.must_hold(self.state, self.scheduler.away(), self.clock.now())
 
     def _check_finish_flag(self) -> None:
         self.must_finish = self.runtime.state.flagged(self.run, "finish")

@@ -21,7 +21,7 @@ class Progress:
     next_return: when the next absent client that could be asked comes back; infinity if there is none.
     clients_needed: how many more clients the aggregator needs, however many updates there are.
     offline: those of the clients in flight whose sites are offline. overdue: the others that have missed a round.
-    awaited_until: until when slow clients keep the round open (see `stragglers`); None if none does.
+    awaited_until: until when one of `stragglers.required_owners` keeps the round open; None if none does.
     fresh_at: when the first update was admitted that is not late; infinity if there is none.
     """
 
@@ -103,7 +103,7 @@ def _has_long_grace(spec: Rounds, progress: Progress) -> bool:
 def decide(spec: Rounds, progress: Progress, now: float) -> Verdict:
     """What to do now. The first rule that applies decides.
 
-    1. Wait for the slow clients that the round needs.
+    1. Wait for the required owners.
     2. With the quorum, close when the grace is over or all online clients have answered; with `at_arrival`, at once.
     3. With the floor, close at the deadline, or when all online clients have answered.
     4. Retry at the deadline, or when nobody can answer any more.

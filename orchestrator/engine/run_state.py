@@ -18,6 +18,7 @@ from quorate.orchestrator.engine.ledger import Ledger
 from quorate.orchestrator.engine.round_rule import Progress
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.orchestrator.experiment.label_rules import exposed_labels
+from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy
 from quorate.orchestrator.storage.cleanup import Garbage
 from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.decisions import Asked, Closed
@@ -33,7 +34,7 @@ class RunState(TaskState):
     least: fewest clients whose updates the aggregator can work with.
     once_per_version: a client has at most one update in each version. trains: the method makes versions after 0.
     joint_start: version 1 waits for all clients, as long as it has retries, and only its clients go on (`increments`).
-    is_masked: the run has secure aggregation. goes_on_at_once: see `absent_sites`.
+    is_masked: the run has secure aggregation. policy: that of the plan; until the loop sets it, what `spec` implies.
     begins_with_moments: the method `probes`, so version 1 waits for all live clients, and later ones take no moments.
     expected: the offline sites that may still return in time. Only a living loop knows them.
     commit: the last one; its descriptions also name the sites that have joined since.
@@ -57,7 +58,7 @@ class RunState(TaskState):
     once_per_version: bool = False
     joint_start: bool = False
     is_masked: bool = field(default=False, kw_only=True)
-    goes_on_at_once: bool = field(default=False, kw_only=True)
+    policy: StragglerPolicy = field(init=False, compare=False)
     begins_with_moments: bool = field(default=False, kw_only=True)
     expected: frozenset[str] = field(default=frozenset(), compare=False, kw_only=True)
     commit: Commit = field(init=False, repr=False, compare=False)
@@ -66,6 +67,10 @@ class RunState(TaskState):
     latest: dict[str, Accepted] = field(default_factory=dict, compare=False)
     garbage: Garbage = field(default_factory=Garbage, compare=False)
     journal: Journal = field(default_factory=lambda: Journal(lambda _: None), repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self.policy = StragglerPolicy(self.spec)
 
     def load(self, commit: Commit, model: State) -> None:
         """Replace this state by that of a commit. model: its tensors."""
@@ -145,7 +150,7 @@ class RunState(TaskState):
     def fewest_clients(self, group: str = ALL) -> int:
         """Of how many clients the round needs updates, even if fewer could be asked."""
         if self.joint_start and not self.version and self.rounds[group].retries < self.spec.retries:
-            given_up = self.offline - self.expected if self.goes_on_at_once else ()
+            given_up = self.offline - self.expected if self.policy.goes_on_at_once else ()
             least = max(self.least, sum(self.roster.sites[c] not in given_up for c in self.willing_clients(group)))
         else:
             least = max(self.least, self.round_numbers(group).floor) if self.refused else self.least
@@ -180,7 +185,7 @@ class RunState(TaskState):
             return []
         working = {*self.training_clients(), *self.accepted_clients()} - {a.client for a in counted}
         latest = [self.latest[client] for client in sorted(working) if client in self.latest]
-        oldest = self.version - self.spec.max_staleness if self.goes_on_at_once else inf
+        oldest = self.version - self.spec.max_staleness if self.policy.goes_on_at_once else inf
         return [a for a in latest if self.roster.sites[a.client] not in self.offline or a.base >= oldest]
 
     def progress(self, group: str = ALL) -> Progress:

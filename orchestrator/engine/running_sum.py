@@ -18,6 +18,7 @@ from quorate.learning.method import ONCE, added
 from quorate.learning.privacy.share import REPLACES, STAMP, stamp
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.messages import BlobRef, ClientResult, Description, Rejected
 from quorate.schemas.run_records import Accepted, OpenTask
@@ -40,11 +41,11 @@ def first_tensors(plan: Plan, descriptions: Iterable[Description]) -> Tensors:
 
 def warnings(plan: Plan, descriptions: Iterable[Description]) -> Iterator[str]:
     """Yield a warning if owners take turns at their sites, so that the sum restarts in every round."""
-    experiment, rounds = plan.experiment, plan.experiment.rounds
+    policy = plan.straggler_policy
     owners = sum(split.train > 0 for site in descriptions for split in site.clients.values())
-    if experiment.sites and experiment.has_running_sum and rounds.keep_latest and owners > rounds.in_flight:
+    if plan.experiment.sites and policy.takes_turns(owners):
         cure = f"set rounds.in_flight: {owners}, and a quorum that can do without any one site"
-        yield f"masked rounds wait for slow sites, because owners take turns ({cure})"
+        yield f"masked rounds wait for slow sites, because {policy.explain(Reason.TURNS)} ({cure})"
 
 
 @dataclass(eq=False)
@@ -109,7 +110,7 @@ class RunningSum:
     def _should_restart(self, counted: list[Accepted], staying: list[Accepted]) -> bool:
         """Whether to drop all shares after this version. That of an absent owner stays while a slow owner works."""
         state, others = self.state, {share.client for share in staying}
-        takes_turns = len(state.willing_clients()) > state.spec.in_flight
+        takes_turns = state.policy.takes_turns(len(state.willing_clients()))
         if takes_turns or not state.spec.keep_latest or not others.isdisjoint(update.client for update in counted):
             return True
         return bool(others) and not state.stand_ins(counted)

@@ -63,7 +63,7 @@ class Scheduler:
     def round_numbers(self, group: str, progress: Progress) -> Rounds:
         """The numbers for the round rule. A round at its floor waits for simulated dropouts in simulated seconds."""
         spec, scale = self.state.round_numbers(group), self.simulator.scale
-        if self.state.goes_on_at_once and progress.offline:  # or else the quorum could not spare a slow site too
+        if self.state.policy.goes_on_at_once and progress.offline:  # or the quorum could not spare a slow site too
             spec = spec.model_copy(update={"quorum": max(spec.floor, spec.quorum - progress.offline)})
         if scale >= 1 or not progress.reaches(spec.floor):
             return spec

@@ -4,7 +4,7 @@ A sign of life is an answer, the heartbeat of a task, or the claim that a site's
 that is busy with another run is not offline. A loop that starts again counts the silence from its own start.
 The claim of a killed worker lasts up to 15 s, so noticing that can take this long even with a shorter deadline.
 
-A run that goes on at once (`absent_sites`) does not wait that long: a missed renewal or a lost task is enough.
+A run that goes on at once (`StragglerPolicy`) does not wait that long: a missed renewal or a lost task is enough.
 """
 
 from collections.abc import Iterable

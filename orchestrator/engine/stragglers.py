@@ -1,15 +1,21 @@
-"""Says which slow clients a round waits for, and whether the model has settled for all live ones (docs/rounds.md).
+"""Says which owners a round needs and why, and whether the model has settled for all live ones (docs/rounds.md).
 
 A client is live unless its site is offline or its tasks keep failing. It is done when it has counted
 `rounds.min_updates` times, and the version with its last update has changed the model by less than `rounds.tolerance`.
+
+A run that goes on at once keeps a dead site's place for one deadline. The others train until the model has settled, or
+until only the versions are left that the absent site would need. The run is then *on hold*: it scores and delivers its
+current version as if that were the last. When the site returns or its time is over, the run goes on, or ends for good.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
 from math import inf
 from statistics import median_low
 
-from quorate.orchestrator.engine.absent_sites import needs_other_versions
+from quorate.old_paths import keep_released_names
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.schemas.experiment import START_S
 from quorate.schemas.messages import STILL_ENCODING
 from quorate.schemas.rounds import LONGEST_TASK_S
@@ -19,40 +25,118 @@ MAX_ENCODING_ATTEMPTS = 200
 """How often a site may ask for more time to encode its images. With the default deadline that is about a day."""
 
 
-def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
-    """The tasks for which the round of a group stays open, even after its grace period and its deadline.
+@dataclass(frozen=True)
+class Required:
+    """The owners of a task, or a site that is joining, for which a round stays open. until: when it gives them up."""
 
-    A live client is awaited if its update cannot wait: one more version would make it too stale, or the client needs
-    all remaining versions for its `min_updates`. It is also awaited if a version without it would gain nothing: the
-    round is below its floor, the others are done, or its site is large and has most of the images. The first
-    round of a running sum waits too, because a slow client has no share yet that could stand in for it. So do
-    a round of moments, and the last round before a hold (`absent_sites`). With `task_s`, a round waits for the pool,
-    whose owners are not slow but stand in a queue.
+    task: OpenTask
+    reason: Reason
+    until: float
+
+
+def required_owners(state: RunState, group: str, now: float) -> list[Required]:
+    """The live owners for which the round of a group stays open, even after its grace period and its deadline.
+
+    If the policy makes every round wait, they get its reason, so that a run says what `quorate check` has said.
     """
     if not state.spec.waits_for_slow_sites:
         return []
     live = [task for task in _live_tasks(state, now) if task.group == group]
-    progress, joining = state.progress(group), joining_tasks(state, now)
-    if not progress.reaches(min(state.round_numbers(group).floor, progress.asked)):
-        return live
-    begins_sum = state.is_masked and state.spec.keep_latest and not state.latest
-    if begins_sum or (state.begins_with_moments and not state.version) or needs_other_versions(state):
-        return live + joining
-    if all(_is_done(state, client) for client in state.accepted_clients()):  # more versions would not help these
-        return joining + [task for task in live if not all(_is_done(state, client) for client in task.clients)]
-    versions_left = state.spec.versions - state.version
-    nearly_stale = [task for task in live if state.lag(task) >= state.spec.max_staleness]
-    last_chance = [task for task in live if max(_lacking(state, client) for client in task.clients) >= versions_left]
-    counts_late = state.spec.max_staleness and not state.spec.keep_latest  # a new site has no model to stand in
-    may_join_later = counts_late and state.spec.min_updates + 1 < versions_left
-    dominant = [task for task in live if _is_dominant(state, task)]
-    pooled = [task for task in live if state.spec.task_s and not task.site and task.task_id not in state.held]
-    return nearly_stale + last_chance + dominant + pooled + ([] if may_join_later else joining)
+    if too_few := _why_too_few(state, group):
+        found = [(task, too_few) for task in live]
+    else:
+        found = _with_reasons(state, live + joining_tasks(state, now))
+    if always := state.policy.why_rounds_wait(len(state.willing_clients())):
+        found = [(task, always if task.kind == "train" else reason) for task, reason in found]
+    return [Required(task, reason, given_up_at(state, task)) for task, reason in found]
+
+
+def _with_reasons(state: RunState, tasks: list[OpenTask]) -> list[tuple[OpenTask, Reason]]:
+    """Those of the tasks that a round needs although it has its floor. The first rule that applies decides."""
+    if everybody := _why_all_are_needed(state):
+        return [(task, everybody) for task in tasks]
+    if _are_done(state, state.accepted_clients()):  # more versions would not help these
+        unfinished = (task for task in tasks if task.kind == "describe" or not _are_done(state, task.clients))
+        return [(task, Reason.CONVERGED) for task in unfinished]
+    return [(task, reason) for task in tasks if (reason := _why_needed(state, task))]
+
+
+def _why_too_few(state: RunState, group: str) -> Reason | None:
+    """Why the updates so far cannot make a version."""
+    progress, floor = state.progress(group), state.round_numbers(group).floor
+    if progress.reaches(min(floor, progress.asked)):
+        return None
+    if state.joint_start and not state.version:
+        return Reason.JOINT_START
+    return Reason.FLOOR if progress.accepted < floor else Reason.TOO_FEW_OWNERS
+
+
+def _why_all_are_needed(state: RunState) -> Reason | None:
+    """Why nothing replaces anybody's update in this round."""
+    if state.policy.reuses_shares and not state.latest:
+        return Reason.NEW_SUM
+    if state.begins_with_moments and not state.version:
+        return Reason.MOMENTS
+    return Reason.HOLD if needs_other_versions(state) else None
+
+
+def _why_needed(state: RunState, task: OpenTask) -> Reason | None:
+    """Why the answer to this task cannot wait for a later version."""
+    if task.kind == "describe":
+        return _why_joins_now(state)
+    if state.lag(task) >= state.spec.max_staleness:
+        return Reason.STALE
+    if max(_lacking(state, client) for client in task.clients) >= _versions_left(state):
+        return Reason.MIN_UPDATES
+    if _is_dominant(state, task):
+        return Reason.MOST_IMAGES
+    is_queued = state.spec.task_s and not task.site and task.task_id not in state.held  # and so not slow
+    return Reason.POOL if is_queued else None
+
+
+def _why_joins_now(state: RunState) -> Reason | None:
+    """Why a site that has missed the start cannot join a later round."""
+    if state.policy.replacement != "drop":
+        return Reason.NEW_SITE
+    return Reason.MIN_UPDATES if _versions_left(state) <= state.spec.min_updates + 1 else None
 
 
 def awaited_until(state: RunState, group: str, now: float) -> float | None:
-    """When the first of the awaited tasks is given up; None if there are none."""
-    return min((given_up_at(state, task) for task in awaited_tasks(state, group, now)), default=None)
+    """When the first of the required owners is given up; None if there are none."""
+    return min((required.until for required in required_owners(state, group, now)), default=None)
+
+
+def needs_sites(state: RunState, absent: Collection[str]) -> bool:
+    """Whether a round, or the last evaluation, stays below its floor without these sites. The run then pauses."""
+    if not state.has_last_version():
+        return any(_round_needs(state, absent, group) for group in state.groups_online())
+    evaluating = {t.site for t in state.open.values() if t.kind == "evaluate" and t.base == state.version}
+    present = [site for site in state.roster.sites.values() if site not in absent and site not in state.refused]
+    return not evaluating.isdisjoint(absent) and len(present) < state.spec.floor
+
+
+def _round_needs(state: RunState, absent: Collection[str], group: str) -> bool:
+    """Whether the round lacks updates, and other clients are too few or have been asked for the last time."""
+    floor = state.round_numbers(group).floor
+    if not state.is_training_at(absent, group) or state.progress(group).reaches(floor):
+        return False
+    able = (client for client in state.willing_clients(group) if not state.ledger.is_exhausted(client))
+    present = {client for client in able if state.roster.sites[client] not in absent} | state.accepted_clients()
+    return len(present) < max(floor, state.fewest_clients(group)) or state.rounds[group].retries >= state.spec.retries
+
+
+def must_hold(state: RunState, away: Collection[str], now: float) -> bool:
+    """Whether the run can do nothing more until an expected site returns."""
+    if not state.expected:
+        return False
+    is_idle = all(task.site in state.offline for task in state.training_tasks())
+    return (is_idle and needs_other_versions(state)) or has_settled(state, away, now)
+
+
+def needs_other_versions(state: RunState) -> bool:
+    """Whether the remaining versions are kept for an expected site: `min_updates` of them, but at most half of all."""
+    reserve = min(state.spec.min_updates, state.spec.versions // 2)
+    return bool(state.expected) and _versions_left(state) <= reserve
 
 
 def groups_to_serve(state: RunState) -> list[str]:
@@ -65,7 +149,7 @@ def groups_to_serve(state: RunState) -> list[str]:
         merged = state.ledger.participations(client) - (client in unmerged)
         group = state.group_of(client)
         needs[group] = max(needs[group], state.spec.min_updates - merged)
-    if sum(needs.values()) < state.spec.versions - state.version:
+    if sum(needs.values()) < _versions_left(state):
         return groups
     return [group for group in groups if needs[group]]
 
@@ -73,9 +157,9 @@ def groups_to_serve(state: RunState) -> list[str]:
 def has_settled(state: RunState, away: Collection[str], now: float) -> bool:
     """Whether all live clients are done, and no site is about to join. away: simulated clients that are absent."""
     last = {accepted.client for accepted in state.commit.counted}
-    if not last or joining_tasks(state, now):
+    if not (state.spec.tolerance and last) or joining_tasks(state, now):
         return False
-    return all(_is_done(state, client) for client in last | _live_clients(state, away))
+    return _are_done(state, last | _live_clients(state, away))
 
 
 def all_have_counted(state: RunState, away: Collection[str], now: float) -> bool:
@@ -122,7 +206,7 @@ def _live_tasks(state: RunState, now: float) -> list[OpenTask]:
     """The training tasks of live clients. The pool has no claim, so it is live only while it works on something."""
     is_pool_working = None in state.working_sites(state.open.values(), now)
     # If no late update counts, a failing client can only recover in a round that waits for it.
-    is_left_behind = state.ledger.is_failing if state.spec.max_staleness else state.ledger.has_timed_out
+    is_left_behind = state.ledger.has_timed_out if state.policy.replacement == "nothing" else state.ledger.is_failing
     tasks = (task for task in state.training_tasks() if not all(map(is_left_behind, task.clients)))
     return [task for task in tasks if (task.site not in state.offline if task.site else is_pool_working)]
 
@@ -146,5 +230,13 @@ def _lacking(state: RunState, client: str) -> int:
     return max(0, state.spec.min_updates - state.ledger.participations(client))
 
 
-def _is_done(state: RunState, client: str) -> bool:
-    return not _lacking(state, client) and state.changes.get(client, inf) < (state.spec.tolerance or 0.0)
+def _versions_left(state: RunState) -> int:
+    return state.spec.versions - state.version
+
+
+def _are_done(state: RunState, clients: Iterable[str]) -> bool:
+    tolerance = state.spec.tolerance or 0.0
+    return all(not _lacking(state, client) and state.changes.get(client, inf) < tolerance for client in clients)
+
+
+keep_released_names(__name__)

@@ -6,7 +6,7 @@ A task takes a slot of `in_flight` until it is answered or expires. With `min_up
 none. The clients of one task share its deadline, and their results equal those of separate tasks to within 1e-5.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from math import inf
 from typing import Any
@@ -85,6 +85,10 @@ class TaskState:
     def training_clients(self, group: str | None = None) -> list[str]:
         """Clients that have an open task to train in a group; in any group if none is given."""
         return [c for task in self.training_tasks() if group in (None, task.group) for c in task.clients]
+
+    def is_training_at(self, sites: Collection[str], group: str) -> bool:
+        """Whether one of these sites has an open task to train in the group."""
+        return any(task.site in sites and task.group == group for task in self.training_tasks())
 
     def group_of(self, client: str) -> str:
         """The group of a client, or of a held-out one, which is only evaluated."""

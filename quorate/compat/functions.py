@@ -6,7 +6,10 @@ from pathlib import Path
 from quorate.compute.tensors import Tensors
 from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.orchestrator.engine.registration import CheckedDescriptions
+from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.stragglers import required_owners
 from quorate.orchestrator.experiment.fold_rules import against_folds
+from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage import model_lookup
 from quorate.orchestrator.storage.run_folder import best_in, find_folder
 from quorate.orchestrator.storage.snapshots import Snapshot
@@ -17,6 +20,7 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Task, _is_since
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.report import Report
+from quorate.schemas.run_records import OpenTask
 from quorate.schemas.scores.class_scores import Predictions, Threshold, _pooled
 from quorate.schemas.scores.thresholds import ThresholdTest, decisions
 from quorate.schemas.splits import SplitRecord
@@ -75,6 +79,16 @@ def check_enrolment(enrolment: Enrolment, experiment: Experiment, task: Task) ->
 def against_all_labels(experiment: Experiment, found: CheckedDescriptions, classes: int) -> str:
     """Why a run that begins must do without `use_all_labels`; empty if it need not."""
     return against_folds(experiment, found.fitting, found.older, classes)
+
+
+def goes_on_at_once(plan: Plan) -> bool:
+    """Whether the run goes on within seconds when a site dies."""
+    return plan.straggler_policy.goes_on_at_once
+
+
+def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
+    """The tasks of `required_owners`, without their reasons."""
+    return [required.task for required in required_owners(state, group, now)]
 
 
 def on_embedding(tensors: Tensors) -> Tensors:

@@ -1,0 +1,97 @@
+"""What replaces a missing update, and which owners a round needs for which reason."""
+
+import pytest
+
+from quorate.orchestrator.engine.groups import Roster
+from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.stragglers import required_owners
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.experiment.straggler_policy import Reason
+from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description, Split
+from quorate.schemas.run_records import Commit, OpenTask, Round
+from tests.support.four_sites import FOUR, joint
+
+BLOB = BlobRef(key="some/blob", sha256="0" * 64, size=1)
+MASKS = {"secure_aggregation": True}
+CA2FL = {"aggregator": "ca2fl"}
+LOGISTIC = {"method": "logistic"}
+
+
+def planned(changes):
+    return plan(joint(**{"method": "fedavg"} | changes))
+
+
+def round_without_west(changes, version=1, lag=0, answered=FOUR[:3]):
+    """The open round of four sites, all of which were asked. `west` was asked `lag` versions ago."""
+    made = planned(changes)
+    sites = [Description(site=s, clients={s: Split(train=9)}, classes=("a", "b"), fingerprint="f") for s in FOUR]
+    rounds = {ALL: Round(bases=tuple(range(version + 1)), asked=len(FOUR))}
+    state = RunState(made.experiment.rounds, version, rounds, Roster.of(sites, {}, ()))
+    state.policy, state.commit = made.straggler_policy, Commit.model_construct(descriptions=tuple(sites))
+    for site in FOUR:
+        base = version - lag if site == "west" else version
+        task = OpenTask(task_id=site, kind="train", base=base, clients=(site,), site=site, asked_at=0)
+        if site in answered:
+            state.accept(task, ClientResult(client=site, update=BLOB, weight=1.0), 1.0)
+        else:
+            state.open[site] = task
+    return state
+
+
+def required(state):
+    return {found.task.site: found.reason for found in required_owners(state, ALL, 2.0)}
+
+
+@pytest.mark.parametrize(
+    ("changes", "replacement", "reason"),
+    [
+        ({}, "reuse", None),
+        (MASKS, "reuse", None),
+        (LOGISTIC, "drop", None),
+        (CA2FL, "nothing", Reason.NO_REUSE),
+        ({"rounds": {"keep_latest": False}}, "nothing", Reason.STALE),
+        ({"rounds": {"floor": 4}}, "reuse", Reason.FLOOR),
+        ({"rounds": {"floor": 4, "keep_latest": False}}, "nothing", Reason.FLOOR),
+    ],
+)
+def test_a_round_waits_for_the_reason_that_the_policy_predicts(changes, replacement, reason):
+    state = round_without_west(changes)
+    state.latest = {update.client: update for update in state.accepted.values()}
+    assert (state.policy.replacement, state.policy.why_rounds_wait(len(FOUR))) == (replacement, reason)
+    assert required(state) == ({"west": reason} if reason else {})
+
+
+def test_only_masked_rounds_wait_because_owners_take_turns():
+    assert planned(MASKS).straggler_policy.why_rounds_wait(len(FOUR) + 1) is Reason.TURNS
+    assert planned({}).straggler_policy.why_rounds_wait(len(FOUR) + 1) is None
+
+
+@pytest.mark.parametrize(
+    ("changes", "situation", "reasons"),
+    [
+        ({}, {"answered": ["east"]}, dict.fromkeys(FOUR[1:], Reason.FLOOR)),
+        ({}, {"version": 3, "lag": 2}, {}),
+        ({}, {"version": 3, "lag": 3}, {"west": Reason.STALE}),
+        ({"rounds": {"versions": 4, "min_updates": 2}}, {"version": 1}, {}),
+        ({"rounds": {"versions": 4, "min_updates": 2}}, {"version": 2}, {"west": Reason.MIN_UPDATES}),
+        (MASKS, {}, {"west": Reason.NEW_SUM}),
+        ({"rounds": {"min_updates": 0}}, {"answered": []}, {}),
+    ],
+)
+def test_an_owner_is_required_when_its_update_cannot_be_replaced(changes, situation, reasons):
+    assert required(round_without_west(changes, **situation)) == reasons
+
+
+def test_an_owner_is_required_once_the_others_have_converged_unless_it_is_offline():
+    state = round_without_west(LOGISTIC | {"rounds": {"min_updates": 1}})
+    state.changes = dict.fromkeys(FOUR[:3], 0.0)
+    assert required(state) == {"west": Reason.CONVERGED}
+    state.offline = frozenset({"west"})
+    assert required(state) == {}
+
+
+@pytest.mark.parametrize(("changes", "reasons"), [({}, {"late": Reason.NEW_SITE}), (LOGISTIC, {})])
+def test_a_joining_site_is_required_unless_a_missing_update_is_dropped(changes, reasons):
+    state = round_without_west(changes)
+    state.invite("late", 0.0)
+    assert required(state) == reasons
