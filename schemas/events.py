@@ -347,6 +347,7 @@ class WaitingEvent(Facts):
     troubles: by site, also of those that the run can do without.
     sites: all at which it waits for somebody.
     simulated: in a simulation with delays, the clients that still train by its clock, although a worker may be done.
+    reasons: why the round cannot do without them; none if it only waits for its quorum or its grace period.
     """
 
     who: tuple[str, ...] = ()
@@ -356,6 +357,12 @@ class WaitingEvent(Facts):
     troubles: dict[str, Trouble] = {}
     sites: tuple[str, ...] = ()
     simulated: tuple[str, ...] = ()
+    reasons: tuple[str, ...] = ()
+
+    @property
+    def because(self) -> str:
+        """The reasons as they follow the names, with a space in front; empty if there are none."""
+        return f" because {' and '.join(self.reasons)}" if self.reasons else ""
 
 
 class FinishedEvent(Facts):

@@ -215,7 +215,7 @@ class ProgressDisplay(LiveDisplay):
                 self._print_once("site", line, f"{self._label(self.version)} {line}")
         names = self._fitting(facts.who)
         more = facts.more + len(facts.who) - len(names)
-        self.waiting = ", ".join(names) + (f" and {more} more" if more else "")
+        self.waiting = ", ".join(names) + (f" and {more} more" if more else "") + facts.because
         self.waiting_since = time.monotonic()
         self.waiting_until = None if facts.paused else self.waiting_since + facts.left_s
 

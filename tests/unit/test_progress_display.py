@@ -522,6 +522,12 @@ def test_for_whom_a_run_waits_is_in_the_panel_with_a_clock_that_moves(monkeypatc
     assert "waiting" not in _panel(shown), "nobody has said for four seconds that the run waits"
 
 
+def test_the_panel_says_why_a_round_waits() -> None:
+    shown = ProgressDisplay(experiment(), "demo", _console(terminal=True), 4)
+    shown.watch(_event("waiting", 5.0, 0, who=["south"], left_s=480.0, reasons=["owners take turns"]))
+    assert "owners take turns" in _panel(shown)
+
+
 def test_a_narrow_terminal_names_for_whom_a_run_waits() -> None:
     console = _console(terminal=True)
     console.width = 80

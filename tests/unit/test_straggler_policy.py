@@ -2,11 +2,14 @@
 
 import pytest
 
+from quorate.orchestrator.engine import awaited_clients
 from quorate.orchestrator.engine.groups import Roster
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.stragglers import required_owners
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.experiment.straggler_policy import Reason
+from quorate.orchestrator.experiment.straggler_policy import Reason, about_slow_sites
+from quorate.reports.short_report import waiting_for
+from quorate.schemas.events import WaitingEvent, first
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description, Split
 from quorate.schemas.run_records import Commit, OpenTask, Round
 from tests.support.four_sites import FOUR, joint
@@ -95,3 +98,11 @@ def test_a_joining_site_is_required_unless_a_missing_update_is_dropped(changes, 
     state = round_without_west(changes)
     state.invite("late", 0.0)
     assert required(state) == reasons
+
+
+def test_check_and_a_waiting_run_give_the_same_reason():
+    made, state = planned(CA2FL), round_without_west(CA2FL)
+    reason = made.straggler_policy.explain(Reason.NO_REUSE)
+    waiting = first([awaited_clients.in_round(state, 2.0)], WaitingEvent)
+    assert reason and waiting.reasons == (reason,) and reason in waiting_for(waiting)
+    assert reason in about_slow_sites(made.experiment, made.method, made.aggregator, made.transforms)
