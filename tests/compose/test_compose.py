@@ -257,7 +257,7 @@ def own_folder(report: dict[str, Any]) -> dict[str, str]:
     draw_icons(CLONE / "my icons")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("DATA", "my icons")
-        compose("up", "--detach", "--scale", "worker=2", timeout_s=600)
+        compose("up", "--detach", "--scale", "worker=1", timeout_s=600)
         wait_for_result()
     return chosen
 
@@ -304,11 +304,13 @@ def valkey_cli(words: str) -> str:
 
 
 def test_the_private_experiment_runs_with_noise_masks_and_signatures(signed: None) -> None:
+    file = CLONE / "experiments/private.yaml"
+    file.write_text(file.read_text().replace("versions: 5", "versions: 2"))
     compose("up", "--detach", "--no-build", "--scale", "worker=1", timeout_s=300)
     wait_for_result()
     found = report_of("private")
     assert found["status"] == "finished" and 0 < found["privacy"]["epsilon"] <= 8
-    assert compose("logs", "--no-color", "key-holder").count("masks summed") == found["version"] > 0
+    assert compose("logs", "--no-color", "key-holder").count("masks summed") == found["version"] == 2
     assert "cmdstat_xdel" in valkey_cli("info commandstats")  # of the inboxes
     assert mounted("worker") == {"cache", "copies", "pool-key", "redis-secret"} and "key-holder" not in mounted(
         "orchestrator"

@@ -2,11 +2,7 @@
 
 import os
 import re
-import shlex
 import signal
-import subprocess
-import sys
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,19 +14,22 @@ import yaml
 from playwright.sync_api import Browser, HttpCredentials, Page, ViewportSize, expect
 
 from quorate.data.shapes import generator
-from quorate.infra.local import local_servers
 from quorate.infra.runtime import connect_blobs
 from quorate.infra.settings import Settings
 from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.privacy import MaskRequest, Terms
-from tests.stack.servers import HANGS_S, asked_to_tell, eventually, needed
+from tests.stack.servers import HANGS_S, asked_to_tell, eventually
+from tests.stack.sites import exported
+from tests.support.fork_server import Forked
+from tests.support.stack_commands import CLI, output_of
+from tests.support.up_process import said, up
 
 ROOT = Path(__file__).parents[2]
-QUORATE = Path(sys.executable).parent / "quorate"
 WORKERS = 2
 VERSIONS = 8
 LABEL = re.compile(r"v\d+ (photo|painting|cartoon)-\d train")
+LOGIN = re.compile(r"Celery Flower\s+(http://\S+)\s+user ops, password (\S+)")
 EVERYWHERE = {
     "/tasks": " train",
     "/workers": "pool@",
@@ -61,41 +60,20 @@ class Stack:
 
 @pytest.fixture(scope="module")
 def stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
-    needed(local_servers.valkey(), "Valkey")
-    needed(local_servers.s3_program(), "MinIO")
     folder = tmp_path_factory.mktemp("up")
-    said = folder / "said"
-    with said.open("wb") as out:
-        up = subprocess.Popen(
-            [QUORATE, "up", "--workers", str(WORKERS)],
-            cwd=folder,
-            env=os.environ | {"QUORATE_CACHE": str(folder / "cache"), "COLUMNS": "200", "PYTHONPATH": str(ROOT)},
-            stdout=out,
-            stderr=subprocess.STDOUT,
-        )
-    try:
-        url, password = welcomed(up, said)
-        exports = (folder / ".quorate/up/env").read_text().splitlines()
-        env = dict(shlex.split(line)[1].split("=", 1) for line in exports)
-        stack = Stack(url, password, env)
-        eventually(stack.has_inspected_all, "all listen to Flower")
-        eventually(lambda: bool(stack.api("workers?status=1")), "Flower listens to their events")
-        asked_to_tell(env["QUORATE_BUS"])
-        run_demo(folder, stack)
-        yield stack
-    finally:
-        up.terminate()
-        assert up.wait(HANGS_S) == 0, said.read_text()
-
-
-def welcomed(up: subprocess.Popen[bytes], said: Path) -> tuple[str, str]:
-    """Where Flower is and its password, once `up` says that everything is ready."""
-    line = re.compile(r"Celery Flower\s+(http://\S+)\s+user ops, password (\S+)")
-    deadline = time.monotonic() + HANGS_S
-    while not (found := line.search(said.read_text())):
-        assert up.poll() is None and time.monotonic() < deadline, said.read_text()
-        time.sleep(0.1)
-    return found[1], found[2]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("COLUMNS", "200")
+        patch.setenv("PYTHONPATH", str(ROOT))
+        with up(folder, "--workers", str(WORKERS)) as process:
+            url, password = LOGIN.search(said(folder)).groups()
+            stack = Stack(url, password, exported(folder / ".quorate/up/env"))
+            eventually(stack.has_inspected_all, "all listen to Flower")
+            eventually(lambda: bool(stack.api("workers?status=1")), "Flower listens to their events")
+            asked_to_tell(stack.env["QUORATE_BUS"])
+            run_demo(folder, stack)
+            yield stack
+            process.terminate()
+            assert process.wait(HANGS_S) == 0, said(folder)
 
 
 def run_demo(folder: Path, stack: Stack) -> None:
@@ -108,12 +86,11 @@ def run_demo(folder: Path, stack: Stack) -> None:
     few = ["--set", f"rounds.versions={VERSIONS}"]
     few += ["--set", "simulate.dropout=0"]  # else rounds would wait a minute each for those who never answer
     with (folder / "run").open("wb") as out:
-        command: list[str | Path] = [QUORATE, "run", "shapes.yaml", "--name", "demo", *few]
-        run = subprocess.Popen(command, cwd=folder, env=env, stdout=out, stderr=subprocess.STDOUT)
+        run = Forked([*CLI, "run", "shapes.yaml", "--name", "demo", *few], env, folder, out, out)
     try:
         kill_first(stack, images)
         assert run.wait(HANGS_S) == 0, (folder / "run").read_text()
-        subprocess.run([QUORATE, "audit", "demo"], cwd=folder, env=env, check=True)
+        output_of("audit", "demo", env=env, cwd=folder)
     finally:
         run.kill()
         run.wait()

@@ -27,7 +27,7 @@ def test_what_it_prints_works_and_ctrl_c_leaves_nothing(tmp_path: Path, monkeypa
     (tmp_path / "flowerconfig.py").write_text("basic_auth = []\n")  # settings that are meant for another Flower
     monkeypatch.setenv("FLOWER_PORT", "tcp://127.0.0.1:5555")
     monkeypatch.setenv("FLOWER_URL_PREFIX", "/ops/")
-    with up(tmp_path) as process:
+    with up(tmp_path, is_forked=False) as process:
         env = dict(re.findall(r"export (\w+)=(.*)", (tmp_path / ".quorate/up/env").read_text()))
         assert (tmp_path / ".quorate/up/env").stat().st_mode & 0o077 == 0
         assert env["QUORATE_S3_SECRET_KEY"] not in said(tmp_path)

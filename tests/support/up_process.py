@@ -11,21 +11,24 @@ from pathlib import Path
 
 from quorate.infra.local.local_servers import s3_program, valkey
 from tests.stack.servers import needed
+from tests.support.fork_server import Forked
 
 WITHIN_S = 300.0
 UP = [sys.executable, "-m", "quorate.cli.app", "up", "--workers", "1"]
 
 
 @contextmanager
-def up(folder: Path, *options: str) -> Iterator[subprocess.Popen[bytes]]:
-    """A running `quorate up` in a folder, once it says what to type."""
+def up(folder: Path, *options: str, is_forked: bool = True) -> Iterator[subprocess.Popen[bytes] | Forked]:
+    """A running `quorate up` in a folder, once it says what to type. is_forked: it need not load torch."""
     needed(valkey(), "Valkey"), needed(s3_program(), "MinIO")
     clean = {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_")}
-    clean["QUORATE_DEVICE"] = "cpu"
+    clean |= {"QUORATE_DEVICE": "cpu", "QUORATE_CACHE": str(folder / "cache")}
+    command = [*UP, *options]
     with (folder / "out").open("wb") as out:
-        process = subprocess.Popen(
-            [*UP, *options], cwd=folder, stdout=out, stderr=out, env=clean, start_new_session=True
-        )
+        if is_forked:
+            process = Forked(command, clean, folder, out, out, own_session=True)
+        else:
+            process = subprocess.Popen(command, cwd=folder, stdout=out, stderr=out, env=clean, start_new_session=True)
     try:
         eventually(lambda: "Ctrl-C stops" in said(folder) or process.poll() is not None, "it is up")
         assert process.poll() is None, said(folder)

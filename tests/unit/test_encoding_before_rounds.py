@@ -1,4 +1,4 @@
-"""Encoding that takes longer than a round. tests/stack/test_slow_backbone.py has real workers."""
+"""Encoding that takes longer than a round. tests/stack/test_pool_runs.py has real workers."""
 
 from collections import Counter
 from pathlib import Path

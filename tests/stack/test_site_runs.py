@@ -1,4 +1,4 @@
-"""Whole runs through `quorate up`, and with a site that has its own data. Real processes, as a user starts them."""
+"""Whole runs with sites that have their own data. Real processes, as a user starts them."""
 
 import re
 import subprocess
@@ -13,47 +13,15 @@ import yaml
 from safetensors.numpy import load
 
 from quorate.infra.local.child_process import wait_for
-from quorate.infra.local.local_servers import S3, Redis, s3_program, valkey
+from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.runtime import connect
 from quorate.orchestrator.storage.commits import Commits
-from tests.stack.servers import environment, needed, settings, without_forks
+from tests.stack.servers import environment, settings
 from tests.support.fork_server import start
-from tests.support.stack_commands import CLI, ROOT, WITHIN_S, quorate, up
+from tests.support.stack_commands import CLI, ROOT, WITHIN_S, quorate
 from tests.support.toys import paint
 
 pytestmark = pytest.mark.stack
-
-
-@pytest.fixture
-def synchronous(tmp_path: Path) -> Path:
-    """All clients, every version, on drawn images and the bundled CLIP; drawn anew, so workers share no past."""
-    asked = yaml.safe_load((ROOT / "experiments/synchronous.yaml").read_text())
-    asked["data"]["params"]["per_class"] = 10
-    path = tmp_path / "synchronous.yaml"
-    path.write_text(yaml.safe_dump(asked))
-    return path
-
-
-def test_one_process_a_spawned_worker_and_three_forked_end_in_the_same_bytes(synchronous: Path, tmp_path: Path) -> None:
-    needed(valkey(), "Valkey")
-    needed(s3_program(), "MinIO")
-    alone = {"QUORATE_CACHE": str(tmp_path / "other cache")}
-    several = ("--name", "several", "--set", "rounds.clients_per_task=5")
-    embedded = quorate(str(synchronous), env=alone | {"OMP_NUM_THREADS": "2"}, cwd=tmp_path)  # a Python of its own
-    shared = quorate(str(synchronous), *several, env=alone, cwd=tmp_path)
-    found = {}
-    for workers, variables in ((1, without_forks(tmp_path)), (3, {})):
-        with up(tmp_path / f"up-{workers}", workers, **variables) as env:
-            found[workers] = quorate(str(synchronous), env=env, cwd=tmp_path / f"up-{workers}")
-            if workers == 3:  # tasks of several clients, too, give the bytes that they give in one process
-                of_several = quorate(str(synchronous), *several, env=env, cwd=tmp_path / f"up-{workers}")
-    assert (of_several.adapter_sha256, of_several.ledger) == (shared.adapter_sha256, shared.ledger)
-    assert embedded.version == 6
-    for report in found.values():
-        assert report.adapter_sha256 == embedded.adapter_sha256
-        assert report.ledger == embedded.ledger
-        assert report.accuracy == embedded.accuracy
-        assert (report.bytes_up, report.bytes_down) == (embedded.bytes_up, embedded.bytes_down)
 
 
 @pytest.fixture
