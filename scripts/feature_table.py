@@ -1,6 +1,7 @@
 """The page docs/combinations.md. Each cell comes from resolving and planning an experiment. Downloads nothing."""
 
 from collections.abc import Iterable, Mapping
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -51,7 +52,7 @@ After a `yes`, the cell names what the feature changes:
 
 ## Why rounds wait
 
-`quorate check` and a waiting run give the same reasons:
+`quorate check` and a waiting run give one of these reasons for the cells that say "rounds wait":
 
 {reasons}
 
@@ -133,10 +134,13 @@ def _slow_sites(plan: Plan) -> str:
 
 
 def _reasons(methods: Iterable[str]) -> list[str]:
-    """The distinct reasons for which rounds wait, in the order of the table."""
-    plans = (_accepted(method, {**SITES, **keys}) for method in methods for keys in ({}, *FEATURES.values()))
-    reasons = (_why_rounds_wait(plan) for plan in plans if plan and plan.method.traits.trains)
-    return list(dict.fromkeys(filter(None, reasons)))
+    """The distinct reasons for which rounds wait, in the order of the table. NAME stands for the method's name."""
+    found = []
+    for method, keys in product(methods, ({}, *FEATURES.values())):
+        plan = _accepted(method, {**SITES, **keys})
+        if plan and plan.method.traits.trains and (reason := _why_rounds_wait(plan)):
+            found.append(reason.replace(f"method {plan.experiment.method.name} ", "method NAME "))
+    return list(dict.fromkeys(found))
 
 
 def _why_rounds_wait(plan: Plan) -> str:
