@@ -10,6 +10,12 @@ from quorate import plugin
 from quorate.cli.app import COMMANDS
 
 DOCS = Path(__file__).parent.parent / "docs"
+WITHOUT_DOCSTRING = {
+    "__version__": "The release of Quorate, as a string.",
+    "Indices": "The type of an array of positions in an `Images`.",
+    "Tensors": "The type of a dict of tensors by their names.",
+}
+"""A constant or a type alias has no docstring at run time."""
 
 
 def pages() -> dict[str, str]:
@@ -23,12 +29,13 @@ def _commands() -> str:
 
 
 def _names(module: ModuleType) -> str:
-    return table(["name", "summary"], [[f"`{name}`", _summary(getattr(module, name))] for name in module.__all__])
+    return table(["name", "summary"], [[f"`{name}`", _summary(module, name)] for name in module.__all__])
 
 
-def _summary(value: object) -> str:
-    """The first sentence of the docstring. A constant or a type alias has none at run time."""
+def _summary(module: ModuleType, name: str) -> str:
+    """The first sentence of the docstring."""
+    value = getattr(module, name)
     if not (inspect.isclass(value) or inspect.isfunction(value)):
-        return "A string." if isinstance(value, str) else "A type alias."
+        return WITHOUT_DOCSTRING[name]
     paragraph = " ".join((inspect.getdoc(value) or "").partition("\n\n")[0].split())
     return paragraph.partition(". ")[0].removesuffix(".") + "."

@@ -82,7 +82,8 @@ A method decides what the owners train, and how the orchestrator aggregates thei
 - **Choose `fedclip`** to train the adapter of the FedCLIP paper. With few classes it is about as accurate. Write
   `method: fedclip` in the file from `init`. Each method brings its [best settings](experiment.md#defaults).
 - **With very few images per class and owner,** as in the demo, avoid `fedavg` and `ridge`. The linear head of `fedavg`
-  overfits, and `ridge` favours the classes with more images. `fedclip` and `gda` do better there.
+  overfits, and `ridge` favours the classes with more images. `fedclip` and `gda` do better there. We compared them on
+  the demo with `defaults: "0.3"`, and not with the newer defaults. _(0.3.0, AMD EPYC)_
 - **For [differential privacy](privacy.md),** add `privacy: {{epsilon: 3, unit: image}}`. That turns `logistic` into
   `clipped_logistic`.
 - **To fine-tune the image tower,** use [`lora`](lora.md). It cannot train on cached features, so it needs GPUs.
@@ -107,8 +108,8 @@ Each method's page has an example, and says what the method costs and sends. `qu
 
 {table}
 `tests/papers/` checks the methods against numbers derived from their papers, and `fedclip` was also compared with its
-authors' code. There is no record that any plugin was checked against the full text of its paper, so it may differ in
-more ways than its page lists.
+authors' code. There is no record that any plugin was checked against the full text of its paper. So a plugin may
+deviate from its paper in more ways than its page lists.
 
 ### How the claims were tested
 

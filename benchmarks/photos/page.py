@@ -65,9 +65,9 @@ the other two.
 
 - **Balanced accuracy** gives each class the same weight. By that measure, joining helps a lot only on the last four
   sets, whose owners are simulated.
-- **The other owners' images** shows how badly a local-only model transfers. Each owner's test images are classified by
-  the other owners' local-only models, and by the joint model. All these owners trained the joint model, so its row
-  repeats the table above. It says nothing about [a new owner](#a-new-owner).
+- **The other owners' images** show how badly a local-only model transfers. The other owners' local-only models classify
+  each owner's test images, and so does the joint model. All these owners trained the joint model, so its row repeats
+  the table above. It says nothing about [a new owner](#a-new-owner).
 
 With a few hundred images per owner, even a large gain may not be significant. This table counts how many of the
 {len(found.runs)} runs found a significant difference between the joint and the local-only model:

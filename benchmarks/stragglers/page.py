@@ -58,7 +58,7 @@ a dead one. The last column leaves out the slow or dead site, so it has the same
 
 {summary(results)}
 Each row is {" or ".join(origins)}.
-All its figures come from one run: that with the median time under *report after*.
+The column *report after* decides which run is the median, and the row has all figures of that run.
 
 - The slow site gets 1/{SLOWER_BY} of its processor time.
 - **Asynchronous rounds were about as fast as synchronous ones.** A run waits for `min_updates`
