@@ -29,6 +29,8 @@ TUTORIAL = ROOT / "docs/tutorial.md"  # tests/stack/test_tutorial.py types it
 PAGES = sorted({*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("experiments/*.ipynb")} - {TUTORIAL})
 FENCE = re.compile(r"^(?: *<!-- ([^\n]*) -->\n)? *```([^\n]*)\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
 FIRST_PAGES = ("README.md", "first-steps.md")
+WITHOUT_BASELINE = ("add-data.md", "doubt.md", "first_steps.ipynb", "labels.md", "python.md")
+"""Their examples read nothing of the models that each owner fits alone, which take half of a short run."""
 NO_PROGRAMS = ("", "text", "csv", "json", "yaml")  # tests/unit/test_docs.py checks the YAML
 
 
@@ -102,6 +104,12 @@ def shortened(document: Document, folder: Path) -> Resolved:
     return replace(resolved, experiment=experiment.model_copy(update={"rounds": rounds, "model": model, "data": data}))
 
 
+def without_baseline(document: Document, folder: Path) -> Resolved:
+    resolved = shortened(document, folder)
+    evaluate = resolved.experiment.evaluate.model_copy(update={"alone": False, "personal": False})
+    return replace(resolved, experiment=resolved.experiment.model_copy(update={"evaluate": evaluate}))
+
+
 @pytest.fixture(scope="module")
 def prepared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """The folder of a reader who has followed docs/first-steps.md."""
@@ -125,6 +133,8 @@ def test_a_page_runs_from_top_to_bottom(
     shutil.copytree(prepared, tmp_path, dirs_exist_ok=True, ignore=shutil.ignore_patterns(*not_yet_made))
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
+    if page.name in WITHOUT_BASELINE:
+        monkeypatch.setattr(loader, "resolve_document", without_baseline)
     try:
         follow(page)
     finally:  # other tests import their own modules of these names
