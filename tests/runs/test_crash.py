@@ -18,7 +18,7 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return paint(tmp_path_factory.mktemp("images"))
 
 
-@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("mode", ["expiring", "shared tasks"])  # test_steps.py does this in the other modes
 def test_killed_anywhere_a_run_ends_as_if_undisturbed(images: Path, tmp_path: Path, mode: str, sweep: Sweep) -> None:
     made = in_mode(images, MODES[mode])
     many = 40 if mode == "expiring" else 14  # what tells there is a crash between two tasks that expire together

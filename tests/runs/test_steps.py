@@ -1,6 +1,7 @@
 """A loop that dies before or after each kind of operation there is, in every mode, and is started again, ends the same.
 
 The kinds are those of an undisturbed run, so none is forgotten: what is put, deleted, sent, uploaded, and said.
+It also dies at evenly spaced operations, so that the first and the last versions are tried too.
 """
 
 import json
@@ -18,7 +19,7 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.experiment import Experiment
-from tests.support.crashes import Snapshots, facts
+from tests.support.crashes import Snapshots, facts, places
 from tests.support.embedded import Fuse, Fused, Killed, ignore, runtime
 from tests.support.run_audit import whole
 from tests.support.small_runs import EVERY_MODE, in_mode, small
@@ -103,7 +104,7 @@ def test_killed_at_each_step_a_run_ends_as_if_undisturbed(
         for kind in sorted(set(alone.seen))
         for after in ((False, True) if kind in ASK | FOLD else (False,))  # behind one is before the next
     ]
-    snapshots = Snapshots(tmp_path / "copied", sweep(points))
+    snapshots = Snapshots(tmp_path / "copied", sorted({*sweep(points), *sweep(places(len(alone.seen), 14))}))
     lives(made, snapshots.root, snapshots)
     assert snapshots.count == len(alone.seen)
     for place, after in snapshots.points:
