@@ -21,8 +21,8 @@ from tests.support.toys import paint, table
 
 IMAGE = "images/flat/blue/000.png"
 SHORTER = {"tripleplay": {"method": {"params": {"generator_steps": 1, "epochs": 1}}}}
-REPEATS = ("adafl", "ca2fl", "oort", "domainnet", "office_home", "pacs_folder", "vlcs", "shapes", "synchronous")
-"""These train the same model as `robust`, `pacs` or `demo`. test_shipped_examples.py runs them."""
+REPEATS = ("adafl", "ca2fl", "oort", "domainnet", "office_home", "pacs_folder", "vlcs", "shapes", "synchronous", "lora")
+"""These train the same model as `robust`, `pacs`, `demo` or the adapter `lora`. test_shipped_examples.py runs them."""
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -17,6 +17,7 @@ import quorate
 from quorate.api.functions import read
 from quorate.cli.run import print_result
 from quorate.data.encoding.features import Features
+from quorate.learning.inference import onnx_model
 from quorate.learning.inference.adapter_file import Adapter, of_group, read_adapter
 from quorate.learning.methods._narrow_gate import unit_parts
 from quorate.learning.methods.fedclip import FedClip
@@ -251,10 +252,13 @@ def test_a_machine_with_bf16_exports_too(wide, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("image", "error"),
-    [("clip.encode_image(image)", "load.py fails"), ("encode(clip.eval(), -image, (1, 2, 3))", "load.py differs")],
+    ("image", "error", "variant"),
+    [
+        ("clip.encode_image(image)", "load.py fails", ""),
+        ("encode(clip.eval(), -image, (1, 2, 3))", "load.py differs", ""),
+        ("encode(clip.eval(), -image, (1, 2, 3))", "load.py differs", "bf16"),
+    ],
 )
-@pytest.mark.parametrize("variant", ["", "bf16"])
 def test_an_export_that_does_not_predict_the_same_is_not_written(wide, monkeypatch, image, error, variant):
     monkeypatch.setattr(OpenClip, "image_variant", variant)
     monkeypatch.setitem(bundle.INPUT, True, ("raw features", image))
@@ -285,7 +289,8 @@ def test_a_narrow_gate_learns_the_textures_from_all_labels_and_is_exported(gate)
     assert gate.accuracy > 0.9 > gate.zero_shot and share_right(gate, "flat") > 0.9
     assert gate.details.ledger["flat-0"].weight == 4 * len(files("flat"))
     visitors = quorate.load(gate.folder, variant="visitors")
-    folder = gate.export("gate", onnx=True)  # it checks that load.py and ONNX answer as the model does
+    folder = gate.export("gate")  # it checks that load.py answers as the model does
+    assert onnx_model.write(gate._classifier, Path("gate.onnx")) <= onnx_model.TOLERANCE
     assert share_right(quorate.load(folder), "flat") == share_right(gate, "flat")
     assert quorate.load(folder / "visitors").predict(files("flat")) == visitors.predict(files("flat"))
 

@@ -16,6 +16,7 @@ from sklearn import metrics
 import quorate
 from quorate.data.label_matrix import label_matrix
 from quorate.discovery.reading import Choices
+from quorate.learning.inference import onnx_model
 from quorate.schemas.errors import ConfigError
 from quorate.use import open_model
 from quorate.use.labelled.source import read_labelled
@@ -103,7 +104,7 @@ def test_all_ways_to_predict_agree(model, monkeypatch, capsys):
     true = [list(compress(LABELS, row)) for row in TRUTH[NEW]]
     assert [given.get(str(Path(file).absolute()), own) for file, own in zip(files, true, strict=True)] == labels
 
-    model.export("exported", onnx=True)
+    model.export("exported")
     monkeypatch.setattr(sys, "argv", ["load.py", *files])
     monkeypatch.setattr(sys, "path", list(sys.path))
     capsys.readouterr()
@@ -113,8 +114,9 @@ def test_all_ways_to_predict_agree(model, monkeypatch, capsys):
 
     import onnxruntime
 
+    onnx_model.write(model._classifier, Path("model.onnx"))  # an export would convert the model for visitors too
     pixels = np.stack([program["preprocess"](Image.open(file)).numpy() for file in files])
-    (found,) = onnxruntime.InferenceSession("exported/model.onnx").run(["probabilities"], {"images": pixels})
+    (found,) = onnxruntime.InferenceSession("model.onnx").run(["probabilities"], {"images": pixels})
     np.testing.assert_allclose(found, p, atol=5e-3)
     assert [list(compress(LABELS, row)) for row in found > program["config"]["thresholds"]] == labels
 
