@@ -13,8 +13,8 @@ LEFT = "quorate: interrupted; continue with: quorate run --resume long"
 
 
 def test_an_interrupted_run_says_how_to_go_on_and_ends_in_the_same_bytes(tmp_path: Path) -> None:
-    asked = str(long(tmp_path, method=held(290, tmp_path / "signalled")))
-    first = started(tmp_path / "a", asked)
+    asked = [str(long(tmp_path, method=held(50, tmp_path / "signalled"))), "--set", "rounds.versions=60"]
+    first = started(tmp_path / "a", *asked)
     for line in first.stderr:
         if line.startswith("version 30 "):
             break
@@ -24,7 +24,7 @@ def test_an_interrupted_run_says_how_to_go_on_and_ends_in_the_same_bytes(tmp_pat
     assert first.returncode == 130, said
     assert said.splitlines()[-1] == LEFT
     assert "Traceback" not in said and not (tmp_path / "a" / "runs").exists()
-    resumed, whole = started(tmp_path / "a", "--resume", "long", "--json"), started(tmp_path / "b", asked, "--json")
+    resumed, whole = started(tmp_path / "a", "--resume", "long", "--json"), started(tmp_path / "b", *asked, "--json")
     reports = [Report.model_validate_json(p.communicate()[0]) for p in (resumed, whole)]
     assert [r.status for r in reports] == ["finished", "finished"]
     assert reports[0].adapter_sha256 == reports[1].adapter_sha256
