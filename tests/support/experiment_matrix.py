@@ -23,7 +23,7 @@ from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.infra import plugins
 from quorate.infra.formats.yaml_files import Document
 from quorate.models._recommended import REVISION, SIGLIP
-from quorate.orchestrator.experiment.loader import plan, read_experiment
+from quorate.orchestrator.experiment.loader import plan, resolve_file
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
 from quorate.workers.governance.approvals import experiment_hash
@@ -117,12 +117,18 @@ def portable(values):
 
 def outcome(file, overrides=()):
     """The resolved experiment, the keys that count as set in it, and its hash at a site; None if it is refused."""
+    return resolved_with_outcome(file, overrides)[1]
+
+
+def resolved_with_outcome(file, overrides=()):
+    """What `resolve_file` returns, and the outcome. Both are None if the experiment is refused."""
     try:
-        experiment = plan(read_experiment(file, overrides)).experiment
+        found = resolve_file(file, overrides)
+        experiment = plan(found.experiment).experiment
         sent = Setting.model_validate(portable(Setting(experiment=experiment).model_dump(mode="json"))).experiment
     except (ConfigError, ValidationError):  # the second is the refusal of a worker
-        return None
-    return {
+        return None, None
+    return found, {
         "values": portable(experiment.model_dump(mode="json")),
         "set": [sorted(part.model_fields_set) for part in (experiment.model, experiment.rounds, experiment.evaluate)],
         "hash": experiment_hash(sent)[:16],

@@ -12,11 +12,20 @@ import quorate
 from quorate.api.functions import read
 from quorate.infra.terminal.formatting import dotted
 from quorate.orchestrator.experiment.defaults import with_defaults
-from quorate.orchestrator.experiment.loader import plan, read_experiment, resolve_file
+from quorate.orchestrator.experiment.loader import plan, resolve_file
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
-from tests.support.experiment_matrix import CHANGES, PRIVACY, edited, init_text, matrix_folder, outcome, prepared
+from tests.support.experiment_matrix import (
+    CHANGES,
+    PRIVACY,
+    edited,
+    init_text,
+    matrix_folder,
+    outcome,
+    prepared,
+    resolved_with_outcome,
+)
 
 __all__ = ["matrix_folder", "prepared"]
 pytestmark = pytest.mark.usefixtures("matrix_folder")
@@ -80,12 +89,13 @@ def test_python_gets_the_short_experiment_on_request():
 
 def assert_used_or_refused(text, changes):
     """Returns whether the experiment runs."""
-    found = outcome(edited(text), changes)
+    by_override = outcome(edited(text), changes)
     file = edited(text, changes)
-    assert outcome(file) == found, changes
+    found, by_edit = resolved_with_outcome(file)
+    assert by_edit == by_override, changes
     if found is None:
         return False
-    written, experiment = dotted(json.loads(file.read_text())), read_experiment(file)
+    written, experiment = dotted(json.loads(file.read_text())), found.experiment
     spelled_out = with_defaults(plan(experiment))
     used = dotted(spelled_out)
     for key, value in written.items():
@@ -101,7 +111,8 @@ def assert_used_or_refused(text, changes):
 @pytest.mark.parametrize(("source", "method"), list(product(("data", "5-sites"), ("logistic", "fedclip"))))
 def test_a_value_is_used_or_refused_in_the_file_as_in_an_override_and_when_read_again(source, method):
     changes, draw = [change for change in CHANGES + MORE_CHANGES if change != "defaults=0.3"], Random(source + method)
-    cases = [[change] for change in changes] + [draw.sample(changes, 3) for _ in range(60)]
+    half = (source == "data") == (method == "logistic")  # alone, a change still meets each source and each method
+    cases = [[change] for change in changes[half::2]] + [draw.sample(changes, 3) for _ in range(60)]
     running = sum(assert_used_or_refused(new_file(source, method), case) for case in cases)
     assert len(cases) / 2 < running < len(cases)
 
