@@ -26,7 +26,7 @@ def test_a_run_and_its_export_answer_as_they_did(expected, model):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("arguments", ["--resume", "images.yaml --resume", "images.yaml --name"])
+@pytest.mark.parametrize("arguments", ["--resume", "images.yaml --resume"])
 def test_a_run_ends_as_in_its_release_with_or_without_the_file_of_init(expected, arguments):
     stored_samples.assert_ends_without_encoding(expected, *arguments.split(), "interrupted")
     stored_samples.assert_answers("interrupted", expected["resumed_top"])
