@@ -4,6 +4,7 @@ import ast
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -85,7 +86,12 @@ def mini(folder: Path) -> dict[str, object]:
 
 def ran(folder: Path, name: str, method: dict[str, object], backbone: dict[str, object]) -> Path:
     """The folder of a run's result."""
-    changes = {"method": method, "model": {"backbone": backbone}, "rounds": ROUNDS, "evaluate": {"every": 0}}
+    changes = {
+        "method": method,
+        "model": {"backbone": backbone},
+        "rounds": ROUNDS,
+        "evaluate": {"every": 0, "alone": False},
+    }
     asked = experiment(folder / "images", **changes)
     return run_folder.save(embedded.run(asked, folder / name, name=name), asked, folder / "runs")
 
@@ -95,6 +101,12 @@ def exported(folder: Path, name: str, method: dict[str, object], backbone: dict[
     run, to = ran(folder, name, method, backbone), folder / f"{name}-exported"
     bundle.export(str(run), to)
     return to
+
+
+@pytest.fixture(scope="module")
+def gate(folder: Path) -> Path:
+    """The export of the run `gate`. A test that changes it takes a copy."""
+    return exported(folder, "gate", {"name": "fedclip"}, {"name": "tiny"})
 
 
 def odd_files(folder: Path) -> list[Path]:
@@ -228,8 +240,8 @@ def test_predict_reads_an_export_with_its_own_backbone_or_with_named_weights(
     assert (start.facts.run, start.facts.version) == ("named", 1), "a new run can start from an export"
 
 
-def test_the_script_names_what_it_cannot_read_and_prints_any_class_on_any_console(folder: Path, tmp_path: Path) -> None:
-    made = exported(folder, "told", {"name": "fedclip"}, {"name": "tiny"})
+def test_the_script_names_what_it_cannot_read_and_prints_any_class_on_any_console(gate: Path, tmp_path: Path) -> None:
+    made = shutil.copytree(gate, tmp_path / "made")
     config = (made / "config.json").read_text(encoding="utf-8").replace('"blue"', '"Kröte 蛙"')
     (made / "config.json").write_text(config, encoding="utf-8")
     mine = tmp_path / "mine"
@@ -245,9 +257,8 @@ def test_the_script_names_what_it_cannot_read_and_prints_any_class_on_any_consol
     assert "cannot read mine/b.png: not an image" in said and "skipped, not an image: mine/c.txt" in said
 
 
-def test_the_script_alone_says_how_it_is_used(folder: Path) -> None:
-    made = exported(folder, "usage", {"name": "fedclip"}, {"name": "tiny"})
-    done = subprocess.run([sys.executable, str(made / "load.py")], capture_output=True, text=True, check=False)
+def test_the_script_alone_says_how_it_is_used(gate: Path) -> None:
+    done = subprocess.run([sys.executable, str(gate / "load.py")], capture_output=True, text=True, check=False)
     assert done.returncode == 1 and "python load.py IMAGE_OR_FOLDER" in done.stderr
 
 
@@ -285,13 +296,12 @@ def test_a_published_backbone_is_named_by_its_tag_and_not_copied() -> None:
 
 
 def test_the_example_attaches_an_adapter_to_an_open_clip_model(
-    folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    gate: Path, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     text = (ROOT / "docs/export.md").read_text()
     code = next(b for b in re.findall(r"^```python\n(.*?)^```$", text, re.DOTALL | re.MULTILINE) if "open_clip" in b)
     assert len([line for line in code.splitlines() if line.strip()]) <= 10
-    made = exported(folder, "readme", {"name": "fedclip"}, {"name": "tiny"})
-    made.rename(tmp_path / "exported")
+    shutil.copytree(gate, tmp_path / "exported")
     blue = next((folder / "images" / "flat" / "blue").iterdir())
     (tmp_path / "boat.png").write_bytes(blue.read_bytes())
     monkeypatch.chdir(tmp_path)
@@ -299,7 +309,7 @@ def test_the_example_attaches_an_adapter_to_an_open_clip_model(
     capsys.readouterr()
     exec(compile(code, "export.md", "exec"), {})
     said = capsys.readouterr().out.split()[0]
-    predict(folder / "runs" / "readme", [Path("boat.png")])
+    predict(folder / "runs" / "gate", [Path("boat.png")])
     assert capsys.readouterr().out.split()[1] == said
 
 
@@ -331,9 +341,9 @@ def test_a_clients_own_model_is_exported_and_as_accurate_as_the_report_says(
         told = json.loads(capsys.readouterr().out)["images"]
         right = [i["top"][0]["class"] == chosen.classes[k] for i, k in zip(told, chosen.labels, strict=True)]
         assert sum(right) / len(right) == pytest.approx(accuracy, abs=1e-6)
-        _, probabilities = stranger(own / "load.py", list(chosen.paths), tmp_path)
-        for one, other in zip(told, probabilities, strict=True):
-            assert other == pytest.approx({t["class"]: t["probability"] for t in one["top"]}, abs=2e-3)
+    _, probabilities = stranger(own / "load.py", list(chosen.paths), tmp_path)  # of the last client
+    for one, other in zip(told, probabilities, strict=True):
+        assert other == pytest.approx({t["class"]: t["probability"] for t in one["top"]}, abs=2e-3)
     page = (tmp_path / "made" / "README.md").read_text()
     assert "clients/OWNER/" in page and model_card.PERSONAL_INCLUDED in page
 

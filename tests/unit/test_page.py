@@ -39,6 +39,18 @@ class Read(HTMLParser):
         self.text.append(data)
 
 
+@pytest.fixture(scope="module")
+def usual_page() -> str:
+    """The page of EVENTS."""
+    return page.render(told(EVENTS))
+
+
+@pytest.fixture(scope="module")
+def usual_charts() -> set[str]:
+    """The names of its charts."""
+    return set(charts(told(EVENTS)))
+
+
 # --- numbers
 
 
@@ -64,7 +76,7 @@ def test_the_ledger_sets_the_share_of_the_data_against_the_share_of_the_weight()
     assert (ann.data, ann.weight) == (30 / 40, 30 / 120) and (bob.data, bob.weight) == (10 / 40, 90 / 120)
 
 
-def test_a_client_is_in_the_group_that_it_was_asked_for_last_and_one_group_is_none() -> None:
+def test_a_client_is_in_the_group_that_it_was_asked_for_last_and_one_group_is_none(usual_page: str) -> None:
     groups = iter(["all", "cohort-0", "cohort-1"])
     asked = [
         e.model_copy(update={"facts": {**e.facts, "group": next(groups)}}) if e.event == "asked" else e for e in EVENTS
@@ -72,8 +84,7 @@ def test_a_client_is_in_the_group_that_it_was_asked_for_last_and_one_group_is_no
     assert [c.group for c in told(asked).clients] == ["cohort-1", "cohort-0"]
     page_of = page.render(told(asked))
     assert "variant" in Read(page_of).text and "cohort-1" in Read(page_of).text
-    alone = told(EVENTS)
-    assert [c.group for c in alone.clients] == ["", ""] and "variant" not in Read(page.render(alone)).text
+    assert [c.group for c in told(EVENTS).clients] == ["", ""] and "variant" not in Read(usual_page).text
 
 
 def test_bytes_staleness_and_what_did_not_count_are_sums_of_events() -> None:
@@ -97,13 +108,13 @@ def test_a_client_has_one_fate_in_a_round_and_none_if_it_was_not_in_it() -> None
     assert known == {("ann", 1): "counted", ("bob", 1): "without", ("bob", 2): "late", ("ann", 2): "rejected"}
 
 
-def test_a_round_has_the_mean_loss_and_validation_of_its_updates() -> None:
+def test_a_round_has_the_mean_loss_and_validation_of_its_updates(usual_charts: set[str]) -> None:
     metrics = {"accepted": {"loss": 0.5, "validation": 0.4}, "late": {"loss": 9.0}}
     measured = [e.model_copy(update={"facts": {**e.facts, "metrics": metrics.get(e.event, {})}}) for e in EVENTS]
     found = told(measured)
     assert (found.loss.versions, found.loss.values) == ((1,), (0.5,)), "late updates have trained another version"
     assert (found.validation.versions, found.validation.values) == ((0,), (0.4,)), "before the training"
-    assert "loss" in charts(found) and "loss" not in charts(told(EVENTS))
+    assert "loss" in charts(found) and "loss" not in usual_charts
 
 
 # --- classes
@@ -153,12 +164,12 @@ def test_of_many_classes_the_matrix_shows_those_with_the_most_errors() -> None:
 # --- the page
 
 
-def test_where_no_time_passes_nothing_is_drawn_over_time() -> None:
+def test_where_no_time_passes_nothing_is_drawn_over_time(usual_page: str, usual_charts: set[str]) -> None:
     # As in one process without `simulate`. A line over no seconds stands upright, on an axis with seconds below 0.
     at_once = [e.model_copy(update={"at": 10.0}) for e in EVENTS]
-    assert set(charts(told(EVENTS))) - set(charts(told(at_once))) == {"seconds"}
+    assert usual_charts - set(charts(told(at_once))) == {"seconds"}
     text = page.render(told(at_once))
-    assert "simulated no delays" in text and "simulated no delays" not in page.render(told(EVENTS))
+    assert "simulated no delays" in text and "simulated no delays" not in usual_page
     assert {a["id"] for tag, a in Read(text).tags if tag == "h2"} == SECTIONS
 
 
@@ -168,15 +179,14 @@ def test_the_top_of_the_page_says_that_updates_were_masked() -> None:
     assert "masked" not in page.render(told(EVENTS[:1]))
 
 
-def test_every_section_is_there_and_the_numbers_that_matter() -> None:
-    text = page.render(told(EVENTS))
-    read = Read(text)
+def test_every_section_is_there_and_the_numbers_that_matter(usual_page: str, usual_charts: set[str]) -> None:
+    read = Read(usual_page)
     assert {a["id"] for tag, a in read.tags if tag == "h2"} == SECTIONS
-    assert sum(tag == "svg" for tag, _ in read.tags) == len(charts(told(EVENTS))) == 8
+    assert sum(tag == "svg" for tag, _ in read.tags) == len(usual_charts) == 8
     shown = " ".join(" ".join(read.text).split())
     assert "80.0 % ▲ +40.0 40.0 % before training" in shown
     assert "95 B" in shown and "310 B" in shown and "seed: 3" in shown
-    assert page.render(told(EVENTS)) == text, "the same findings, the same page"
+    assert page.render(told(EVENTS)) == usual_page, "the same findings, the same page"
 
 
 def test_a_hostile_name_or_reason_is_text_and_nothing_else() -> None:
@@ -192,14 +202,13 @@ def test_a_hostile_name_or_reason_is_text_and_nothing_else() -> None:
     assert shown.count(HOSTILE[:9] + "…") >= 2 * 2 + 2 * 2, "in the plots: the domain, what is held out, the clients"
 
 
-def test_nothing_in_the_page_comes_from_elsewhere() -> None:
-    text = page.render(told(EVENTS))
-    for _, attributes in Read(text).tags:
+def test_nothing_in_the_page_comes_from_elsewhere(usual_page: str) -> None:
+    for _, attributes in Read(usual_page).tags:
         for name in ("src", "href", "xlink:href", "data", "action", "poster", "srcset"):
             value = attributes.get(name) or "#"
             assert value.startswith(("#", "data:image/png")), value
-    assert all(inside.startswith("#") for inside in re.findall(r"url\(['\"]?([^)]*)", text))
-    assert "@import" not in text and "default-src 'none'" in text
+    assert all(inside.startswith("#") for inside in re.findall(r"url\(['\"]?([^)]*)", usual_page))
+    assert "@import" not in usual_page and "default-src 'none'" in usual_page
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, len(EVENTS) - 7], ids=["nothing", "begun", "described", "on its way"])
@@ -211,11 +220,11 @@ def test_a_run_that_has_only_begun_has_a_page_too(count: int) -> None:
     assert [a["id"] for tag, a in read.tags if tag == "details"] == FOLDED
 
 
-def test_a_failed_run_says_why_above_everything_but_its_scores() -> None:
+def test_a_failed_run_says_why_above_everything_but_its_scores(usual_page: str) -> None:
     text = page.render(told(EVENTS, status="failed", reason=HOSTILE, versions=9))
     top = Read(text.partition('id="owners"')[0])
     assert f"The run failed at version 2 of 9: {HOSTILE}." in top.text
-    assert "What to worry about" not in page.render(told(EVENTS))
+    assert "What to worry about" not in usual_page
 
 
 def test_an_interval_that_spans_most_of_the_scale_is_left_out() -> None:
@@ -259,14 +268,13 @@ def test_of_hundreds_of_clients_and_versions_the_page_stays_small() -> None:
     assert len(text) < 1_500_000
 
 
-def test_the_row_of_a_version_says_who_was_late_and_why_others_are_missing() -> None:
-    text = page.render(told(EVENTS))
-    assert "without bob" in text and "late bob (1)" in text
+def test_the_row_of_a_version_says_who_was_late_and_why_others_are_missing(usual_page: str) -> None:
+    assert "without bob" in usual_page and "late bob (1)" in usual_page
     made: TimelineRound = told(EVENTS).timeline.rounds[0]
     assert plain_text.round_notes(made, 80) == ["counted ann", "without bob"], (
         "who was in stands in the plot, not in the row"
     )
-    assert ">in ann" not in text
+    assert ">in ann" not in usual_page
 
 
 @given(st.lists(st.floats(0, 1), max_size=8))
