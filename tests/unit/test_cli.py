@@ -29,6 +29,13 @@ from tests.support.toys import ToyBackbone
 __all__ = ["file", "images", "quorate"]
 
 
+@pytest.fixture
+def quick(file: Path) -> Path:
+    """The same experiment without each owner's own baseline, which takes a third of the run."""
+    file.write_text(file.read_text() + "evaluate: {alone: false}\n")
+    return file
+
+
 def _mistake(said: Said, *words: str, code: int = 2) -> None:
     """One line on stderr that holds the words, no traceback, nothing on stdout."""
     assert (said.code, said.out) == (code, ""), said
@@ -237,13 +244,13 @@ def test_a_backbone_that_cannot_be_had_is_one_line_before_anything_is_made(
     ],
 )  # fmt: skip
 def test_what_a_tower_does_not_hold_is_one_line_before_anything_is_made(
-    quorate: Quorate, file: Path, backbone: str, method: str, words: list[str]
+    quorate: Quorate, quick: Path, backbone: str, method: str, words: list[str]
 ) -> None:
     changes = ["--set", f"model.backbone.name={backbone}", "--set", f"method={{name: {method}}}"]
-    said = quorate("run", str(file), *changes)
-    assert (said.code, (file.parent / "runs").exists()) == ((2, False) if words else (0, True)), said
+    said = quorate("run", str(quick), *changes)
+    assert (said.code, (quick.parent / "runs").exists()) == ((2, False) if words else (0, True)), said
     assert all(word in said.err for word in words)
-    checked = quorate("check", str(file), *changes)
+    checked = quorate("check", str(quick), *changes)
     assert checked.code == said.code and all(word in checked.err for word in words)
     assert checked.err.count("\n") == said.err.count("\n") == 1 or not words
 
@@ -297,10 +304,10 @@ def test_a_run_leaves_a_folder_that_report_and_runs_show_again(quorate: Quorate,
     _mistake(quorate("run", str(file), "--name", "toy", "--set", "seed=1"), "another experiment", "--name")
 
 
-def test_predict_classifies_what_can_be_read_and_names_what_cannot(quorate: Quorate, file: Path, images: Path) -> None:
+def test_predict_classifies_what_can_be_read_and_names_what_cannot(quorate: Quorate, quick: Path, images: Path) -> None:
     toy = ("--plugin", "tests.support.toys:ToyBackbone")
-    assert quorate("run", str(file), "--name", "seen", "--json").code == 0
-    folder = shutil.copytree(images / "flat", file.parent / "mine")
+    assert quorate("run", str(quick), "--name", "seen", "--json").code == 0
+    folder = shutil.copytree(images / "flat", quick.parent / "mine")
     (folder / "blue" / "cut.png").write_bytes((folder / "blue" / "000.png").read_bytes()[:40])
     (folder / "blue" / ".hidden.png").write_bytes(b"")
     (folder / "notes.txt").write_text("no image")
@@ -327,7 +334,7 @@ def test_predict_classifies_what_can_be_read_and_names_what_cannot(quorate: Quor
     _mistake(quorate("predict", "seen", "mine"), "tests.support.toys:ToyBackbone", "--plugin")
     _mistake(quorate("export", "seen", "--to", "made", *toy), "ToyBackbone", "open_clip")
     _mistake(quorate("predict", "runs/seen/report.json", "mine", *toy), "runs/seen/report.json is not an adapter")
-    assert not (file.parent / "made").exists()
+    assert not (quick.parent / "made").exists()
 
 
 def test_a_run_tells_its_progress_on_stderr_and_its_result_on_stdout(quorate: Quorate, file: Path) -> None:
@@ -360,9 +367,9 @@ def test_the_demo_is_a_run_that_needs_no_file(quorate: Quorate, file: Path) -> N
     _mistake(quorate("demo", "--seeds", "4..0"), "--seeds '4..0'")
 
 
-def test_a_second_run_of_a_long_name_gets_a_name_too(quorate: Quorate, file: Path) -> None:
-    (file.parent / "runs" / ("b" * 64)).mkdir(parents=True)
-    said = quorate("run", str(file), "--json", "--set", f"name={'b' * 64}", "--set", "method.name=zero_shot")
+def test_a_second_run_of_a_long_name_gets_a_name_too(quorate: Quorate, quick: Path) -> None:
+    (quick.parent / "runs" / ("b" * 64)).mkdir(parents=True)
+    said = quorate("run", str(quick), "--json", "--set", f"name={'b' * 64}", "--set", "method.name=zero_shot")
     assert said.code == 0, said.err
     name = Report.model_validate_json(said.out).run
     assert name.endswith("-2") and len(name) <= 64
@@ -388,13 +395,13 @@ def test_a_result_that_cannot_be_kept_is_said_without_a_traceback(quorate: Quora
 
 
 def test_a_failed_run_is_tried_again_under_the_next_name_by_the_same_command(
-    quorate: Quorate, file: Path, images: Path
+    quorate: Quorate, quick: Path, images: Path
 ) -> None:
-    folder = shutil.copytree(images, file.parent / "mine")
+    folder = shutil.copytree(images, quick.parent / "mine")
     broken = folder / "flat" / "blue" / "000.png"
     whole = broken.read_bytes()
     broken.write_bytes(whole[:-30])
-    command = ("run", str(file), "--name", "a", "--set", f"data.params.root={folder}")
+    command = ("run", str(quick), "--name", "a", "--set", f"data.params.root={folder}")
     first = quorate(*command)
     assert first.code == 1 and first.out.startswith("Result: run a has failed")
     assert "on_unreadable: skip" in " ".join(first.out.split())
@@ -409,9 +416,9 @@ def test_a_failed_run_is_tried_again_under_the_next_name_by_the_same_command(
     assert resumed.code == 1 and "quorate run EXPERIMENT --name a tries again" in resumed.err
 
 
-def test_seeds_that_failed_are_tried_again(quorate: Quorate, file: Path) -> None:
-    assert quorate("run", str(file), "--seeds", "0,1", "--set", "simulate={dropout: 0.999}", "--json").code == 1
-    again = quorate("run", str(file), "--seeds", "0,1", "--json")
+def test_seeds_that_failed_are_tried_again(quorate: Quorate, quick: Path) -> None:
+    assert quorate("run", str(quick), "--seeds", "0,1", "--set", "simulate={dropout: 0.999}", "--json").code == 1
+    again = quorate("run", str(quick), "--seeds", "0,1", "--json")
     assert again.code == 0, again.err
     found = Comparison.model_validate_json(again.out)
     assert [(r.run, r.seed, r.status) for r in found.runs] == [("toy-s0-2", 0, "finished"), ("toy-s1-2", 1, "finished")]
@@ -437,12 +444,12 @@ def test_seeds_run_once_each_and_end_in_a_table_with_intervals(quorate: Quorate,
     assert (beside.code, beside.out) == (0, again.out)
 
 
-def test_seeds_end_with_the_warnings_of_their_runs(quorate: Quorate, file: Path) -> None:
-    assert quorate("run", str(file), "--seeds", "0,1").code == 0
+def test_seeds_end_with_the_warnings_of_their_runs(quorate: Quorate, quick: Path) -> None:
+    assert quorate("run", str(quick), "--seeds", "0,1").code == 0
     for seed, warnings in enumerate((["7 of both"], ["9 of both", "of one"])):
-        path = file.parent / "runs" / f"toy-s{seed}" / "report.json"
+        path = quick.parent / "runs" / f"toy-s{seed}" / "report.json"
         path.write_text(json.dumps(json.loads(path.read_text()) | {"warnings": warnings}))
-    said = quorate("run", str(file), "--seeds", "0,1").err
+    said = quorate("run", str(quick), "--seeds", "0,1").err
     assert "Watch out:\n- 7 of both (figures of toy-s0)\n" in said
     assert said.count("of both") == 1 and "- toy-s1: of one\n" in said
 

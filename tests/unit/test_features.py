@@ -385,10 +385,13 @@ def test_many_may_write_at_once_and_all_agree_on_what_is_kept(tmp_path: Path) ->
 
 
 ENCODE = """
-import sys
+import gc, sys
+gc.disable()  # collections would slow the imports down
 from pathlib import Path
 from tests.support.toys import ToyBackbone
 from quorate.data.encoding import features
+gc.freeze()
+gc.enable()
 features.MAX_CHUNK = 2
 paths = sorted(Path(sys.argv[2]).rglob("*.png"))
 print("ready", flush=True)

@@ -27,8 +27,11 @@ def test_a_command_that_loads_torch_says_first_that_it_starts(arguments: list[st
     (tmp_path / "runs/kept").mkdir(parents=True)
     (tmp_path / "runs/kept/journal.jsonl").touch()
     command = [sys.executable, "-m", "quorate.cli.app", *arguments]
-    said = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert said.stderr.splitlines()[0] == "starting ..."
+    with subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.PIPE, text=True) as process:
+        assert process.stderr
+        first = process.stderr.readline()
+        process.kill()  # it would now load torch
+    assert first == "starting ...\n"
 
 
 def test_a_name_in_the_place_of_a_file_gets_the_file_that_is_meant(tmp_path: Path) -> None:

@@ -14,7 +14,8 @@ from quorate.schemas.errors import ConfigError, StoreError
 
 ROOT = Path(__file__).parents[2]
 WITHOUT_UNIX = """
-import asyncio, fcntl, os, shutil, signal, subprocess, sys, types
+import asyncio, fcntl, gc, os, shutil, signal, subprocess, sys, types
+gc.disable()  # collections would slow the imports down
 # As on Windows. The other way of rmtree needs O_NONBLOCK; the second name is that of Python 3.13.
 shutil._use_fd_functions, shutil._rmtree_impl = False, shutil._rmtree_unsafe
 
@@ -31,6 +32,7 @@ for line in open("commands", encoding="utf-8"):
         quorate(line.split(), standalone_mode=False)
     except SystemExit as e:
         assert not e.code, line
+gc.freeze()  # and the exit
 """
 
 
