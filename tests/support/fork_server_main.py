@@ -17,8 +17,8 @@ import warnings
 import weakref
 from typing import Any
 
-COMMANDS = (f"quorate.cli.{name}" for name in ("run", "check", "report"))
-PRELOADED = ("open_clip", "quorate.orchestrator.launching.launcher", *COMMANDS)
+COMMANDS = (f"quorate.cli.{name}" for name in ("run", "check", "report", "init", "predict"))
+PRELOADED = ("open_clip", "minio", "quorate.orchestrator.launching.launcher", *COMMANDS)
 SHARES_LIBRARIES = sys.platform != "darwin"
 """Apple's libraries fail in a forked process, so on a Mac each fork starts a new Python."""
 WITH_TORCH = """

@@ -1,10 +1,11 @@
-"""A plugin of pytest with which the tests of a file fit each owner's own model once. That is a quarter of a small run.
+"""A plugin of pytest with which a process fits each owner's own model once. That is a quarter of a small run.
 
 The model depends only on its inputs, so other inputs still show.
 """
 
 import sys
 from collections.abc import Iterator
+from hashlib import sha256
 from typing import Any
 
 import pytest
@@ -13,7 +14,11 @@ REAL_FITS = ("test_embedded.py", "test_inside_a_program.py", "test_standard_sett
 """These files test the fits themselves, or that they give the same bits again. So do tests with other processes."""
 
 
-@pytest.fixture(scope="module")
+def _identity(tensor: Any) -> tuple[object, ...]:
+    return tensor.device, tensor.shape, sha256(tensor.numpy(force=True).tobytes()).digest()
+
+
+@pytest.fixture(scope="session")
 def _fitted() -> dict[object, Any]:
     return {}
 
@@ -29,7 +34,7 @@ def _shared_fits(request: pytest.FixtureRequest, _fitted: dict[object, Any]) -> 
 
     def fit_once(train: Any, val: Any, zero_shot: Any, **options: Any) -> Any:
         tensors = (train.x, train.y, val.x, val.y, zero_shot)
-        key = (*((t.device, t.shape, t.numpy(force=True).tobytes()) for t in tensors), *options.items())
+        key = (*map(_identity, tensors), *options.items())
         if key not in _fitted:
             _fitted[key] = fit(train, val, zero_shot, **options)
         return _fitted[key]
