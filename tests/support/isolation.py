@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -29,6 +30,8 @@ def pytest_configure(config: pytest.Config) -> None:
     patch, session = pytest.MonkeyPatch(), Path(tempfile.mkdtemp(prefix="quorate-", dir=MEMORY if in_memory else None))
     config.add_cleanup(lambda: shutil.rmtree(session, ignore_errors=True))
     config.add_cleanup(patch.undo)
+    if config.getoption("numprocesses", None):  # this process runs no test, and cleans up when CI stops it early
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
     if in_memory:
         config.option.basetemp = session / "tmp"
     (session / "cache").mkdir()

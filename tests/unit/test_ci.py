@@ -28,7 +28,10 @@ def run_ci(folder, fails="", hangs=""):
         (programs / name).write_text(f"#!/bin/sh\n{script}\n")
         (programs / name).chmod(0o755)
     env = {"PATH": f"{programs}:{os.environ['PATH']}", "HOME": str(folder), "FAILS": fails, "HANGS": hangs}
-    done = subprocess.run([folder / ".ci/run"], env=env, capture_output=True, text=True, check=False)
+    as_typed = ["bash", "-o", "pipefail", "-mc", ".ci/run | cat"]  # with job control, both share a process group
+    done = subprocess.run(
+        as_typed, cwd=folder, env=env, capture_output=True, text=True, check=False, start_new_session=True
+    )
     return done.returncode, done.stdout, set((folder / "targets").read_text().split())
 
 
