@@ -74,7 +74,7 @@ def test_workers_encode_each_image_once_before_the_first_round(pool: Pool, tmp_p
     asked = {
         "name": "slow",
         "data": {"params": {"root": "images"}, "partition": "by_domain"},
-        "model": "tests.stack.plugins:SlowBackbone",
+        "model": {"backbone": {"name": "tests.stack.plugins:SlowBackbone", "params": {"seed": 1}}},  # in no cache
         "method": "gda",
         "rounds": {"versions": 1, "in_flight": 2, "quorum": 2, "floor": 2, "deadline_s": 10, "retries": 0},
         "start_s": 30,  # a task then encodes 32 images, so that the workers are asked several times

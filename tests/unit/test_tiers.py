@@ -13,8 +13,8 @@ from tests.support.tiers import TESTS, few, is_slow, read_table, slow_table, sta
 
 TABLE = read_table(["# why", "slow a.py", "  fast test_x[k of n]", "", "fast b.py", "  slow test_x"])
 OTHER_TIERS = r"mark\.(slow|stack|compose|published)"
-TYPED = re.compile(r'(?:\b(?:quorate|invoke|command)\((?:\w+, )?\[?|"-m", "quorate", )"([a-z-]+)"')
-"""The command in `quorate("run")`, `invoke(cli, ["run"])` or `[python, "-m", "quorate", "run"]`."""
+TYPED = re.compile(r'(?:\b(?:quorate|invoke|command)\((?:\w+, )?\[?|"-m", "quorate", )"([a-z-]+)"(?!, "--help")')
+"""The command in `quorate("run")`, `invoke(cli, ["run"])` or `[python, "-m", "quorate", "run"]`, without --help."""
 
 
 @pytest.mark.parametrize(
