@@ -78,7 +78,7 @@ class ProgressDisplay(LiveDisplay):
         self.last_event = self.printed_at = time.monotonic()
         self.rate, self.encoding = EncodingRate(), ""
         self.encoding_line = EncodingLine(experiment.sites, has_captions=experiment.objective == "captions")
-        self.waiting, self.waiting_since = "", float("-inf")
+        self.waiting, self.because, self.waiting_since = "", "", float("-inf")
         self.waiting_until: float | None = None
         self.lock = threading.RLock()  # the panel and the reminder run in threads of their own
         self.panel, self.time_left = Group(), TimeLeft()
@@ -215,7 +215,8 @@ class ProgressDisplay(LiveDisplay):
                 self._print_once("site", line, f"{self._label(self.version)} {line}")
         names = self._fitting(facts.who)
         more = facts.more + len(facts.who) - len(names)
-        self.waiting = ", ".join(names) + (f" and {more} more" if more else "") + facts.because
+        self.waiting = ", ".join(names) + (f" and {more} more" if more else "")
+        self.because = facts.because
         self.waiting_since = time.monotonic()
         self.waiting_until = None if facts.paused else self.waiting_since + facts.left_s
 
@@ -372,8 +373,9 @@ class ProgressDisplay(LiveDisplay):
         if self.waiting_until is None:
             return f"paused: waiting for {self.waiting}"
         if self.experiment.rounds.task_s:  # hours, which say nothing about the wait
-            return f"waiting for {self.waiting}"
-        return f"waiting for {self.waiting}, at most {max(0.0, self.waiting_until - now):.0f} s more"
+            return f"waiting for {self.waiting}{self.because}"
+        line = f"waiting for {self.waiting}, at most {max(0.0, self.waiting_until - now):.0f} s more"
+        return f"{line},{self.because}" if self.because else line
 
     def _names(self, names: Sequence[str], kind: str = "owners") -> str:
         """The names, or only their number if they would fill more than a line of the terminal."""

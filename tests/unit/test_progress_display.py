@@ -1,6 +1,7 @@
 """What a person sees: plain lines where there is no terminal, a panel where there is one, tables that fit."""
 
 import io
+import re
 from pathlib import Path
 from typing import Any
 
@@ -525,7 +526,7 @@ def test_for_whom_a_run_waits_is_in_the_panel_with_a_clock_that_moves(monkeypatc
 def test_the_panel_says_why_a_round_waits() -> None:
     shown = ProgressDisplay(experiment(), "demo", _console(terminal=True), 4)
     shown.watch(_event("waiting", 5.0, 0, who=["south"], left_s=480.0, reasons=["owners take turns"]))
-    assert "owners take turns" in _panel(shown)
+    assert re.search(r"south.*\b\d+ s.*owners take turns", _panel(shown)), "a narrow terminal cuts the end"
 
 
 def test_a_narrow_terminal_names_for_whom_a_run_waits() -> None:
