@@ -2,7 +2,8 @@
 
 These are sites that never answered or missed many versions, owners that left or were asked and never aggregated, and
 owners whose last scores did not arrive. Only new updates count, also with `keep_latest`. An owner is not missing if it
-was not sampled, has no test images or withholds its scores.
+was not sampled, has no test images or withholds its scores. But if simulated owners come and go, one that was never
+asked is missing: it may never have been there.
 """
 
 from collections import Counter, defaultdict
@@ -41,6 +42,8 @@ class _Turnout:
         self.groups, self.owing, self.refused = defaultdict[str, set[str]](set), dict[str, str](), set[str]()
         self.joined: set[str] = set()
         self.takes_turns = evaluations.experiment.get("rounds", {}).get("refill") == "at_arrival"
+        presence = (evaluations.experiment.get("simulate") or {}).get("presence") or {}
+        self.owners_come_and_go = presence.get("name", "always") != "always"
 
     def add(self, event: Event, facts: kinds.Facts) -> None:
         owner = str(event.client)
@@ -74,7 +77,7 @@ class _Turnout:
         is_silent = name not in known.clients and name not in known.held_out
         missed = min(self.missed[name], versions - times)
         has_gaps = missed > 0 and (not times or (site and missed / versions >= NOTABLE))
-        came_too_late = name in self.joined and versions and not times
+        came_too_late = (name in self.joined or self.owners_come_and_go) and versions and not times
         if not (is_silent or unscored or has_gaps or came_too_late or left):
             return None
         refused = site in self.refused

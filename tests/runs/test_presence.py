@@ -1,16 +1,19 @@
 """Runs whose clients come and go, in virtual time."""
 
+import re
 from math import inf
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+import quorate
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.run_folder import Outcome
 from quorate.schemas.experiment import Experiment
 from tests.support.embedded import run
+from tests.support.objectives import command
 from tests.support.small_runs import SYNC, events, small
 from tests.support.toys import paint
 
@@ -62,6 +65,19 @@ def test_a_client_joins_late_and_another_leaves_for_good(images: Path, tmp_path:
     assert min(asked["noisy-1"]) >= 25 and len(asked["noisy-1"]) >= 3
     assert outcome.report.ledger["flat-0"].lost == 1, "asked at 20 s, done at 30 s, and never back"
     assert outcome.report.version == 6
+
+
+@pytest.mark.slow
+def test_an_owner_that_comes_after_the_end_is_named_and_the_card_does_not_count_it(
+    images: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    rounds = {**SYNC, "versions": 2, "quorum": 3, "floor": 3}
+    made = _made(images, {"comes": {"noisy-1": 600}}, rounds=rounds, model={"backbone": {"name": "tiny"}})
+    result = quorate.run(made.model_dump(mode="json", exclude_unset=True), verbose=False)
+    assert [(one.name, one.counted, one.versions) for one in result.details.missing] == [("noisy-1", 0, 2)]
+    assert re.search(r"noisy-1.*\b0 of 2\b", command("report", result.name))
+    assert "3 owners" in (result.export("model") / "README.md").read_text()
 
 
 def test_who_leaves_while_at_work_answers_on_coming_back(images: Path, tmp_path: Path) -> None:
