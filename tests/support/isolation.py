@@ -31,7 +31,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.add_cleanup(lambda: shutil.rmtree(session, ignore_errors=True))
     config.add_cleanup(patch.undo)
     if config.getoption("numprocesses", None):  # this process runs no test, and cleans up when CI stops it early
-        signal.signal(signal.SIGTERM, signal.default_int_handler)
+        signal.signal(signal.SIGTERM, exit_cleanly)
     if in_memory:
         config.option.basetemp = session / "tmp"
     (session / "cache").mkdir()
@@ -52,6 +52,11 @@ def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
             return (yield)
         finally:
             tested.cache_clear()
+
+
+def exit_cleanly(*_: object) -> None:
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)  # make sends the signal a second time
+    pytest.exit("stopped by a signal")
 
 
 def has_room(folder: Path) -> bool:

@@ -44,6 +44,7 @@ def test_every_stage_runs_if_none_fails(tmp_path):
 def test_an_early_failure_stops_the_stage_beside_it_and_begins_no_later_one(tmp_path, fails, hangs):
     status, output, targets = run_ci(tmp_path, fails, hangs)
     assert status == 1 and targets <= FIRST and "the cause" in output
+    assert "FAILED" in output.splitlines()[-1]
     assert [fails, "FAILED"] in [line.split()[::3] for line in output.splitlines()], "the table names the stage"
 
 
