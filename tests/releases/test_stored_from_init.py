@@ -1,0 +1,35 @@
+"""What releases 0.28.0 and 0.34.0 stored opens whole. These are formats 7 and 8.
+
+Each sample is a folder in which its release ran images.yaml twice: for three versions, and until it was interrupted
+after version 2 of 20. That release's `init` wrote the file. Its data are the shapes and its backbone is `tiny`, so that
+the runs store no path.
+
+- `runs_of_0_28.tar.xz` (commit 50a5c3c9) has `fedclip` with preset `narrow`, folds and `keep_latest`.
+- `runs_of_0_34.tar.xz` (commit 215e2d09) has `logistic` with `defaults: "0.32"`. It has no folds, to keep it small.
+"""
+
+import pytest
+
+from tests.support import stored_samples
+
+
+@pytest.fixture(params=["0_28", "0_34"])
+def expected(request, tmp_path, monkeypatch):
+    return stored_samples.open_sample(f"runs_of_{request.param}.tar.xz", tmp_path, monkeypatch)
+
+
+def test_a_finished_run_says_what_it_did(expected):
+    stored_samples.assert_runs_say_what_they_did(expected)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("model", ["finished", "exported"])
+def test_a_run_and_its_export_answer_as_they_did(expected, model):
+    stored_samples.assert_answers(model, expected["top"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("arguments", ["--resume", "images.yaml --resume"])
+def test_a_run_ends_as_in_its_release_with_or_without_the_file_of_init(expected, arguments):
+    stored_samples.assert_ends_without_encoding(expected, *arguments.split(), "interrupted")
+    stored_samples.assert_answers("interrupted", expected["resumed_top"])
