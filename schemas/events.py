@@ -111,6 +111,17 @@ class JoinedEvent(Owners):
     site: str = ""
 
 
+class DeferredEvent(Facts):
+    """The rounds begin without these sites, which are still encoding or have not answered.
+
+    restarts: the training will start anew for them. uses_half: until then, each owner trains on half of its images.
+    """
+
+    sites: tuple[str, ...] = ()
+    restarts: bool = False
+    uses_half: bool = False
+
+
 class ContinuedEvent(Facts):
     """Version 0 is the result of this earlier run. ancestors: that run and those that it descends from."""
 
@@ -185,6 +196,7 @@ class ClosedEvent(Facts):
     stand_ins: the clients that count with their latest model again, in a run with `rounds.keep_latest`.
     stamps: the total of the stamps in a running sum. restarts: that sum drops all shares after this version.
     constants: this masked sum holds the owners' constants.
+    starts_anew: this version counts no update, and has the model of version 0. `rounds.versions` counts from it.
     """
 
     group: str = ALL
@@ -196,6 +208,7 @@ class ClosedEvent(Facts):
     stamps: int | None = None
     restarts: bool = False
     constants: bool = False
+    starts_anew: bool = False
     without: tuple[str, ...] = ()
     weights: dict[str, float] = {}
     lags: dict[int, int] = {}
@@ -233,7 +246,7 @@ class DeliveredEvent(Facts):
     """The last version has its scores and can be used, and the verdict follows. The journal does not keep this event.
 
     mean, worst: over the owners; None if they keep their scores or have no test images. left_out: whom they lack.
-    expected: the offline sites that may still return. More versions may then follow.
+    expected: the sites that are not ready yet, or are offline and may still return. More versions may then follow.
     """
 
     measure: str = "accuracy"

@@ -436,6 +436,9 @@ class Setting(Frozen):
     left_out_labels: labels that too few owners record for masks to hide their sums. They count as unknown everywhere.
     penalty_unit: what the run has chosen for the method's parameter of that name. Workers before 0.25 do not know it.
     constants_once: an owner's constants enter only the first masked sum. Workers before 0.31 do not know it.
+    uses_half: each owner trains on a secret half of its images, because a second sum of constants will follow.
+    first_version: the version from which the training has started anew. It has the model of version 0, and
+    `rounds.versions` counts from it. Both only occur with `rounds.restart`, which workers before 0.36 refuse.
     """
 
     experiment: StoredExperiment
@@ -447,6 +450,13 @@ class Setting(Frozen):
     left_out_labels: tuple[str, ...] = Field(default=(), exclude_if=operator.not_)
     penalty_unit: Literal["step"] | None = Field(default=None, exclude_if=operator.not_)
     constants_once: bool = Field(default=False, exclude_if=operator.not_)
+    uses_half: bool = Field(default=False, exclude_if=operator.not_)
+    first_version: int = Field(default=0, ge=0, exclude_if=operator.not_)
+
+    @property
+    def last_version(self) -> int:
+        """The version with which the run ends, unless it stops earlier."""
+        return self.first_version + self.experiment.rounds.versions
 
     @field_serializer("experiment", mode="wrap")
     def _omit_implied_defaults(self, experiment: Experiment, serialise: SerializerFunctionWrapHandler) -> object:

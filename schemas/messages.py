@@ -368,6 +368,7 @@ class Description(Frozen):
     knows all, because it lists labels. Workers before 0.19 send None. shares_lone_labels: as in the site's policy.
     review, gaps: None if the site withholds them, whatever they are, and from workers before 0.21.
     trial_seeds: with masks and privacy, one for each client. The run tries them at the key holder, and drops them.
+    can_halve: with masks and `rounds.restart`, every client has enough patients for `Setting.uses_half`.
     """
 
     site: Name | None = None
@@ -387,6 +388,7 @@ class Description(Frozen):
     review: ReviewCounts | None = Field(default=None, exclude_if=operator.not_)
     gaps: Gaps | None = Field(default=None, exclude_if=operator.not_)
     trial_seeds: tuple[SealedSeed, ...] = Field(default=(), exclude_if=operator.not_)
+    can_halve: bool = Field(default=False, exclude_if=operator.not_)
 
 
 class Rejected(Frozen):

@@ -83,6 +83,10 @@ class Rounds(Frozen):
     privacy, `at_arrival` or `mix`, and secure aggregation needs `secure_aggregation.running_sum`.
     grace_factor: extends the grace period by so many times the time that the quorum took, so that it suits short and
     long tasks. The deadline does not cut it short. An owner that has already missed a round gets only `grace_s`.
+    restart: for `lora`, and for `logistic` with secure aggregation, whose first round needs every owner. The ready
+    sites train an early model without a slow one, and the training starts anew when that site is ready. The versions
+    then count from there. With secure aggregation, the early model learns from half of the images
+    (docs/masked-rounds.md). If false, the first round waits for a site that is still encoding.
     """
 
     versions: int = Field(default=20, ge=0, le=99_999_999)
@@ -104,6 +108,7 @@ class Rounds(Frozen):
     keep_latest: bool = Field(default=False, exclude_if=operator.not_)
     grace_factor: float = Field(default=0.0, ge=0, le=1000, exclude_if=operator.not_)
     task_s: float | None = Field(default=None, gt=0, le=LONGEST_TASK_S, exclude_if=operator.not_)
+    restart: bool = Field(default=False, exclude_if=operator.not_)
 
     @model_validator(mode="before")
     @classmethod

@@ -166,6 +166,19 @@ class Validation(Frozen):
         return [blob for c in (*self.pending, self.best) if c for blob in c.models.values()]
 
 
+class Restart(Frozen):
+    """The training starts anew when the sites are ready that version 0 went on without.
+
+    uses_half: as in the setting, until then. server: the server's tensors of version 0.
+    version: the one that has the model of version 0 again; 0 until then. updates: of each client before that version.
+    """
+
+    uses_half: bool = False
+    server: BlobRef | None = None
+    version: NonNegativeInt = 0
+    updates: dict[Name, int] = {}
+
+
 class Event(Frozen):
     """One line of the journal. at: by the run's clock. wall: Unix seconds. facts: details, depending on the event."""
 
@@ -196,6 +209,7 @@ class Commit(Frozen):
     earlier_models: in version 0, the model of `start_from` by `<input>/<group>`; before release 0.25 by group.
     offline: sites that show no sign of life. failures: by client, its tasks in a row without an update that counts.
     changes: by client, how much the version with its last update has changed the model (see `Method.model_change`).
+    restart: null unless the run has started early with `rounds.restart`.
     since: only in the store: the version of the complete commit that this one is a difference from; null if it is
     complete itself (quorate.orchestrator.storage.commits).
     """
@@ -232,6 +246,7 @@ class Commit(Frozen):
     offline: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
     failures: dict[Name, int] = Field(default={}, exclude_if=operator.not_)
     changes: dict[Name, float] = Field(default={}, exclude_if=operator.not_)
+    restart: Restart | None = Field(default=None, exclude_if=lambda restart: restart is None)
     validation: Validation = Field(default=Validation(), exclude_if=lambda validation: validation.last < 0)
     cursor: str
     seq: NonNegativeInt = 0
