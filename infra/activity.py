@@ -6,6 +6,7 @@ Another thread can also stop the work, which then ends at its next report or che
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from math import ceil
 from typing import TypeVar
 
 from quorate.schemas.activity import Activity, Work
@@ -18,7 +19,7 @@ T = TypeVar("T")
 class _Latest:
     is_tracked: bool = False
     is_stopped: bool = False
-    report: tuple[Work, int, int] | None = None
+    report: tuple[Work, int, int, float | None] | None = None
     batches: int = 0
 
 
@@ -56,11 +57,25 @@ def batches() -> int:
     return _LATEST.batches
 
 
-def report(work: Work, done: int = 0, total: int = 0) -> None:
-    """Note that this work goes on, until the next report. total: 0 if it is not known. Raises Withdrawn."""
+def report(work: Work, done: int = 0, total: int = 0, left_s: float | None = None) -> None:
+    """Note that this work goes on, until the next report. total: 0 if it is not known. Raises Withdrawn.
+
+    left_s: how long the rest will take. It does not count down, because the run takes any change as progress.
+    """
     check()
     advance()
-    _LATEST.report = work, done, total
+    _LATEST.report = work, done, total, left_s
+
+
+@contextmanager
+def meanwhile(work: Work) -> Iterator[None]:
+    """Report a step within other work. After the block, the report before it holds again. Raises Withdrawn."""
+    before = _LATEST.report
+    report(work)
+    try:
+        yield
+    finally:
+        _LATEST.report = before
 
 
 def counting(work: Work, items: Iterable[T], total: int) -> Iterator[T]:
@@ -74,5 +89,6 @@ def current() -> Activity | None:
     """The latest report, if there is one."""
     if not (_LATEST.is_tracked and (latest := _LATEST.report)):
         return None
-    work, done, total = latest
-    return Activity(work=work, percent=min(100, 100 * done // total) if total else None)
+    work, done, total, left_s = latest
+    percent = min(100, 100 * done // total) if total else None
+    return Activity(work=work, percent=percent, left_s=None if left_s is None else min(ceil(left_s), 10**9))

@@ -5,6 +5,7 @@ from typing import Literal, Self
 from pydantic import Field, ValidationError
 
 from quorate.schemas.base import Frozen
+from quorate.schemas.messages import _is_since
 
 Work = Literal[
     "listing files",
@@ -15,6 +16,7 @@ Work = Literal[
     "training",
     "scoring",
     "fitting its own model",
+    "uploading",
 ]
 
 
@@ -30,6 +32,12 @@ class Activity(Frozen):
 
     def __str__(self) -> str:
         return self.work if self.percent is None else f"{self.work}, {self.percent} %"
+
+    def to_heartbeat(self, sender: str | None = None) -> str:
+        """The note for a loop of this version (see `to_loop`). An older one cannot read a note with anything new."""
+        if _is_since(sender, 35):
+            return self.model_dump_json()
+        return "" if self.work == "uploading" else self.model_dump_json(exclude={"left_s"})
 
     @classmethod
     def in_heartbeat(cls, note: str) -> Self | None:

@@ -302,8 +302,8 @@ DISCLOSURES = (
         },
     ),
     Disclosure(
-        "what a worker is busy with, such as reading features, and what percentage of that is done",
-        {"Activity": "work percent"},
+        "what a worker is busy with, such as reading features, what percentage of that is done, and the time left",
+        {"Activity": "work percent left_s"},
     ),
     Disclosure(
         "why a task failed, without paths or anything about the data",

@@ -9,12 +9,15 @@ import torch
 
 from quorate.api import encoding_time
 from quorate.data.encoding import encoding_progress, features
-from quorate.data.encoding.encoding_progress import Step
+from quorate.data.encoding.encoding_progress import Progress, Step
 from quorate.data.encoding.features import Features
 from quorate.data.splitting.owners import read_owners
+from quorate.infra import activity
 from quorate.orchestrator.monitoring.encoding_line import EncodingLine
+from quorate.schemas.activity import Activity
 from quorate.schemas.events import AnsweredEvent, DescribedEvent
 from quorate.workers.execution.cache_filler import CacheFiller
+from quorate.workers.execution.needed_features import Need
 from tests.support.toys import TOY, ToyBackbone, experiment, paint
 
 
@@ -83,6 +86,52 @@ def test_a_worker_logs_done_total_and_time_left(tmp_path: Path, monkeypatch: pyt
     total = sum(len(owner.images) for owner in (owners.clients | owners.held_out).values())
     assert [(line["done"], line["total"]) for line in (said[0], said[-1])] == [(5, total), (total, total)]
     assert said[-1]["left_s"] == 0
+
+
+def test_heartbeats_describe_the_whole_work_and_not_one_task(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+
+    class Slow(ToyBackbone):
+        def encode_images(self, batch: torch.Tensor) -> torch.Tensor:
+            clock.now += 10 * len(batch)
+            return super().encode_images(batch)
+
+    monkeypatch.setattr(features, "time", clock)
+    monkeypatch.setattr(features, "MAX_CHUNK", 2)
+    data = experiment(paint(tmp_path / "images", per_class=2)).data
+    assert data is not None
+    owners, slow, filler = (
+        read_owners(data, seed=0, cache=tmp_path),
+        Features(Slow(ToyBackbone.Params()), tmp_path),
+        CacheFiller(),
+    )
+    needs = [Need(slow, (owner,)) for owner in owners.clients.values()]
+    total, done = sum(need.size for need in needs), 0
+    while done < total:
+        with activity.tracking():
+            done += filler.meet(needs, deadline_s=20)  # one chunk
+            left_s = 10 * (total - done)
+            assert activity.current() == Activity(work="encoding images", percent=100 * done // total, left_s=left_s)
+
+
+def test_the_time_left_expects_as_many_cached_files_as_since_the_first_new_one() -> None:
+    progress = Progress(1000)
+    with activity.tracking():
+        progress.skip(left=500)
+        assert activity.current() == Activity(work="reading features", percent=50)
+        progress.begin(left=500)
+        assert activity.current() == Activity(work="encoding images", percent=50)
+        progress.add(Step(10, 20.0, left=490))
+        assert activity.current() == Activity(work="encoding images", percent=51, left_s=2 * 490)
+        progress.skip(left=400)
+        assert activity.current() == Activity(work="encoding images", percent=60, left_s=4 * 20)
+
+
+def test_an_older_loop_gets_only_what_it_can_read() -> None:
+    encoding = Activity(work="encoding images", percent=5, left_s=60)
+    assert Activity.in_heartbeat(encoding.to_heartbeat("0.35.0")) == encoding
+    assert encoding.to_heartbeat("0.34.0") == '{"work":"encoding images","percent":5}'
+    assert Activity(work="uploading").to_heartbeat("0.34.0") == ""
 
 
 def test_filling_the_cache_holds_no_more_than_the_features_in_float16(

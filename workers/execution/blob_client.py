@@ -74,7 +74,8 @@ class BlobClient:
         if self._before_upload:
             self._before_upload(target.key, data)
         try:
-            return self._retry(lambda: blobs.put(target, data, self._monitor(len(data), later=later))), data
+            with activity.meanwhile("uploading"):
+                return self._retry(lambda: self._put(target, data, later)), data
         except BlobExists:
             stored = self._retry(lambda: blobs.fetch(target.get, limit=2 * len(data) + 2**20))
             return BlobRef(key=target.key, sha256=digest(stored), size=len(stored)), stored
@@ -84,6 +85,15 @@ class BlobClient:
         now = time.monotonic()
         if self.bandwidth.rate and not self.bandwidth.can_transfer(size, self.deadline - now):
             raise self._too_slow(size, self.bandwidth.rate, now - self.started)
+
+    def _put(self, target: UploadTarget, data: bytes, later: FutureUpload | None) -> BlobRef:
+        monitor = self._monitor(len(data), later=later)
+
+        def progress(transferred: int) -> None:
+            activity.report("uploading", transferred, len(data))
+            monitor(transferred)
+
+        return blobs.put(target, data, progress)
 
     def _monitor(self, size: int, *, afterwards: int = 0, later: FutureUpload | None = None) -> Progress:
         """A progress callback that raises ConnectionTooSlow as soon as the transfer cannot succeed.

@@ -7,7 +7,15 @@ import contextlib
 import time
 from math import ceil
 
-from quorate.data.encoding.encoding_progress import EncodingRate, Listener, Step, log_if_due, reporting_to
+from quorate.data.encoding.encoding_progress import (
+    EncodingRate,
+    Listener,
+    Progress,
+    Step,
+    as_part_of,
+    log_if_due,
+    reporting_to,
+)
 from quorate.data.encoding.features import Features
 from quorate.data.splitting.owners import Owners
 from quorate.infra.plugins import load
@@ -51,9 +59,16 @@ def encode_before_joining(task: Task, owners: Owners, resources: Resources) -> N
         return
     with contextlib.suppress(ConfigError, DataError):  # the rounds report it
         method = load("quorate.learning.methods", agreed.experiment.method, allowed=resources.allowed)
-        for need in needs_of(task, method, resources):
-            if need.features.backbone.is_slow and not need.features.cache.has_failed:
-                need.encode()
+        needs = [need for need in needs_of(task, method, resources) if need.features.backbone.is_slow]
+        progress = Progress(_size(needs))
+        for done, need in enumerate(needs, 1):
+            if not need.features.cache.has_failed:
+                with as_part_of(progress, _size(needs[done:])):
+                    need.encode()
+
+
+def _size(needs: list[Need]) -> int:
+    return sum(need.size for need in needs)
 
 
 class _TimeIsUp(Exception):
@@ -65,7 +80,7 @@ class CacheFiller:
 
     def __init__(self) -> None:
         self._needs, self._left = list[Need](), list[Need]()
-        self._position, self._rate = 0, EncodingRate()
+        self._position, self._rate, self._progress = 0, EncodingRate(), Progress(0)
 
     def fill(self, features: Features, owners: Owners, deadline_s: float) -> int:
         """`meet` for the images of all owners with one backbone."""
@@ -78,6 +93,9 @@ class CacheFiller:
         """
         if needs != self._needs:
             self._needs, self._left, self._position, self._rate = needs, list(needs), 0, EncodingRate()
+            self._progress = Progress(_size(needs))
+        elif self._left and self._progress.left_s is not None:
+            self._progress.show()
         steps: list[Step] = []
 
         def note(step: Step) -> None:
@@ -91,8 +109,9 @@ class CacheFiller:
 
         with contextlib.suppress(_TimeIsUp), reporting_to(note):
             while self._left:
-                if self._position:
-                    self._left[0].encode(self._position)
-                self._left[0].encode()  # also those that another process had claimed when its time was up
+                with as_part_of(self._progress, _size(self._left[1:])):
+                    if self._position:
+                        self._left[0].encode(self._position)
+                    self._left[0].encode()  # also those that another process had claimed when its time was up
                 self._left, self._position = self._left[1:], 0
         return sum(step.encoded for step in steps)

@@ -81,11 +81,12 @@ class StallDetector:
 
 @contextlib.contextmanager
 def beating(
-    state: StateStore, task: Task | TaskReference, stall: StallDetector, watch: Callable[[], None] = lambda: None
-) -> Iterator[None]:
+    state: StateStore, task: Task | TaskReference, stall: StallDetector, watch: Callable[[], None] = lambda: None,
+    sender: str | None = None,
+) -> Iterator[None]:  # fmt: skip
     """While the block runs and does not stall, tell the run and the log what it is busy with.
 
-    watch: called as often, in the same thread, also during a stall.
+    watch: called as often, in the same thread, also during a stall. sender: the version of the run's loop.
     """
     began = logged_at = time.monotonic()
 
@@ -98,7 +99,7 @@ def beating(
         if busy and now >= logged_at + LOG_EVERY_S:
             logged_at = now
             log.info("working", **logs.facts(task), **busy.model_dump(exclude_none=True), seconds=round(now - began))
-        state.beat(task.run, task.attempt_id, HEARTBEAT_S, busy.model_dump_json() if busy else "")
+        state.beat(task.run, task.attempt_id, HEARTBEAT_S, busy.to_heartbeat(sender) if busy else "")
 
     with activity.tracking(), repeating(beat, INTERVAL_S):
         yield

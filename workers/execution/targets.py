@@ -8,7 +8,7 @@ import numpy as np
 import torch
 from torch.nn import functional
 
-from quorate.data.encoding.encoding_progress import EncodingRate, Step, report
+from quorate.data.encoding.encoding_progress import EncodingRate, Step, progress_of, report
 from quorate.data.encoding.features import Features
 from quorate.data.images import Images
 from quorate.data.label_matrix import label_matrix
@@ -44,6 +44,7 @@ def caption_rows(captions: Sequence[Sequence[str]], features: Features) -> torch
     Progress is reported in images, so that it does not show how many captions they have.
     """
     rows, rate = torch.zeros(len(captions), features.backbone.dim + 1), EncodingRate()
+    progress = progress_of(len(captions))
     for start in range(0, len(captions), CHUNK):
         some, began = captions[start : start + CHUNK], time.monotonic()
         encoded, was_cached = _encode(sorted({text for own in some for text in own}), features)
@@ -52,7 +53,9 @@ def caption_rows(captions: Sequence[Sequence[str]], features: Features) -> torch
             row[-1] = zlib.crc32("\n".join(map(reading, own)).encode()) % 2**24  # float32 holds 24 bits exactly
         if not was_cached:
             left = len(captions) - start - len(some)
-            report(Step(len(some), time.monotonic() - began, left, is_kept=not features.cache.has_failed), rate)
+            step = Step(len(some), time.monotonic() - began, left, is_kept=not features.cache.has_failed)
+            progress.add(step)
+            report(step, rate)
     return rows
 
 

@@ -149,7 +149,7 @@ class Worker:
             self.on_hung_gpu(reason)
 
     def _answer(self, task: Task | TaskReference, started: float, sender: str | None) -> None:
-        heartbeats = beating(self.state, task, self._stall, self._watch)
+        heartbeats = beating(self.state, task, self._stall, self._watch, sender)
         with structlog.contextvars.bound_contextvars(**logs.facts(task)), heartbeats:
             with queries_announced_to(self._gate.query if self._gate else None):
                 author, body = self._attempt(task, started, sender)

@@ -1,4 +1,7 @@
-"""Progress of encoding images: reported after each chunk to a listener, or else now and then in the log."""
+"""Progress of encoding images: reported after each chunk to a listener, or else now and then in the log.
+
+`Progress` tells the heartbeats how far the whole work is.
+"""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -6,6 +9,8 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 
 import structlog
+
+from quorate.infra import activity
 
 REPORT_EVERY_S = 10.0
 """Seconds of encoding between two reports that are written down."""
@@ -40,6 +45,70 @@ def reporting_to(listener: Listener) -> Iterator[None]:
         yield
     finally:
         _LISTENER.reset(token)
+
+
+class Progress:
+    """How far the encoding of `total` files is. It may take several calls, and several tasks.
+
+    later: the files that follow those of the call under way.
+    """
+
+    def __init__(self, total: int) -> None:
+        self.total, self.later = total, 0
+        self._done, self._seconds = 0, 0.0
+        self._timed_from: int | None = None
+
+    def add(self, step: Step) -> None:
+        """Report a step. Raises Withdrawn."""
+        self._done = max(self._done, self._position(step.left))
+        if self._timed_from is None:  # cached files before the first new one say nothing about the rest
+            self._timed_from = self._done - step.encoded
+        self._seconds += step.seconds
+        self.show()
+
+    def begin(self, left: int) -> None:
+        """Report that images are being encoded, while so many files of this call are left. Raises Withdrawn."""
+        self._done = max(self._done, self._position(left))
+        self.show()
+
+    def skip(self, left: int) -> None:
+        """Report that files needed no encoding, and so many of this call are left. Raises Withdrawn."""
+        if self._timed_from is None or self._position(left) < self._done:
+            activity.report("reading features", self._position(left), self.total, self.left_s)
+        else:
+            self.begin(left)
+
+    def show(self) -> None:
+        """Report what is known. Raises Withdrawn."""
+        activity.report("encoding images", self._done, self.total, self.left_s)
+
+    @property
+    def left_s(self) -> float | None:
+        """The time for the rest, if as many of its files are cached as so far. None before the first step."""
+        if self._timed_from is None:
+            return None
+        return self._seconds * (self.total - self._done) / max(1, self._done - self._timed_from)
+
+    def _position(self, left: int) -> int:
+        return max(0, self.total - self.later - left)
+
+
+_WHOLE: ContextVar[Progress | None] = ContextVar("whole", default=None)
+
+
+@contextmanager
+def as_part_of(whole: Progress, later: int) -> Iterator[None]:
+    """In this block and this thread, encoding is part of a larger work, of which `later` files follow."""
+    whole.later, token = later, _WHOLE.set(whole)
+    try:
+        yield
+    finally:
+        _WHOLE.reset(token)
+
+
+def progress_of(files: int) -> Progress:
+    """The progress to which a call for so many files contributes."""
+    return _WHOLE.get() or Progress(files)
 
 
 class EncodingRate:

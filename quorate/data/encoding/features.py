@@ -23,13 +23,12 @@ import numpy as np
 import torch
 
 from quorate.data.encoding.backbone_input import min_side, read_input
-from quorate.data.encoding.encoding_progress import EncodingRate, Step, report
+from quorate.data.encoding.encoding_progress import EncodingRate, Step, progress_of, report
 from quorate.data.encoding.prefetch import decoder_count, decoders, prefetch, run_to_end
 from quorate.data.feature_cache.backbone_cache import BackboneCache
 from quorate.data.feature_cache.cache import IMAGE, FeatureCache, image_key
 from quorate.data.feature_cache.claims import EncodingClaims
 from quorate.data.feature_cache.sqlite_store import Read
-from quorate.infra import activity
 from quorate.infra.plugins import with_defaults
 from quorate.models._base import Backbone
 from quorate.models._reproducible import one_by_one
@@ -204,7 +203,7 @@ class Features:
 
         count: of the files, as far as it is known. claims: None for `stream`.
         """
-        began, left, is_loaded = time.monotonic(), count, False
+        began, left, is_loaded, progress = time.monotonic(), count, False, progress_of(count)
         self._chunk_size = self._chunk_size or self._min_chunk
         is_alone = claims is None and count == 1 and self.backbone.device.type != "cpu"
         encode, threaded = self._encode_alone if is_alone else self._encode, count > min(self._chunk_size, MAX_CHUNK)
@@ -213,15 +212,19 @@ class Features:
                 left, fresh = max(0, left - len(chunk.keys)), dict[str, bytes]()
                 self._cached += len(chunk.keys) - len(chunk.fresh) - len(chunk.claimed) - len(chunk.unreadable)
                 if chunk.fresh:
+                    progress.begin(left + len(chunk.fresh))
                     began, is_loaded = began + (0 if is_loaded else self._load()), True
                     with nullcontext() if claims else suppress(DataError):
                         fresh = run_to_end(partial(encode, chunk))
                     if claims:
                         claims.drop(chunk.fresh)
                     seconds, cached, self._cached = time.monotonic() - began, self._cached, 0
-                    report(Step(len(chunk.fresh), seconds, left, cached, not self._image_cache.has_failed), self._rate)
+                    step = Step(len(chunk.fresh), seconds, left, cached, not self._image_cache.has_failed)
+                    progress.add(step)
+                    report(step, self._rate)
                     self._resize_chunks(seconds)
-                activity.report("encoding images" if is_loaded else "reading features", count - left, count)
+                else:
+                    progress.skip(left)
                 yield chunk, fresh
                 began = time.monotonic()
 
