@@ -134,7 +134,8 @@ class Examples:
 class Client:
     """What `train` gets: an owner's examples and the model to start from.
 
-    name: of the owner. base: the version of the incoming model. setting: classes, texts and experiment.
+    name: of the owner. base: the version of the incoming model, which is 0 again if the training starts anew.
+    setting: classes, texts and experiment.
     incoming: the tensors of the model to start from. train, val: the owner's examples for training and validation.
     private: the tensors that the owner kept as `Update.private`; empty at first. group: the name of the variant.
     groups: with `privacy.unit: group`, a number for the patient or other group of each training example, int64 (N,).

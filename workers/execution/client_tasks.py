@@ -48,6 +48,7 @@ from quorate.schemas.privacy import Enrolment
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.workers.execution._ready import Ready, result_of
 from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
+from quorate.workers.execution.halves import halves_of
 from quorate.workers.execution.resources import concatenate, select
 from quorate.workers.execution.task_inputs import TaskInputs
 from quorate.workers.governance.gate import Gate
@@ -90,6 +91,8 @@ class ClientTask(TaskInputs):
         """
         if self._protects_units and (self.setting.experiment.transforms or not self.method.traits.clips):
             raise Refused("privacy per image or group needs a method that clips each, and no transforms")
+        if self.sent.uses_half and self.setting.experiment.privacy:  # one patient can change the half of another
+            raise Refused("privacy does not cover training on half of the images")
         if self.task.stacked and self.resources.site:  # a stack would pass by the site's protections
             raise Refused("a site uploads each update by itself")
         update_bytes = expected_size(self.method.form(self.incoming), self._encoding[0])
@@ -190,30 +193,31 @@ class ClientTask(TaskInputs):
     def _prepare(self, slot: ClientSlot) -> Ready:
         """Read what a client trains on. Raises DataError."""
         owners = self._training_owners(slot)
-        train, val, encodes = zip(*map(self._split_examples, owners), strict=True)
+        parts = [self._half(owner) if self.sent.uses_half else owner.parts for owner in owners]
+        train, val, encodes = zip(*map(self._split_examples, owners, parts), strict=True)
         private, metrics = self.read_private(slot)
         groups = training_groups(self.setting.experiment, owners[0])
         client = Client(
-            name=slot.client, base=self.task.base, setting=self.setting, incoming=self.incoming,
+            name=slot.client, base=self.age, setting=self.setting, incoming=self.incoming,
             train=concatenate(train), val=concatenate(val),
             private=on_device(of_method(private), self.device), group=self.task.group,
             groups=None if groups is None else groups.to(self.device),
-            folds=fold_numbers(owners[0].parts).to(self.device) if owners[0].parts.folds else None,
+            folds=fold_numbers(parts[0]).to(self.device) if parts[0].folds else None,
         )  # fmt: skip
         if kinds := self.setting.experiment.augment:
             x = augmented(client.train.x, Augmentation(kinds, client.generator("augment")))
             client = replace(client, train=Examples(x, client.train.y))
-        if self.method.traits.probes and not self.task.base:
+        if self.method.traits.probes and not client.base:
             features, _ = self.resources.examples_in_chunks(self.setting, owners[0])
-            client = replace(client, frozen=select(features, owners[0].parts.train))
+            client = replace(client, frozen=select(features, parts[0].train))
         return Ready(slot, client, private, metrics, sum(encodes))
 
-    def _split_examples(self, owner: Owner) -> tuple[Examples, Examples, int]:
+    def _split_examples(self, owner: Owner, parts: Parts) -> tuple[Examples, Examples, int]:
         """An owner's training and validation examples, and how many images had to be encoded for them."""
         cache = self.resources.example_cache(self.task) if self._is_crowd else None
         if cache and (kept := cache.examples.get(owner)):
             return *kept, 0
-        parts = self._parts_in_training(owner)
+        parts = self._parts_in_training(owner, parts)
         examples, encodes = self.examples(owner)
         train, val = self._selected(examples, parts.train), self._selected(examples, parts.val)
         if cache:
@@ -224,10 +228,17 @@ class ClientTask(TaskInputs):
         chosen = select(examples, part).to(self.device)
         return chosen if self.method._gets_chunks else Examples(dense(chosen.x), chosen.y)
 
-    def _parts_in_training(self, owner: Owner) -> Parts:
+    def _parts_in_training(self, owner: Owner, parts: Parts) -> Parts:
         """Without the validation images that certify an error rate."""
         places = choosing_places(owner, self.owners, self.setting.experiment)
-        return replace(owner.parts, val=owner.parts.val[places.numpy()])
+        return replace(parts, val=parts.val[places.numpy()])
+
+    def _half(self, owner: Owner) -> Parts:
+        """The split without the spared half of the training images. Raises Refused."""
+        halves = halves_of(owner, self.resources)
+        if self.gate:  # the run knows the whole number of images, so an update can show that of either half
+            self.gate.admit_owners([halves.used, halves.spared], training=())
+        return halves.used.parts
 
     def _training_owners(self, slot: ClientSlot) -> list[Owner]:
         """The owners whose images a client trains on: the client itself, or all owners for a method that pools."""
@@ -281,7 +292,7 @@ class ClientTask(TaskInputs):
         rows = [row for row in done if isinstance(row, Row)]
         results = {failed.client: failed for failed in done if isinstance(failed, ClientResult)}
         if rows:
-            data = write_stack(rows, self._encoding[0], generator(self.task.seed, self.task.base, "codec"))
+            data = write_stack(rows, self._encoding[0], generator(self.task.seed, self.age, "codec"))
             ref, stored = self.blobs.upload(self.task.outputs["updates"], data)
             for label in [row.label for row in rows] if stored is data else read_labels(stored):
                 results[label.client] = result_of(label.client, label, ref, ref.size // len(done))
@@ -307,7 +318,7 @@ class ClientTask(TaskInputs):
     def _noisy_counts(self, slot: ClientSlot, found: Evaluation) -> NoisyCounts | None:
         """What a site tells of the last version, with `evaluate.noisy_scores`."""
         experiment = self.setting.experiment
-        is_due = experiment.evaluate.noisy_scores and self.task.base >= experiment.rounds.versions
+        is_due = experiment.evaluate.noisy_scores and self.has_last_version
         answers = self._answers(slot) if is_due else None
         if not (self.gate and found.zero_shot and answers and answers.has_same_data()):
             return None

@@ -1,5 +1,6 @@
 """What a worker tells a run about its data, as far as the release of that run's loop understands it."""
 
+from quorate import __version__
 from quorate.data.label_matrix import present_classes
 from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.split_gaps import site_test
@@ -7,6 +8,7 @@ from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Description, Task, _is_since
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.splits import SplitChanges, SplitRecord
+from quorate.workers.execution.halves import can_halve
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.run_data import split_fields
 from quorate.workers.execution.site import recorded_by_client, shared_domains
@@ -35,10 +37,12 @@ def describe(
         stacks=not site and experiment.rounds.clients_per_task > 1 and _is_since(sender, 7),
         client_classes=_classes_by_client(owners) if lists_classes else {},
         flags=_is_since(sender, 9),
+        release=int(__version__.split(".")[1]) if site and _is_since(sender, 35) else 0,
         recorded=recorded_by_client(owners) if has_labels else None,
         shares_lone_labels=bool(has_labels and site and site.data.policy.share_lone_labels),
         review=test.review if test else None,
         gaps=test.gaps if test else None,
+        can_halve=can_halve(experiment, owners, resources),
     )
 
 

@@ -12,6 +12,7 @@ from quorate.data.splitting.owners import Owner, Owners
 from quorate.learning.method import Examples, Method
 from quorate.learning.setting import Setting
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError
+from quorate.schemas.experiment import Setting as SentSetting
 from quorate.schemas.messages import ClientSlot, Task
 from quorate.workers.execution.blob_client import BlobClient
 from quorate.workers.execution.failures import redact_urls
@@ -40,6 +41,22 @@ class TaskInputs:
     def device(self) -> torch.device:
         """Where the clients train or are evaluated."""
         return self.setting.texts.device
+
+    @cached_property
+    def sent(self) -> SentSetting:
+        """The setting as the run has sent it, with what methods need not know."""
+        return self.resources.read_setting(self.task.setting)
+
+    @property
+    def age(self) -> int:
+        """The version of the incoming model as methods see it, which counts from 0 again when the run starts anew."""
+        version, first = self.task.base, self.sent.first_version
+        return version - first if version >= first else version
+
+    @property
+    def has_last_version(self) -> bool:
+        """Whether the run has planned no version after the incoming one."""
+        return self.task.base >= self.sent.last_version
 
     @cached_property
     def owners(self) -> Owners:

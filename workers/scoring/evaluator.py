@@ -77,7 +77,7 @@ class Evaluator:
     @property
     def measures_zero_shot(self) -> bool:
         """At the start, and again at the end for sites that have joined in between."""
-        return self.inputs.task.base == 0 or self._may_be_last
+        return self.inputs.age == 0 or self._may_be_last
 
     def _evaluate(self, slot: ClientSlot) -> tuple[ClientResult, Evaluation]:
         """Score one client. Returns its result, and the scores of its single images, which stay here."""
@@ -125,7 +125,7 @@ class Evaluator:
     def _against_probe(self, found: Evaluation) -> dict[Asked, Paired]:
         """The comparison with the frozen probe, if the tower was tuned since and the owner trains."""
         inputs, owner = self.inputs, found.owner
-        if not (inputs.method.traits.probes and inputs.task.base > 1 and len(found.train) and len(found.test.y)):
+        if not (inputs.method.traits.probes and inputs.age > 1 and len(found.train) and len(found.test.y)):
             return {}
         features, _ = inputs.resources.examples_in_chunks(inputs.setting, owner)
         probe = self._scorer.logits(Probe(inputs.incoming, inputs.setting.dim), features, owner.parts.test)
@@ -173,7 +173,7 @@ class Evaluator:
     def _with_visitors(self, result: ClientResult, clients: dict[str, Evaluation]) -> ClientResult:
         experiment, inputs = self._experiment, self.inputs
         is_asked = experiment.objective == "single_label" and VISITOR_COUNTS.is_sent(experiment.model_dump(mode="json"))
-        if not (is_asked and inputs.task.base and can_mix(inputs.method)):
+        if not (is_asked and inputs.age and can_mix(inputs.method)):
             return result
         owners = ((found.owner, inputs.examples(found.owner)[0]) for found in clients.values())
         return result.model_copy(update={"visitors": VisitorCounts(self._scorer).of(owners)})
@@ -181,9 +181,8 @@ class Evaluator:
     @property
     def _may_be_last(self) -> bool:
         """Whether the run may end with this version. One that can stop early decides that after the evaluation."""
-        experiment, version = self._experiment, self.inputs.task.base
-        may_stop = version > 0 and experiment.may_end_anywhere
-        return may_stop or version >= experiment.rounds.versions or not self.inputs.method.traits.trains
+        may_stop = self.inputs.age > 0 and self._experiment.may_end_anywhere
+        return may_stop or self.inputs.has_last_version or not self.inputs.method.traits.trains
 
     @property
     def _measures_doubt(self) -> bool:
