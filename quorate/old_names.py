@@ -120,6 +120,10 @@ RENAMED = {
         "MOST_MASKED_CLASSES": "orchestrator.experiment.fold_rules.MOST_MASKED_CLASSES",
         "WITHOUT_ALL_LABELS": "orchestrator.experiment.fold_rules.WITHOUT_ALL_LABELS",
     },
+    "quorate.orchestrator.engine.encoding": {
+        "Ask": "compat.functions.Ask",
+        "encode_images": "compat.functions.encode_images",
+    },
     "quorate.orchestrator.engine.stragglers": {"awaited_tasks": "compat.functions.awaited_tasks"},
     "quorate.reports.html.pictures": {"of_test_splits": "compat.functions.of_test_splits"},
     "quorate.reports.plain_text": {"closing_lines": "compat.functions.closing_lines"},

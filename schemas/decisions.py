@@ -1,5 +1,6 @@
 """The decisions of the loop. It appends each one to the stream, beside the workers' messages, before it acts on it."""
 
+import operator
 from typing import Annotated, Literal
 
 from pydantic import Field, NonNegativeInt, StringConstraints, TypeAdapter
@@ -11,7 +12,7 @@ from quorate.schemas.run_records import OpenTask
 SETTLED, ON_REQUEST = "the model has settled", "it was ended with `quorate finish`"
 """Two reasons of `Stopped`."""
 ON_HOLD = "an offline site may still return"
-"""The reason of a stop that is always taken back (see `engine.stragglers`)."""
+"""The reason of a stop that is always taken back, also for a site that is not ready (see `engine.stragglers`)."""
 
 
 class DecisionHeader(Frozen):
@@ -110,12 +111,16 @@ class Retried(DecisionHeader):
 
 
 class Closed(DecisionHeader):
-    """The round of a group is closed. These updates make `version + 1`; others that arrive count in a later version."""
+    """The round of a group is closed. These updates make `version + 1`; others that arrive count in a later version.
+
+    starts_anew: it counts none, and the next version has the model of version 0 (see `engine.early_start`).
+    """
 
     kind: Literal["closed"] = "closed"
     group: str = ALL
     counted: tuple[tuple[str, Name], ...]
     without: tuple[Name, ...]
+    starts_anew: bool = Field(default=False, exclude_if=operator.not_)
 
 
 class Refined(DecisionHeader):

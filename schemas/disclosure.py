@@ -294,7 +294,7 @@ DISCLOSURES = (
         "how its workers run: their random names, version, device, backbone, load, times and numbers of encoded images",
         {
             "Manifest": "wire run task_id attempt worker results outputs encodes seconds device early",
-            "Description": "fingerprint flags can_halve",
+            "Description": "fingerprint flags release can_halve",
             "ClientResult": "encodes",
             "Label": "encodes",
             "metrics": "queries alone_overdue per_class_withheld balanced_withheld comparisons_withheld "

@@ -439,6 +439,7 @@ class Setting(Frozen):
     uses_half: each owner trains on a secret half of its images, because a second sum of constants will follow.
     first_version: the version from which the training has started anew. It has the model of version 0, and
     `rounds.versions` counts from it. Both only occur with `rounds.restart`, which workers before 0.36 refuse.
+    lacks: in the evaluation of an early model, the sites that are still to join. Workers before 0.36 do not get it.
     """
 
     experiment: StoredExperiment
@@ -452,6 +453,7 @@ class Setting(Frozen):
     constants_once: bool = Field(default=False, exclude_if=operator.not_)
     uses_half: bool = Field(default=False, exclude_if=operator.not_)
     first_version: int = Field(default=0, ge=0, exclude_if=operator.not_)
+    lacks: tuple[str, ...] = Field(default=(), exclude_if=operator.not_)
 
     @property
     def last_version(self) -> int:

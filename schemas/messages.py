@@ -369,6 +369,7 @@ class Description(Frozen):
     review, gaps: None if the site withholds them, whatever they are, and from workers before 0.21.
     trial_seeds: with masks and privacy, one for each client. The run tries them at the key holder, and drops them.
     can_halve: with masks and `rounds.restart`, every client has enough patients for `Setting.uses_half`.
+    release: the second number of the workers' version, such as 36 for 0.36.0; 0 if they are too old to say.
     """
 
     site: Name | None = None
@@ -389,6 +390,7 @@ class Description(Frozen):
     gaps: Gaps | None = Field(default=None, exclude_if=operator.not_)
     trial_seeds: tuple[SealedSeed, ...] = Field(default=(), exclude_if=operator.not_)
     can_halve: bool = Field(default=False, exclude_if=operator.not_)
+    release: Count = Field(default=0, exclude_if=operator.not_)
 
 
 class Rejected(Frozen):

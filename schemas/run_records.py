@@ -167,13 +167,16 @@ class Validation(Frozen):
 
 
 class Restart(Frozen):
-    """The training starts anew when the sites are ready that version 0 went on without.
+    """The training starts anew when the `sites` are ready that version 0 went on without.
 
-    uses_half: as in the setting, until then. server: the server's tensors of version 0.
+    uses_half: as in the setting, until then. server: the server's tensors of version 0, until then.
+    waits_until: if the sites cannot join afterwards, until when the run waits even for offline ones, by its clock.
     version: the one that has the model of version 0 again; 0 until then. updates: of each client before that version.
     """
 
+    sites: tuple[Name, ...] = ()
     uses_half: bool = False
+    waits_until: float | None = None
     server: BlobRef | None = None
     version: NonNegativeInt = 0
     updates: dict[Name, int] = {}

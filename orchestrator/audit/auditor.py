@@ -124,7 +124,7 @@ def _missing_blobs(commits: Commits, last: Commit, kept: list[BlobRef], *, ended
     """Blobs that this commit needs and that are missing or damaged."""
     needed = [blob for models in last.models.values() for blob in models.values()]
     needed += [last.setting, *last.private.values(), *([last.server] if last.server else []), *kept]
-    needed += last.validation.blobs
+    needed += [*last.validation.blobs, *([last.restart.server] if last.restart and last.restart.server else [])]
     if not ended:
         needed += [a.update for a in last.accepted]
         needed += [blob for task in last.open for blob in task.private.values()]

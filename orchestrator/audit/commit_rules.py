@@ -72,6 +72,9 @@ class CommitCheck:
                 yield f"{client} entered with weight {entered:g}, but its ledger changed by {change:g}"
 
     def _private(self) -> Iterator[str]:
+        if self.commit.version == self.history.first_version:
+            yield from (f"the private state of {client} has outlived the restart" for client in self.commit.private)
+            return
         before = self.before.private if self.before else {}
         admitted = self.history.last | self.history.pending
         recent = {key for key, update in admitted.items() if update.at == self.commit.version - 1}

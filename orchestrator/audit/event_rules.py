@@ -13,7 +13,7 @@ from pydantic import ValidationError
 
 from quorate.orchestrator.audit.sum_rules import MaskedSums
 from quorate.schemas.decisions import ON_REQUEST
-from quorate.schemas.events import ClosedEvent
+from quorate.schemas.events import ClosedEvent, DeferredEvent
 from quorate.schemas.experiment import Experiment, Rounds
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import Privacy, PrivacySpent
@@ -49,6 +49,7 @@ class History:
     of (client, base, group) counts. postponed: pending updates that the round now closing does not count.
     voided: clients whose update in this round became void because a merge ended their group.
     refusing: sites that do not take part. change: how far the last version has moved the model.
+    deferred: how the run has started early. first_version: the one from which the training has started anew.
 
     By group, tried: clients asked since its round was opened or retried; merges: versions at which its model changed.
     """
@@ -86,6 +87,8 @@ class History:
     is_protected: bool = False
     change: float | None = None
     sums: MaskedSums | None = None
+    deferred: DeferredEvent | None = None
+    first_version: int = 0
 
     def add(self, event: Event) -> None:
         """Check the next event and apply it."""
@@ -140,6 +143,9 @@ class History:
         self.clients |= set(event.facts["clients"])
         self.held_out |= set(event.facts["held_out"])
         self.refusing.discard(event.facts.get("site", ""))
+
+    def _deferred(self, event: Event) -> None:
+        self.deferred = DeferredEvent.model_validate(event.facts)
 
     def _asked(self, event: Event) -> None:
         key, base = _key(event), int(event.facts["base"])
@@ -216,7 +222,7 @@ class History:
 
     def _rejected(self, event: Event) -> None:
         key = _key(event)
-        may_be_void = event.facts["reason"] in ("moved", "first update", "sum restarted")
+        may_be_void = event.facts["reason"] in ("moved", "first update", "sum restarted", "started anew")
         if may_be_void and (update := self.pending.pop(key, None)):
             self._set_fate(key, "rejected")  # accepted, but its group, the joint start or the running sum has ended
             self.voided |= {key[1]} if update.at == self.version - 1 else set()
@@ -256,7 +262,9 @@ class History:
         if event.version != self.version + 1:
             self.report(f"the next commit has version {event.version}")
         self._count(event, group)
-        if self.sums:
+        if event.facts.get("starts_anew"):
+            self._start_anew(event)
+        elif self.sums:
             replacing = {client for (_, client), update in self.last.items() if update.replaces}
             for violation in self.sums.add(ClosedEvent.model_validate(event.facts), replacing):
                 self.report(violation)
@@ -270,6 +278,15 @@ class History:
         self.postponed.clear()
         self.voided.clear()
 
+    def _start_anew(self, event: Event) -> None:
+        early = self.deferred or DeferredEvent()
+        if self.first_version or not early.restarts or self.last:
+            self.report("the training started anew with updates, or although no restart was pending")
+        if self.sums and self.sums.has_constants and not early.uses_half:
+            self.report("the training started anew, although the first sum of constants held all images")
+        self.first_version = event.version
+        self.sums = self.sums and MaskedSums(self.sums.floor, self.sums.is_running, first_version=event.version)
+
     def _count(self, event: Event, group: str) -> None:
         lags, weights, number = Counter[int](), defaultdict[str, float](float), event.version
         replaced = self._replaced(event)
@@ -278,6 +295,8 @@ class History:
             if (client, update.base, group) in self.counted or lag > self.spec.max_staleness:
                 self.report(f"{client} in {task} counts in version {number}, again or too late (base {update.base})")
             self.counted[client, update.base, group] = number
+            if update.base < self.first_version:
+                self.report(f"{client} in {task} counts in version {number}, but belongs to the early model")
             lags[lag] += 1
             if (client, update.base) not in replaced:
                 weights[client] += update.weight * self.spec.staleness.of(lag)
@@ -288,7 +307,8 @@ class History:
             self.report(f"the weights in version {number} are not those of the accepted updates and their discounts")
         if {int(lag): n for lag, n in event.facts["lags"].items()} != lags:
             self.report(f"the lags in version {number} are not those of its updates")
-        if len(self.last) < max(1, min(self.spec.floor, self.asked[group])) and set(self.merges) <= {ALL}:
+        floor = 0 if event.facts.get("starts_anew") else max(1, min(self.spec.floor, self.asked[group]))
+        if len(self.last) < floor and set(self.merges) <= {ALL}:
             self.report(f"version {number} counts {len(self.last)} updates, but the floor is {self.spec.floor}")
         self.lags += lags
         self.entered = dict(weights)
@@ -320,8 +340,9 @@ class History:
             self.report(f"the run ended with status {status!r} and reason {reason!r}")
         has_settled = self.change is not None and self.change < (self.spec.tolerance or 0)
         has_stopped = reason == ON_REQUEST or (reason and (self.may_stop or has_settled))
-        if status == "finished" and self.tasks and self.version != self.spec.versions and not has_stopped:
-            self.report(f"the run finished at version {self.version} of {self.spec.versions}")
+        last = self.first_version + self.spec.versions
+        if status == "finished" and self.tasks and self.version != last and not has_stopped:
+            self.report(f"the run finished at version {self.version} of {last}")
 
 
 def _key(event: Event) -> Key:
@@ -336,5 +357,5 @@ _RULES: dict[str, Callable[[History, Event], None]] = {
     "described": History._described, "joined": History._described, "asked": History._asked,
     "answered": History._answered, "accepted": History._admitted, "late": History._admitted,
     "rejected": History._rejected, "lost": History._lost, "retried": History._retried, "closed": History._closed,
-    "finished": History._finished,
+    "deferred": History._deferred, "finished": History._finished,
 }  # fmt: skip

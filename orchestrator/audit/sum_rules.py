@@ -12,19 +12,23 @@ from quorate.schemas.events import ClosedEvent
 
 @dataclass
 class MaskedSums:
-    """shares: the base of each owner's update in the running sum. has_constants: an earlier sum held them."""
+    """shares: the base of each owner's update in the running sum. has_constants: an earlier sum held them.
+
+    first_version: the base of the updates that hold constants.
+    """
 
     floor: int
     is_running: bool
     shares: dict[str, int] = field(default_factory=dict)
     has_constants: bool = False
+    first_version: int = 0
 
     def add(self, closed: ClosedEvent, replacing: set[str]) -> Iterator[str]:
         """Apply the next sum, and yield what is wrong with it. replacing: the owners who have replaced their share."""
         bases = dict(closed.updates)
         if len(bases) < max(self.floor, len(closed.updates)):
             yield f"a masked sum has {len(closed.updates)} updates of {len(bases)} owners; the floor is {self.floor}"
-        if self.has_constants and (closed.constants or 0 in bases.values()):
+        if self.has_constants and (closed.constants or self.first_version in bases.values()):
             yield "the constants of an owner are in a second sum"
         self.has_constants |= closed.constants
         if self.is_running:

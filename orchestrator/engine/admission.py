@@ -192,7 +192,8 @@ class Admission:
             return Rejected(reason="counted", detail=f"{result.client} has counted for version {task.base}")
         if state.has_moved(task, result.client):
             return Rejected(reason="moved", detail=f"{result.client} is not in {task.group} any more")
-        if state.begins_with_moments and state.version and not task.base:
+        has_moments = state.begins_with_moments and task.base == state.first_version
+        if has_moments and not state.is_first_round:
             return increments.HEAD_IS_FITTED
         if state.lag(task) > spec.max_staleness:
             return Rejected(reason="too stale", detail=f"lags more than {spec.max_staleness} versions")
@@ -208,7 +209,7 @@ class Admission:
             return self.protected.admit(result, task, form)
         if task.stacked:
             return self._read_row(task, result, form)
-        max_norm = None if state.begins_with_moments and not task.base else spec.max_norm
+        max_norm = None if state.begins_with_moments and task.base == state.first_version else spec.max_norm
         return admit(result, task, run, form=form, blobs=blobs, codec=codec, max_norm=max_norm)
 
     def _read_row(self, task: OpenTask, result: ClientResult, form: Tensors) -> Tensors | Rejected:

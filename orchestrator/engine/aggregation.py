@@ -98,7 +98,7 @@ class Aggregation:
         The latter also holds with `keep_latest`, and for the tensors that are means by the method's traits.
         """
         delta, means = self.admission.tensors(accepted), self.plan.method.traits.means
-        if self.state.begins_with_moments and self.state.version:  # a stand-in may be a first update
+        if self.state.begins_with_moments and not self.state.is_first_round:  # a stand-in may be a first update
             delta = {k: t for k, t in delta.items() if not k.startswith(ONCE)}
         mixed = [k for k in delta if self.spec.apply == "mix" or self.spec.keep_latest or k.startswith(means)]
         if not mixed or not lag:

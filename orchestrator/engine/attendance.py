@@ -17,7 +17,7 @@ from quorate.orchestrator.engine.lost_tasks import NOT_BEGUN
 from quorate.orchestrator.engine.registration import postponed
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.site_monitor import SiteMonitor, silence_s
-from quorate.orchestrator.engine.stragglers import may_keep_encoding, needs_sites
+from quorate.orchestrator.engine.stragglers import invited_tasks, joining_tasks, may_keep_encoding, needs_sites
 from quorate.orchestrator.engine.task_state import ATTEMPTS
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.decisions import ON_REQUEST, Invited, Offline, Paused
@@ -33,6 +33,7 @@ class Attendance:
         self.sites, self.spec = plan.experiment.sites or (), plan.experiment.rounds
         is_quick = state.policy.goes_on_at_once
         self.monitor = SiteMonitor(decisions.runtime.state, silence_s(plan.experiment), is_quick=is_quick)
+        self.seen: set[str | None] = set()  # sites that were online while they were invited
 
     def invite(self, *, again: bool) -> None:
         """Ask new sites to join. again: also those that have refused, or were refused, or were offline."""
@@ -59,7 +60,7 @@ class Attendance:
             self.monitor.suspect(task.site)
         if may_keep_encoding(self.state, task, reason):
             return self.decisions.decide(postponed(task, self.state.version, reason))
-        is_stuck = pending or task.attempt >= ATTEMPTS
+        is_stuck = pending or self.state.attempts_used(task) >= ATTEMPTS
         if is_stuck and task.site:
             self._pause_if_needed(now, {task.site: reason[:500]})
         if is_stuck and (task.kind == "describe" or task.site in self.state.awaited_sites(now)):
@@ -85,13 +86,21 @@ class Attendance:
             self.monitor.restart(offline, now)
             offline = frozenset()
         self._set_offline(offline)
-        described = offline.intersection(found.site for found in state.commit.descriptions)
-        state.expected = self.monitor.expected(described if state.stopped != ON_REQUEST else (), now)
+        state.expected = self._expected(now) if state.stopped != ON_REQUEST else frozenset()
         self._pause_if_needed(now, {})
         if state.has_last_version() and not (state.awaited_sites(now) and needs_sites(state, offline)):
             for task in state.unanswered():
                 if task.kind == "evaluate" and task.site in offline - state.expected:
                     self.decisions.give_up(task, "the site is offline")
+
+    def _expected(self, now: float) -> frozenset[str]:
+        """The sites that are about to join, and the offline ones that have shown up in this run and may return."""
+        state = self.state
+        invited = invited_tasks(state, now) if state.policy.goes_on_at_once else []
+        self.seen |= {task.site for task in invited if task.site not in state.offline or task.attempt > 1}
+        known = {found.site for found in state.commit.descriptions} | (self.seen & {task.site for task in invited})
+        joining = {task.site for task in joining_tasks(state, now) if task in invited and task.site}
+        return self.monitor.expected(state.offline & known, now) | joining
 
     def awaited_until(self, site: str | None) -> float:
         """Until when the run waits for a site if it stays silent."""

@@ -88,7 +88,7 @@ class DecisionLog:
         task = self.state.open.get(task_id)
         if task is None or task.attempt != attempt:
             return
-        if attempt >= ATTEMPTS:
+        if self.state.attempts_used(task) >= ATTEMPTS:
             self.expire(task, f"{reason} ({ATTEMPTS} attempts)")
             return
         self.decide(Resent(version=self.state.version, task_id=task_id, attempt=attempt + 1, reason=reason))
@@ -117,6 +117,10 @@ class DecisionLog:
         self.decide(Closed(version=state.version, group=group, counted=counted, without=without))
         if refining := state.closing.get(group):
             self.send([state.open[refining.task_id]])
+
+    def start_anew(self) -> None:
+        """Give up the open round of the early model, and commit the version from which all sites train."""
+        self.decide(Closed(version=self.state.version, counted=(), without=(), starts_anew=True))
 
     def _publish(self, task: OpenTask) -> bool:
         model = None if task.kind == "describe" else self.state.model_blobs[task.base][task.group]
@@ -228,8 +232,13 @@ class DecisionLog:
             self.state.end_pause()
             self.state.journal.record("resumed", at, self.state.version, seconds=at - pause.since)
         unanswered = self.state.unanswered()
-        self.versions.commit(closed, at, refined)
-        for task in unanswered:
-            if task.task_id in self.state.expired:
+        if closed.starts_anew:
+            self.versions.start_anew(closed, at)
+        else:
+            self.versions.commit(closed, at, refined)
+        for task in (task for task in unanswered if task.task_id not in self.state.open):
+            if closed.starts_anew:
+                lost_tasks.report(self.runtime, self.publisher.run, task, "the training has started anew")
+            else:
                 lost_tasks.report_outdated(self.runtime, self.publisher.run, self.state, task)
         self.after_commit()

@@ -53,7 +53,7 @@ class Delivery:
             self.early[task.task_id] = task, usable
 
     def deliver(self, now: float) -> None:
-        """Store the scores and tell the watchers, once, if the run waits only for the verdict or an offline site.
+        """Store the scores and tell the watchers, once, if the run waits only for the verdict or an expected site.
 
         Raises BlobError.
         """
@@ -79,7 +79,7 @@ class Delivery:
         state = self.state
         tasks = [t for t in state.open.values() if t.kind == "evaluate" and t.base == state.version and t.clients]
         is_scored = all(task.task_id in self.early or task.site in state.expected for task in tasks)
-        return state.has_last_version() and bool(tasks) and is_scored
+        return state.has_last_version() and bool(tasks or state.expected) and is_scored
 
     def _events(self, now: float) -> Iterator[Event]:
         version = self.state.version

@@ -15,6 +15,7 @@ from quorate.schemas.run_records import OpenTask
 
 TOO_LATE = Rejected(reason="first update", detail="after version 1 the masks of the others would not hide it")
 HEAD_IS_FITTED = Rejected(reason="first update", detail="it holds only moments, and version 1 has its head already")
+STARTED_ANEW = Rejected(reason="started anew", detail="it belongs to the early model")
 
 
 def update_form(method: Method, model: Tensors, *, is_first: bool) -> Tensors:
@@ -57,7 +58,7 @@ def _reject_accepted(state: RunState, clients: Collection[str], why: Rejected, a
 
 def warn_of_latecomers(state: RunState, clients: Iterable[str], at: float) -> None:
     """Record a warning if some of these clients can never train."""
-    if missing := sorted(filter(state.has_missed_start, clients)):
+    if not state.pending_restart and (missing := sorted(filter(state.has_missed_start, clients))):
         reason = (
             f"{_named(missing)} missed version 1, and with secure aggregation this method takes no owner later "
             "(start all sites first, and raise rounds.in_flight, rounds.deadline_s or rounds.retries)"

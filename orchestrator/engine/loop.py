@@ -117,7 +117,7 @@ class Loop:
                 self._take_turn()
             elif is_on_hold or any(task.kind == "evaluate" for task in self.state.open.values()):
                 self.delivery.deliver(self.clock.now())
-                self._listen(self.state.open.next_due())
+                self._listen(min(self.state.open.next_due(), stragglers.next_given_up(self.state, self.clock.now())))
             else:
                 return False
         return True
@@ -181,24 +181,39 @@ class Loop:
         self._listen(min(waits))
 
     def _stop_if_done(self) -> None:
-        """End with the current version if an operator has asked for that, or if the model has just settled."""
+        """End with the current version if an operator has asked for that, or if the model has just settled.
+
+        If a site is still expected, hold instead. Start anew when the sites are ready that an early model lacks.
+        """
         state = self.state
         if state.pause or state.expected:
             self._check_finish_flag()
         if self.must_finish and state.stopped != ON_REQUEST:
-            for site in state.awaited_sites(self.clock.now()):
-                self.attendance.monitor.suspect(site)
-            return self._stop(ON_REQUEST)
+            return self._finish()
         if state.stopped == ON_HOLD and not self._must_hold():
             self._stop("")
-        if state.has_last_version() or state.accepted or any(r.batches for r in state.rounds.values()):
+        if not state.stopped and stragglers.must_start_anew(state):
+            return self.decisions.start_anew()
+        has_begun = state.accepted or any(r.batches for r in state.rounds.values())
+        if state.stopped or (has_begun and not state.has_last_version()):
             return
         if self._must_hold():
             for task in state.training_tasks():
                 self.decisions.give_up(task, "the run is on hold")
             self._stop(ON_HOLD)
-        elif stragglers.has_settled(state, self.scheduler.away(), self.clock.now()):
+        elif not state.has_last_version() and stragglers.has_settled(state, self.scheduler.away(), self.clock.now()):
             self._stop(SETTLED)
+
+    def _finish(self) -> None:
+        """Stop waiting for sites. A run that holds a model of half the images first trains on all of them."""
+        state, restart = self.state, self.state.pending_restart
+        if state.stopped == ON_HOLD and restart and restart.uses_half:
+            self.runtime.state.unflag(self.run, "finish")  # first, or a crash could end the run with an untrained model
+            self._stop("")
+            return self.decisions.start_anew()
+        for site in state.awaited_sites(self.clock.now()):
+            self.attendance.monitor.suspect(site)
+        self._stop(ON_REQUEST)
 
     def _must_hold(self) -> bool:
         return stragglers.must_hold(self.state, self.scheduler.away(), self.clock.now())
@@ -234,7 +249,7 @@ class Loop:
         closing, groups = self.state.closing, stragglers.groups_to_serve(self.state)
         if closing and not self.plan.method.traits.ensembles:
             return []
-        left = self.plan.versions - self.state.version - len(closing)
+        left = self.state.last_version - self.state.version - len(closing)
         return [group for group in groups if group not in closing] if left > 0 else []
 
     def _act(self, group: str) -> float | None:

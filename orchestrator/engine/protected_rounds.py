@@ -79,7 +79,7 @@ class ProtectedRounds:
             return Rejected(reason="privacy budget", detail=f"{client} has taken part {ledger.max_updates} times")
         if client in self.state.accepted_clients():
             return Rejected(reason="counted", detail=f"{client} has an update in this version")
-        if self.state.version and not task.base and self._has_constants_once:
+        if self.state.version > task.base == self.state.first_version and self._has_constants_once:
             return TOO_LATE
         if self.running_sum:
             return self.running_sum.rejection(task, result)
@@ -90,7 +90,7 @@ class ProtectedRounds:
     def merge(self, counted: list[Accepted], read: Callable[[Accepted], Tensors]) -> State:
         """The next model; the same one, with a warning, if the masks cannot be removed. Raises StoreError."""
         state, before, group = self.state, self.state.model, counted[0].group
-        form = self.widened(update_form(self.plan.method, before.tensors[group], is_first=not state.version))
+        form = self.widened(update_form(self.plan.method, before.tensors[group], is_first=state.is_first_round))
         before = replace(before, server={name: t for name, t in before.server.items() if not name.startswith(SUM)})
         try:
             if self.mechanism.key_holder and (self.mechanism.client_noise or self._sums_constants):
@@ -107,7 +107,7 @@ class ProtectedRounds:
     def void_unusable(self, at: float) -> None:
         """After a version, give up the updates on their way that no later sum can take."""
         state = self.state
-        if state.version == 1 and self._has_constants_once:
+        if state.version == state.first_version + 1 and self._has_constants_once:
             void_updates(state, state.roster.sites, TOO_LATE, at)
         elif self.running_sum and not state.latest:
             void_updates(state, state.commit.table, RESTARTED, at)
@@ -132,7 +132,7 @@ class ProtectedRounds:
     @property
     def _sums_constants(self) -> bool:
         """Whether the sum of the open round holds the owners' constants."""
-        return not self.state.version and (self.state.joint_start or self._has_constants_once)
+        return self.state.is_first_round and (self.state.joint_start or self._has_constants_once)
 
     def _step(
         self, counted: list[Accepted], read: Callable[[Accepted], Tensors], form: Tensors

@@ -15,6 +15,7 @@ from quorate import __version__
 from quorate.infra.object_store.blobs import BlobStore
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.engine.decision_log import DecisionLog
+from quorate.orchestrator.engine.early_start import against_late_site
 from quorate.orchestrator.engine.events import site_facts
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules
@@ -83,9 +84,7 @@ class Registration:
         refused = (
             objection(found, commit.descriptions, fingerprint=agreed.fingerprint, classes=classes)
             or label_rules.against_worker(agreed.experiment, found)
-            or label_rules.against_late_site(agreed, commit.descriptions, found)
-            or fold_rules.against_late_site(agreed.experiment, found)
-            or constant_rules.against_late_site(self.decisions.plan, agreed)
+            or against_late_site(self.decisions.plan, agreed, commit.descriptions, found)
         )
         self._join(task, None if refused else found, refused)
 

@@ -65,8 +65,14 @@ def why_invalid(decision: Decision, state: RunState) -> str:
             return f"asked: {busy[0]} is not free"
         if len(asked) > state.free_slots():
             return "asked: more than may be in flight"
+    return _why_not_closed(decision, state) if isinstance(decision, Closed) else ""
+
+
+def _why_not_closed(decision: Closed, state: RunState) -> str:
+    if decision.starts_anew and not state.pending_restart:
+        return "closed: the run cannot start anew"
     # An emptied stream holds only the rest of a round, which then goes on as if it had not been closed.
-    if isinstance(decision, Closed) and (gone := len(set(decision.counted) - set(state.accepted))):
+    if gone := len(set(decision.counted) - set(state.accepted)):
         return f"closed: {gone} counted updates are gone"
     return ""
 

@@ -24,7 +24,7 @@ from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.decisions import Asked, Closed
 from quorate.schemas.errors import AggregationError
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description
-from quorate.schemas.run_records import Accepted, Candidate, Commit, OpenTask, Round, Validation
+from quorate.schemas.run_records import Accepted, Candidate, Commit, OpenTask, Restart, Round, Validation
 
 
 @dataclass
@@ -36,7 +36,8 @@ class RunState(TaskState):
     joint_start: version 1 waits for all clients, as long as it has retries, and only its clients go on (`increments`).
     is_masked: the run has secure aggregation. policy: that of the plan; until the loop sets it, what `spec` implies.
     begins_with_moments: the method `probes`, so version 1 waits for all live clients, and later ones take no moments.
-    expected: the offline sites that may still return in time. Only a living loop knows them.
+    expected: the sites that are about to join, or are offline and may return in time. Only a living loop knows them.
+    restart: as in a commit. After it, "version 1" means the version after `first_version`.
     commit: the last one; its descriptions also name the sites that have joined since.
     model: the tensors of the open version. model_blobs: where the models lie that tasks may start from, by version and
     group. latest: the last counted update of each client, for aggregators and methods that need it.
@@ -61,6 +62,7 @@ class RunState(TaskState):
     policy: StragglerPolicy = field(init=False, compare=False)
     begins_with_moments: bool = field(default=False, kw_only=True)
     expected: frozenset[str] = field(default=frozenset(), compare=False, kw_only=True)
+    restart: Restart | None = field(default=None, kw_only=True)
     commit: Commit = field(init=False, repr=False, compare=False)
     model: State = field(default_factory=lambda: State({}), repr=False, compare=False)
     model_blobs: dict[int, dict[str, BlobRef]] = field(default_factory=dict, compare=False)
@@ -82,7 +84,7 @@ class RunState(TaskState):
         self.version, self.seq, self.validation, self.stopped = commit.version, commit.seq, commit.validation, ""
         self.private, self.refused, self.pause, self.excuses = dict(commit.private), dict(commit.refused), None, {}
         self.own_models, self.changes = dict(commit.own_models), dict(commit.changes)
-        self.offline, self.has_newcomers = frozenset(commit.offline), False
+        self.offline, self.has_newcomers, self.restart = frozenset(commit.offline), False, commit.restart
         self.closing = {refining.group: refining for refining in commit.refining}
         self.roster = groups.Roster.of(commit.descriptions, commit.assignment, models)
         self.rounds = {group: commit.rounds.get(group, fresh) for group in models}
@@ -108,14 +110,38 @@ class RunState(TaskState):
             "staleness": self.ledger.staleness, "revealed": self.ledger.revealed, "refused": self.refused,
             "accepted": tuple(self.accepted.values()), "refining": tuple(self.closing.values()),
             "validation": self.judged(), "own_models": self.own_models, "changes": self.changes,
-            "offline": tuple(sorted(self.offline)), "failures": failures,
+            "offline": tuple(sorted(self.offline)), "failures": failures, "restart": self.restart,
         }  # fmt: skip
 
     # --- questions
 
+    @property
+    def first_version(self) -> int:
+        """The version from which the training has started: 0, unless it has started anew."""
+        return self.restart.version if self.restart else 0
+
+    @property
+    def last_version(self) -> int:
+        """The version with which the run ends, unless it stops earlier."""
+        return self.first_version + self.spec.versions
+
+    @property
+    def is_first_round(self) -> bool:
+        """Whether no version has been made since the training has started."""
+        return self.version == self.first_version
+
+    @property
+    def pending_restart(self) -> Restart | None:
+        """The restart, as long as the ready sites train their early model."""
+        return None if self.first_version else self.restart
+
+    def updates_of(self, client: str) -> int:
+        """How many updates of a client were accepted since the training has started."""
+        return self.ledger.participations(client) - (self.restart.updates.get(client, 0) if self.restart else 0)
+
     def has_last_version(self) -> bool:
         """Whether the current version ends the run."""
-        return self.version >= self.spec.versions or bool(self.stopped) or not self.trains
+        return self.version >= self.last_version or bool(self.stopped) or not self.trains
 
     def images_of(self, task: OpenTask) -> int:
         """Those of its site. Without `min_updates` only the last evaluation has any: more time changes no model."""
@@ -141,15 +167,16 @@ class RunState(TaskState):
         return [client for client in clients if client not in taken]
 
     def willing_clients(self, group: str = ALL) -> list[str]:
-        """Clients of the group that train, without those whose site refuses and those that have missed the start."""
+        """Clients of the group that train, without those that refuse, have missed the start, or await the restart."""
         clients = self.roster.members.get(group, [])
-        if not self.refused and not self.joint_start:
+        left_out = {*self.refused, *(self.pending_restart.sites if self.pending_restart else ())}
+        if not left_out and not self.joint_start:
             return clients
-        return [c for c in clients if self.roster.sites[c] not in self.refused and not self.has_missed_start(c)]
+        return [c for c in clients if self.roster.sites[c] not in left_out and not self.has_missed_start(c)]
 
     def fewest_clients(self, group: str = ALL) -> int:
         """Of how many clients the round needs updates, even if fewer could be asked."""
-        if self.joint_start and not self.version and self.rounds[group].retries < self.spec.retries:
+        if self.joint_start and self.is_first_round and self.rounds[group].retries < self.spec.retries:
             given_up = self.offline - self.expected if self.policy.goes_on_at_once else ()
             least = max(self.least, sum(self.roster.sites[c] not in given_up for c in self.willing_clients(group)))
         else:
@@ -165,7 +192,7 @@ class RunState(TaskState):
 
     def has_missed_start(self, client: str) -> bool:
         """Whether a client may not train, because it has no update in version 1."""
-        return self.joint_start and self.version > 0 and client not in self.private
+        return self.joint_start and not self.is_first_round and client not in self.private
 
     def known_sites(self) -> set[str | None]:
         """Sites that have described their data, or are asked to."""
@@ -358,6 +385,18 @@ class RunState(TaskState):
                 del self.private[a.client]
         return revoked
 
+    def start_anew(self, setting: BlobRef) -> None:
+        """Forget the training so far, because the version that has just opened has the model of version 0.
+
+        Its tasks must have been given up. Answers to them are ignored from now on.
+        """
+        updates = {client: self.ledger.participations(client) for client in self.ledger.entries}
+        self.restart = Restart(version=self.version, updates=updates)
+        self.commit = self.commit.model_copy(update={"setting": setting})
+        self.private, self.latest, self.changes, self.ledger.failures = {}, {}, {}, {}
+        self.expired = {name: task for name, task in self.expired.items() if task.kind != "train"}
+        self.validation = Validation(last=self.version - 1)
+
     def invite(self, site: str, at: float) -> None:
         """Let a site take part again. One that has not described its data is asked to."""
         self.refused.pop(site, None)
@@ -377,7 +416,7 @@ class RunState(TaskState):
         """Let the clients of a site that joined after version 0 take part."""
         self.commit = self.commit.model_copy(update={"descriptions": (*self.commit.descriptions, found)})
         self.roster = groups.Roster.of(self.commit.descriptions, self.model.assignment, self.rounds)
-        self.has_newcomers = self.spec.waits_for_slow_sites
+        self.has_newcomers = self.spec.waits_for_slow_sites and not self.pending_restart
 
     # --- arrivals
 

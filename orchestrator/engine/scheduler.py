@@ -79,6 +79,7 @@ class Scheduler:
         spec, version, is_last = self.plan.experiment.evaluate, self.state.version, self.state.has_last_version()
         wanted = (version, len(self.state.commit.descriptions), is_last)  # a late site is evaluated too
         is_due = version == 0 or (is_last and spec.final) or (spec.every and version % spec.every == 0)
+        is_due = is_due and (is_last or not version or not self.state.is_first_round)  # else it is version 0 again
         if wanted == self.evaluated or not (is_due or (self.plan.experiment.sites and is_last)):
             return
         tasks = evaluation_tasks(self.state, self.state.commit, self.clock.now())
@@ -86,7 +87,7 @@ class Scheduler:
             slow = slow_sites(self.state)
             tasks = tuple(task for task in tasks if task.site not in slow)
         last_differs = spec.noisy_scores or not self.plan.experiment.may_end_anywhere
-        if self.state.stopped and version < self.spec.versions and last_differs:
+        if self.state.stopped and version < self.state.last_version and last_differs:
             # The version may have been evaluated already, but without what only the last evaluation measures.
             tasks = tuple(task.model_copy(update={"task_id": f"{task.task_id}.last"}) for task in tasks)
         if is_due:

@@ -13,7 +13,8 @@ from quorate.infra.runtime import Runtime
 from quorate.learning.method import State
 from quorate.orchestrator.engine import running_sum
 from quorate.orchestrator.engine.continuation import Continuation
-from quorate.orchestrator.engine.encoding import encode_images, encodes_first
+from quorate.orchestrator.engine.early_start import EarlyStart, can_restart
+from quorate.orchestrator.engine.encoding import Batches, Encoding, encodes_first
 from quorate.orchestrator.engine.events import _first_warnings, described_facts
 from quorate.orchestrator.engine.first_estimate import checked_estimate
 from quorate.orchestrator.engine.first_state import read_first_state
@@ -53,6 +54,9 @@ LARGEST_STATE = 4 * 1024**3
 MOST_WARNINGS = 20
 """The most warnings of the worker that makes version 0 that are recorded."""
 
+SLOWER_S = 10.0
+"""A site is slow if it needs twice as long as another, and so many seconds more. It does not make version 0."""
+
 MOST_NAMED = 8
 """Most clients that an error message names."""
 
@@ -74,43 +78,59 @@ class Startup:
         self.answers: dict[str, Description | str] = {}
         self._descriptions: tuple[Description, ...] = ()
         self._earlier_models: dict[str, BlobRef] = {}
+        self._failed: set[str | None] = set()
+        self._slow: set[str | None] = set()
 
     def commit(self, code_version: str) -> Commit:
         """Make and commit version 0. Raises RunFailed if no site answers, or their answers do not fit together."""
-        experiment, now = self.plan.experiment, self.clock.now()
+        experiment, began = self.plan.experiment, self.clock.now()
         facts: dict[str, object] = {"seed": experiment.seed, "code_version": code_version, "virtual": self.virtual}
-        self.journal.record("started", now, 0, experiment=experiment.model_dump(mode="json"), **facts)
-        descriptions = self.describe()
-        setting = self.agree(descriptions)
+        self.journal.record("started", began, 0, experiment=experiment.model_dump(mode="json"), **facts)
+        described = self.describe()
+        setting = self.agree(described)
+        self._descriptions = descriptions = self._record_described(setting, described)
+        absent = [task.site for task in self.missing if task.site]
+        start = EarlyStart(self.plan, setting, descriptions, absent, [s for s in absent if s not in self._failed])
+        ref = self.commits.put_setting(canonical(setting))
+        state = self.start_from(self.init(ref, descriptions), setting)
+        state = replace(state, server=state.server | running_sum.first_tensors(self.plan, descriptions))
+        self._check_size(state, descriptions)
+        commit = self._first_commit(state, start, self._encode(ref, start, began))
+        try:
+            return self.commits.write(commit)
+        except BlobExists:  # another loop was faster
+            return self.commits.last() or commit
+
+    def _record_described(self, setting: Setting, descriptions: tuple[Description, ...]) -> tuple[Description, ...]:
+        """Record what the sites hold. Returns the descriptions without their large parts, as commits repeat them."""
         warnings = (*label_rules.warnings(setting), *_first_warnings(self.plan, descriptions))
-        # Every commit repeats the descriptions, so their large parts go. The setting has the split.
         descriptions = tuple(d.model_copy(update={"split": None, "client_classes": {}}) for d in descriptions)
         facts = described_facts(self.plan, setting, descriptions, self.missing, self.simulator)
         self.journal.record("described", self.clock.now(), 0, **facts)
         for reason in (*warnings, *running_sum.warnings(self.plan, descriptions)):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
-        ref = self.commits.put_setting(canonical(setting))
-        self._descriptions = descriptions
-        state = self.start_from(self.init(ref, descriptions), setting)
-        state = replace(state, server=state.server | running_sum.first_tensors(self.plan, descriptions))
-        self._check_size(state, descriptions)
-        if encodes_first(self.plan) and not self.virtual:
-            self._encode(ref, descriptions)
+        return descriptions
+
+    def _first_commit(self, state: State, start: EarlyStart, deferred: set[str]) -> Commit:
+        """Store what version 0 refers to, and return it. The deferred sites are invited as if they had come late."""
         models = {group: self.commits.put_model(0, tensors) for group, tensors in state.tensors.items()}
+        server = self.commits.put_model(0, state.server) if state.server else None
+        restart = start.restart(deferred, self.clock.now())
+        uses_half = bool(restart and restart.uses_half)
+        setting = self.commits.put_setting(canonical(start.setting.model_copy(update={"uses_half": uses_half})))
+        if deferred or restart:
+            facts = {"sites": sorted({*deferred, *start.absent}), "restarts": bool(restart), "uses_half": uses_half}
+            self.journal.record("deferred", self.clock.now(), 0, **facts)
+        invited = (self._task("describe", site, "invite") for site in sorted(deferred))
         self.lease.renew(0)  # so that a store without this value is one that was emptied
-        offline = self.tasks.record_offline()
-        commit = Commit(
-            run=self.run, version=0, at=self.clock.now(), began=self.clock.now(), setting=ref,
-            descriptions=descriptions, open=self.missing, models={0: models}, assignment=dict(state.assignment),
-            cursor=self.tasks.cursor, selector=self.plan.selector.dump(), refused=self.tasks.refused,
-            server=self.commits.put_model(0, state.server) if state.server else None,
-            journal=self.commits.put_journal(0, self.journal.events), offline=offline,
-            earlier_models=self._earlier_models,
+        offline = self.tasks.record_offline(deferred)
+        return Commit(
+            run=self.run, version=0, at=self.clock.now(), began=self.clock.now(), setting=setting, server=server,
+            descriptions=start.ready(deferred), open=(*self.missing, *invited), models={0: models},
+            assignment=dict(state.assignment), cursor=self.tasks.cursor, selector=self.plan.selector.dump(),
+            refused=self.tasks.refused, journal=self.commits.put_journal(0, self.journal.events), offline=offline,
+            earlier_models=self._earlier_models, restart=restart and restart.model_copy(update={"server": server}),
         )  # fmt: skip
-        try:
-            return self.commits.write(commit)
-        except BlobExists:  # another loop was faster
-            return self.commits.last() or commit
 
     def describe(self) -> tuple[Description, ...]:
         """What data the sites have. Those that do not answer in time, and are not needed, may join later.
@@ -127,6 +147,7 @@ class Startup:
         if self._gives_up_folds(found):
             asked = self._ask_again(self.plan.experiment.with_all_labels(False), "describe-again")
             found = self._described(asked)
+        self._failed, self._slow = {task.site for task in self.tasks.expired.values()}, self._slow_sites(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]
         if encodes_first(self.plan):  # a site encodes before it answers this task; the one in its queue is ignored
             later = [t.model_copy(update={"task_id": f"v0-invite-{t.site}"}) for t in later]
@@ -151,6 +172,12 @@ class Startup:
             with self._failing_the_run():
                 raise too_few_owners(self.plan, clients)
         return tuple(found.fitting)
+
+    def _slow_sites(self, asked: list[OpenTask]) -> set[str | None]:
+        """Those that took much longer than the fastest to describe their data."""
+        answers = {task.site: self.tasks.answers.get(task.task_id) for task in asked}
+        seconds = {site: answer.seconds for site, answer in answers.items() if isinstance(answer, Manifest)}
+        return {site for site, took_s in seconds.items() if took_s > 2 * min(seconds.values()) + SLOWER_S}
 
     def _no_answer(self) -> RunFailed:
         queues = "; ".join(self.runtime.bus.waiting(t.site) for t in self.missing)
@@ -181,8 +208,18 @@ class Startup:
 
     def _ask_as_sites_understand(self) -> list[OpenTask]:
         """Ask for the descriptions, and again without each newer setting that a site does not know."""
-        asked = self._repeating_for_older(self._ask_for_descriptions())
+        asked = self._repeating_for_older(self._without_restart_for_older(self._ask_for_descriptions()))
         return self._plain_gate_for_older(self._unmixed_for_older(self._without_unit_for_older(asked)))
+
+    def _without_restart_for_older(self, asked: list[OpenTask]) -> list[OpenTask]:
+        """The same tasks, or new ones without `rounds.restart` if a site is older than 0.36."""
+        experiment = self.plan.experiment
+        if not (experiment.rounds.restart and (older := self._described(asked).older)):
+            return asked
+        text = f"round 1 waits for all sites: {', '.join(older)} must be upgraded for rounds.restart"
+        self.journal.record("noted", self.clock.now(), 0, text=text)
+        rounds = experiment.rounds.model_copy(update={"restart": False})
+        return self._ask_again(experiment.model_copy(update={"rounds": rounds}), "describe-waiting")
 
     def _repeating_for_older(self, asked: list[OpenTask]) -> list[OpenTask]:
         """The same tasks, or new ones without `Setting.constants_once` if a site is older than 0.31."""
@@ -247,8 +284,13 @@ class Startup:
 
     def _needs(self, descriptions: Collection[Description], absent: Collection[str]) -> bool:
         """Whether the run must wait for absent sites."""
-        lacking = self.plan.experiment.rounds.floor - self._active_clients(self._present(descriptions, absent))
-        return (lacking > 0 or needs_all_sites(self.plan)) and not self._is_doomed(descriptions, absent)
+        present = self._present(descriptions, absent)
+        lacking = self.plan.experiment.rounds.floor - self._active_clients(present)
+        return (lacking > 0 or self._needs_all(present)) and not self._is_doomed(descriptions, absent)
+
+    def _needs_all(self, present: Collection[Description]) -> bool:
+        """Whether a site that is not among these could never train."""
+        return needs_all_sites(self.plan) and not can_restart(self.plan, present)
 
     def _is_doomed(self, descriptions: Collection[Description], absent: Collection[str]) -> bool:
         """Whether sites have dropped out, and the floor is out of reach even if each absent one brings a client."""
@@ -274,7 +316,7 @@ class Startup:
         agree = len(descriptions) > 1 and len({classes_of([d]) for d in descriptions}) == 1
         knows_classes = agree or experiment.model.classes is not None or not FEWEST_CLASSES[experiment.objective]
         has_quorum = self._active_clients(descriptions) >= experiment.rounds.quorum
-        return has_quorum and knows_classes and not needs_all_sites(self.plan) and not self._awaits_approval()
+        return has_quorum and knows_classes and not self._needs_all(descriptions) and not self._awaits_approval()
 
     def _awaits_approval(self) -> bool:
         """Whether an owner gets all of `start_s` to approve, because the run may be over soon after its start."""
@@ -317,7 +359,7 @@ class Startup:
 
     def init(self, setting: BlobRef, descriptions: tuple[Description, ...]) -> State:
         """Version 0: the tensors of each group and its clients. A worker makes it because workers have the backbone."""
-        task, answer = self._ask_init(setting, [d.site for d in descriptions])
+        task, answer = self._ask_init(setting, sorted((d.site for d in descriptions), key=self._slow.__contains__))
         if isinstance(answer, str):
             raise RunFailed(f"run {self.run}: init failed at {task.site or 'the pool'}: {answer}")
         if answer is None:
@@ -353,17 +395,15 @@ class Startup:
             if text := checked_estimate(self.plan, state, descriptions, self.runtime.key_holder):
                 self.journal.record("noted", self.clock.now(), 0, text=text)
 
-    def _encode(self, setting: BlobRef, descriptions: tuple[Description, ...]) -> None:
-        """Let the workers fill their caches. Sites wait only briefly for a pool without workers."""
-
-        def only_pool_is_left() -> bool:
-            sites = {task.site for task in self.tasks.open.values() if task.site}
-            return bool(self.plan.experiment.sites) and sites <= self.tasks.offline
-
-        needs = partial(self._needs, descriptions)
-        ask = partial(self.tasks.ask, setting=setting, needs=needs, has_plenty=only_pool_is_left)
-        has_captions, has_public = self.plan.experiment.objective == "captions", self.plan.method.traits.needs_public
-        encode_images(descriptions, ask, self.clock, has_captions=has_captions, has_public=has_public)
+    def _encode(self, setting: BlobRef, start: EarlyStart, began: float) -> set[str]:
+        """Let the workers fill their caches. Returns the sites without which the rounds begin."""
+        experiment = self.plan.experiment
+        if not encodes_first(self.plan) or (self.virtual and not experiment.sites):
+            return set()
+        has_captions, has_public = experiment.objective == "captions", self.plan.method.traits.needs_public
+        batches = Batches(start.descriptions, has_captions=has_captions, has_public=has_public)
+        needs = partial(self._needs, start.descriptions)
+        return Encoding(self.tasks, batches, began, start.may_defer, needs).wait(setting)
 
     def start_from(self, state: State, agreed: Setting) -> State:
         """Version 0, with the model of an earlier run if the experiment names one. Raises RunFailed if it is unfit."""

@@ -57,9 +57,10 @@ class StartupTasks(TaskState):
             return self.start_s
         return max(silence_s(self.plan.experiment), 0 if self.spec.waits_for_slow_sites else ABSENT_S)
 
-    def record_offline(self) -> tuple[str, ...]:
-        """Record and return the sites that still owe an answer and have no worker."""
-        offline = tuple(sorted(self.monitor.silent_since.keys() - self.monitor.claimed))
+    def record_offline(self, encoding: Collection[str] = ()) -> tuple[str, ...]:
+        """Record and return the sites that still owe an answer and have no worker. encoding: may be between tasks."""
+        silent = self.monitor.silent_since.keys() - self.monitor.claimed
+        offline = tuple(sorted(site for site in silent if site in self.offline or site not in encoding))
         for site in offline:
             self.journal.record("offline", self.clock.now(), 0, site=site)
         return offline
@@ -73,6 +74,7 @@ class StartupTasks(TaskState):
         has_plenty: Callable[[], bool] = lambda: False,
         is_doomed: Callable[[Collection[str]], bool] = lambda _: False,
         awaits_offline: Callable[[], bool] = lambda: False,
+        is_over: Callable[[], bool] = lambda: False,
     ) -> dict[str, Manifest | str]:
         """Send tasks and return their answers. Tasks whose answer is in the stream already are not sent.
 
@@ -80,10 +82,11 @@ class StartupTasks(TaskState):
         has_plenty: whether the answers so far are so good that absent sites get only ABSENT_S.
         is_doomed: whether they are so bad that these silent sites cannot save the run.
         awaits_offline: whether even offline sites get all of `start_s`.
+        is_over: whether to return at once, whatever is still open.
         """
         self.answers: dict[str, Manifest | str] = {}
         self.given_up, self.expired, self.setting = list[str](), {}, setting
-        self.awaits_offline = awaits_offline
+        self.awaits_offline, self.is_over = awaits_offline, is_over
         self.open.clear()
         self.open.update({task.task_id: task for task in asked})
         self._listen(self.clock.now())
@@ -92,7 +95,7 @@ class StartupTasks(TaskState):
         silent = self._open_sites() - {task.site for task in asked if task.task_id in self.answers}
         pause_s = self.plan.experiment.pause_s + max(0.0, end - self.clock.now())
         is_given_up = gives_up_offline_sites(self.plan.experiment) and silent <= self.offline
-        if silent and pause_s and not is_given_up and needs(silent):
+        if silent and pause_s and not is_given_up and needs(silent) and not is_over():
             self._pause(silent, needs, pause_s)
             self._wait(max(end - self.clock.now(), min(self.start_s, ABSENT_S)), has_plenty, is_doomed)
         return self.answers
@@ -102,7 +105,8 @@ class StartupTasks(TaskState):
     ) -> None:
         began = self.clock.now()
         while self.open and (now := self.clock.now()) < (end := self._extended(began + seconds)):
-            if all(task.site in self.offline for task in self.open.values()) and not self.awaits_offline():
+            is_offline = all(task.site in self.offline for task in self.open.values())
+            if self.is_over() or (is_offline and not self.awaits_offline()):
                 return
             is_idle = all(task.started_at is None for task in self.open.values())
             if now >= began + ABSENT_S and is_idle and has_plenty():
@@ -215,6 +219,7 @@ class StartupTasks(TaskState):
             experiment = self.plan.experiment
             may_go = experiment.use_all_labels or experiment.evaluate.tuning_images or may_unmix(experiment)
             may_go = may_go or bool(self.plan.penalty_unit) or constant_rules.may_repeat(self.plan)
+            may_go = may_go or experiment.rounds.restart
             is_asked_again = reason == OLDER_GATE or (reason.startswith(OTHER_VERSION) and may_go)
             if task.site and is_refusal(failure, task.site) and not is_asked_again:
                 self.refuse(task.site, reason, self.journal, at)

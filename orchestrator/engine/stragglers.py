@@ -3,9 +3,10 @@
 A client is live unless its site is offline or its tasks keep failing. It is done when it has counted
 `rounds.min_updates` times, and the version with its last update has changed the model by less than `rounds.tolerance`.
 
-A run that goes on at once keeps a dead site's place for one deadline. The others train until the model has settled, or
-until only the versions are left that the absent site would need. The run is then *on hold*: it scores and delivers its
-current version as if that were the last. When the site returns or its time is over, the run goes on, or ends for good.
+A run that goes on at once *expects* a site that is still encoding, and a dead one for one deadline. The others train
+until the model has settled, or until only the versions are left that the absent site would need. The run is then *on
+hold*: it scores and delivers its current version as if that were the last. When the site answers or its time is over,
+the run goes on, starts anew (`early_start`), or ends for good.
 """
 
 from collections.abc import Collection, Iterable
@@ -14,6 +15,7 @@ from math import inf
 from statistics import median_low
 
 from quorate.old_paths import keep_released_names
+from quorate.orchestrator.engine.liveness import WORKER_GONE
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.schemas.experiment import START_S
@@ -45,7 +47,7 @@ def required_owners(state: RunState, group: str, now: float) -> list[Required]:
     if too_few := _why_too_few(state, group):
         found = [(task, too_few) for task in live]
     else:
-        found = _with_reasons(state, live + joining_tasks(state, now))
+        found = _with_reasons(state, live + _awaited_in_rounds(state, now))
     if always := state.policy.why_rounds_wait(len(state.willing_clients())):
         found = [(task, always if task.kind == "train" else reason) for task, reason in found]
     return [Required(task, reason, given_up_at(state, task)) for task, reason in found]
@@ -66,7 +68,7 @@ def _why_too_few(state: RunState, group: str) -> Reason | None:
     progress, floor = state.progress(group), state.round_numbers(group).floor
     if progress.reaches(min(floor, progress.asked)):
         return None
-    if state.joint_start and not state.version:
+    if state.joint_start and state.is_first_round:
         return Reason.JOINT_START
     return Reason.FLOOR if progress.accepted < floor else Reason.TOO_FEW_OWNERS
 
@@ -75,9 +77,18 @@ def _why_all_are_needed(state: RunState) -> Reason | None:
     """Why nothing replaces anybody's update in this round."""
     if state.policy.reuses_shares and not state.latest:
         return Reason.NEW_SUM
-    if state.begins_with_moments and not state.version:
+    if state.begins_with_moments and state.is_first_round:
         return Reason.MOMENTS
+    if _would_expose_first_share(state):
+        return Reason.FIRST_SHARE
     return Reason.HOLD if needs_other_versions(state) else None
+
+
+def _would_expose_first_share(state: RunState) -> bool:
+    """Whether a new owner would enter the running sum with fewer than `floor` others."""
+    accepted = state.accepted_clients()
+    is_few = state.policy.reuses_shares and len(accepted) <= state.spec.floor
+    return is_few and any(state.updates_of(client) == 1 and client not in state.latest for client in accepted)
 
 
 def _why_needed(state: RunState, task: OpenTask) -> Reason | None:
@@ -95,7 +106,7 @@ def _why_needed(state: RunState, task: OpenTask) -> Reason | None:
 
 
 def _why_joins_now(state: RunState) -> Reason | None:
-    """Why a site that has missed the start cannot join a later round."""
+    """Why a site that has missed the start cannot join a later round, in a run that cannot hold for it."""
     if state.policy.replacement != "drop":
         return Reason.NEW_SITE
     return Reason.MIN_UPDATES if _versions_left(state) <= state.spec.min_updates + 1 else None
@@ -126,17 +137,35 @@ def _round_needs(state: RunState, absent: Collection[str], group: str) -> bool:
 
 
 def must_hold(state: RunState, away: Collection[str], now: float) -> bool:
-    """Whether the run can do nothing more until an expected site returns."""
-    if not state.expected:
+    """Whether the run can do nothing more until an expected site answers."""
+    if not state.expected or must_start_anew(state):
         return False
+    if not _versions_left(state):
+        return bool(state.pending_restart and _joining_sites(state))
     is_idle = all(task.site in state.offline for task in state.training_tasks())
     return (is_idle and needs_other_versions(state)) or has_settled(state, away, now)
 
 
+def must_start_anew(state: RunState) -> bool:
+    """Whether no more sites will join a run that trains its early model, and it can make a better one."""
+    restart = state.pending_restart
+    if restart is None or _joining_sites(state):
+        return False
+    return restart.uses_half or any(found.site in restart.sites for found in state.commit.descriptions)
+
+
+def _joining_sites(state: RunState) -> frozenset[str]:
+    return state.expected.difference(found.site for found in state.commit.descriptions)
+
+
 def needs_other_versions(state: RunState) -> bool:
-    """Whether the remaining versions are kept for an expected site: `min_updates` of them, but at most half of all."""
+    """Whether the remaining versions are kept for an expected site: `min_updates` of them, but at most half of all.
+
+    A restart brings its own versions.
+    """
     reserve = min(state.spec.min_updates, state.spec.versions // 2)
-    return bool(state.expected) and _versions_left(state) <= reserve
+    restarts = state.pending_restart and _joining_sites(state)
+    return bool(state.expected) and not restarts and _versions_left(state) <= reserve
 
 
 def groups_to_serve(state: RunState) -> list[str]:
@@ -155,9 +184,9 @@ def groups_to_serve(state: RunState) -> list[str]:
 
 
 def has_settled(state: RunState, away: Collection[str], now: float) -> bool:
-    """Whether all live clients are done, and no site is about to join. away: simulated clients that are absent."""
+    """Whether all live clients are done, and the rounds wait for no new site. away: absent simulated clients."""
     last = {accepted.client for accepted in state.commit.counted}
-    if not (state.spec.tolerance and last) or joining_tasks(state, now):
+    if not (state.spec.tolerance and last) or _awaited_in_rounds(state, now):
         return False
     return _are_done(state, last | _live_clients(state, away))
 
@@ -182,24 +211,51 @@ def may_keep_encoding(state: RunState, task: OpenTask, reason: str) -> bool:
     return state.spec.waits_for_slow_sites and is_encoding
 
 
-def joining_tasks(state: RunState, now: float) -> list[OpenTask]:
-    """The tasks of live sites that have missed the start, and are reading or encoding their images."""
-    if not state.spec.waits_for_slow_sites or state.joint_start:
+def invited_tasks(state: RunState, now: float) -> list[OpenTask]:
+    """The tasks of the sites that have missed the start, can still train, and have not been given up."""
+    if not state.spec.waits_for_slow_sites or (state.joint_start and not state.pending_restart):
         return []
-    tasks = (task for task in state.open.values() if task.kind == "describe" and task.site not in state.offline)
-    return [task for task in tasks if now < given_up_at(state, task)]
+    return [task for task in state.open.values() if task.kind == "describe" and now < given_up_at(state, task)]
+
+
+def joining_tasks(state: RunState, now: float) -> list[OpenTask]:
+    """Those of the sites that are reading or encoding their images. If none can join later, also of offline ones."""
+    return [task for task in invited_tasks(state, now) if task.site not in state.offline or now < _last_chance(state)]
+
+
+def _awaited_in_rounds(state: RunState, now: float) -> list[OpenTask]:
+    """The joining tasks, if the run cannot hold for them."""
+    return [] if state.policy.goes_on_at_once else joining_tasks(state, now)
+
+
+def next_given_up(state: RunState, now: float) -> float:
+    """When the run may next stop expecting a site that has missed the start."""
+    moments = (
+        moment for task in invited_tasks(state, now) for moment in (given_up_at(state, task), _last_chance(state))
+    )
+    return min((moment for moment in moments if moment > now), default=inf)
+
+
+def _last_chance(state: RunState) -> float:
+    """Until when the run waits even for an offline site, because none can join after the restart."""
+    restart = state.pending_restart
+    return -inf if restart is None or restart.waits_until is None else restart.waits_until
 
 
 def given_up_at(state: RunState, task: OpenTask) -> float:
-    """Until when the run waits for a task. It does not wait for a late site that fails or awaits an approval."""
+    """Until when the run waits for a task. It does not wait for a late site that fails.
+
+    Nor does it wait for an approval, unless the site could not join afterwards.
+    """
     if task.kind != "describe":
         return state.expires_at(task)
-    excuse = state.excuses.get(task.task_id)
-    if excuse and not may_keep_encoding(state, task, excuse):
-        return -inf
+    excuse = state.excuses.get(task.task_id, WORKER_GONE)  # a site whose worker is gone counts as offline
+    if excuse != WORKER_GONE and not may_keep_encoding(state, task, excuse):
+        trouble = state.troubles.get(task.site or "")
+        return _last_chance(state) if trouble and trouble.kind == "approval" else -inf
     began = task.started_at or task.asked_at
     since = min(max(began, state.advanced_at(task)), began + LONGEST_TASK_S)
-    return since + max(state.spec.unattended_s, START_S)
+    return max(since + max(state.spec.unattended_s, START_S), _last_chance(state))
 
 
 def _live_tasks(state: RunState, now: float) -> list[OpenTask]:
@@ -227,11 +283,11 @@ def _is_dominant(state: RunState, task: OpenTask) -> bool:
 
 def _lacking(state: RunState, client: str) -> int:
     """How many more updates a client needs."""
-    return max(0, state.spec.min_updates - state.ledger.participations(client))
+    return max(0, state.spec.min_updates - state.updates_of(client))
 
 
 def _versions_left(state: RunState) -> int:
-    return state.spec.versions - state.version
+    return state.last_version - state.version
 
 
 def _are_done(state: RunState, clients: Iterable[str]) -> bool:

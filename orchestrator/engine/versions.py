@@ -21,10 +21,13 @@ from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import temporary
 from quorate.orchestrator.storage.commits import KEEP_EVERY, Commits
 from quorate.schemas.base import canonical
-from quorate.schemas.decisions import Closed
+from quorate.schemas.decisions import ON_HOLD, Closed
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import Accepted, Commit
+
+KNOWS_LACKS = 35
+"""The first release whose workers can read `Setting.lacks`."""
 
 
 @dataclass(eq=False)
@@ -44,9 +47,7 @@ class Versions:
 
     def load(self, commit: Commit) -> None:
         """Load the state of a commit. Raises BlobError."""
-        tensors = {group: self.commits.get_model(blob) for group, blob in commit.models[commit.version].items()}
-        server = self.commits.get_model(commit.server) if commit.server else {}
-        self.state.load(commit, State(tensors=tensors, server=server, assignment=commit.assignment))
+        self.state.load(commit, self._read_model(commit.models[commit.version], commit.server, commit.assignment))
         self.plan.selector.load(commit.selector)
         self.state.garbage.mark(temporary(commit))
         self.introduce_clients()
@@ -81,11 +82,11 @@ class Versions:
         changed = self._changed_groups(closed, stored)
         self._record_closing(counted, closed, at, {"changed": sorted(changed), **waited, **change, **stand_ins})
         self._open_round(closed, stored, changed, at)
-        if state.joint_start and state.version == 1:
+        if state.joint_start and state.version == state.first_version + 1:
             increments.end_joint_start(state, at)
-        if state.begins_with_moments and state.version == 1:
+        if state.begins_with_moments and state.version == state.first_version + 1:
             increments.void_updates(state, state.roster.sites, increments.HEAD_IS_FITTED, at)
-        if self.plan.method.traits.incremental and not state.joint_start and state.version == self.plan.versions:
+        if self.plan.method.traits.incremental and not state.joint_start and state.version == state.last_version:
             increments.warn_of_unheard(state, at)
         self._expire_stale_tasks(at)
         if self.protected:
@@ -94,6 +95,25 @@ class Versions:
         state.adopt(self.commits.write(self._snapshot(counted, closed, at)))
         spent = {"fold_s": merged - began, "commit_s": time.perf_counter() - merged}
         self.state.journal.record("committed", at, state.version, **spent)
+
+    def start_anew(self, closed: Closed, at: float) -> None:
+        """Commit a version with the model of version 0, from which all sites train. Raises as `commit` does."""
+        state, before, restart = self.state, self.state.model, self.state.pending_restart
+        assert restart is not None, "only a run that has started early starts anew"
+        facts = {"changed": [closed.group], "seconds": at - state.rounds[closed.group].since, "starts_anew": True}
+        counted = state.take_counted(closed)
+        first = self.commits.read(keys.version(self.commits.run, 0))
+        state.model = self._read_model(first.models[0], restart.server, first.assignment)
+        stored = self._store_models(before, closed)
+        self._record_closing(counted, closed, at, facts)
+        self._open_round(closed, stored, {closed.group}, at)
+        increments.void_updates(state, state.roster.sites, increments.STARTED_ANEW, at)
+        for task in state.expired.values():
+            state.garbage.mark(keys.task_uploads(self.commits.run, task))
+        state.start_anew(self._put_setting(uses_half=False, first_version=state.version))
+        self._keep_models(stored)
+        state.adopt(self.commits.write(self._snapshot(counted, closed, at)))
+        state.journal.record("committed", at, state.version)
 
     def stop(self, reason: str, at: float) -> None:
         """Make the current version the last one, and store a setting that tells workers of any release so.
@@ -106,10 +126,28 @@ class Versions:
             return
         state.end_pause()
         state.journal.record("stopped", at, state.version, reason=reason)
-        setting = Setting.model_validate_json(self.commits.blobs.get(state.commit.setting))
-        rounds = setting.experiment.rounds.model_copy(update={"versions": state.version})
-        experiment = setting.experiment.model_copy(update={"rounds": rounds})
-        self.last_setting = self.commits.put_setting(canonical(setting.model_copy(update={"experiment": experiment})))
+        experiment = self._setting().experiment
+        rounds = experiment.rounds.model_copy(update={"versions": state.version - state.first_version})
+        lacks = self._lacking_sites() if reason == ON_HOLD else ()
+        self.last_setting = self._put_setting(experiment=experiment.model_copy(update={"rounds": rounds}), lacks=lacks)
+
+    def _lacking_sites(self) -> tuple[str, ...]:
+        """The sites that an early model has not learned from; none if a worker is too old to be told."""
+        state = self.state
+        invited = {task.site for task in state.open.values() if task.kind == "describe" and task.site}
+        waiting = set(state.pending_restart.sites if state.pending_restart else ()) - state.refused.keys()
+        is_known = all(found.release >= KNOWS_LACKS for found in state.commit.descriptions)
+        return tuple(sorted(invited | waiting)) if is_known else ()
+
+    def _setting(self) -> Setting:
+        return Setting.model_validate_json(self.commits.blobs.get(self.state.commit.setting))
+
+    def _put_setting(self, **changes: object) -> BlobRef:
+        return self.commits.put_setting(canonical(self._setting().model_copy(update=changes)))
+
+    def _read_model(self, models: dict[str, BlobRef], server: BlobRef | None, assignment: dict[str, str]) -> State:
+        tensors = {group: self.commits.get_model(blob) for group, blob in models.items()}
+        return State(tensors=tensors, server=self.commits.get_model(server) if server else {}, assignment=assignment)
 
     def _renew_latest(self, counted: list[Accepted]) -> dict[str, list[str]]:
         """Keep the clients' last updates, if the run needs them. Returns who had a stand-in, for the journal.
@@ -174,7 +212,7 @@ class Versions:
             if a.group == closed.group:
                 late = {"task": a.task_id, "base": a.base, "group": a.group, "lag": state.lag(a) + 1, "bytes": 0}
                 self.state.journal.record("late", at, closed.version + 1, a.client, **late)
-        if self.protected:
+        if self.protected and counted:
             facts = facts | self.protected.facts()
         if replaced:
             facts = {**facts, "replaced": [(a.client, a.base) for a in replaced]}
@@ -202,10 +240,11 @@ class Versions:
             record_lost(state, task, at, "too stale" if is_late else "moved")
 
     def _keep_models(self, stored: dict[str, BlobRef]) -> None:
-        """Keep the models that tasks may start from."""
+        """Keep the models that tasks may start from, and the early model of a run that has started anew."""
         state = self.state
         known = {**state.model_blobs, state.version: stored}
         needed = state.model_origins() | {(state.version, group) for group in stored}
+        needed |= {(state.first_version - 1, group) for group in stored}
         if self.plan.method.traits.ensembles or self.spec.keep_latest:
             needed |= {(a.base, a.group) for a in state.latest.values()}
         kept = {n: {g: ref for g, ref in blobs.items() if (n, g) in needed} for n, blobs in known.items()}

@@ -9,7 +9,7 @@ from quorate.infra.object_store.blobs import BlobStore
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import KEEP_EVERY, Commits
 from quorate.schemas.errors import BlobError
-from quorate.schemas.messages import OWN
+from quorate.schemas.messages import OWN, BlobRef
 from quorate.schemas.run_records import Commit
 
 log = structlog.get_logger()
@@ -20,7 +20,12 @@ def temporary(commit: Commit) -> set[str]:
     models = [ref for of in commit.models.values() for ref in of.values()] + commit.validation.blobs
     blobs = [ref for ref in models if keys.model_version(ref.key) % KEEP_EVERY]
     blobs += [*commit.private.values(), *(a.update for a in (*commit.accepted, *commit.table.values()))]
-    return {blob.key for blob in (*blobs, *([commit.server] if commit.server else []))}
+    return {blob.key for blob in (*blobs, *_server_tensors(commit))}
+
+
+def _server_tensors(commit: Commit) -> list[BlobRef]:
+    """The present ones, and those with which the training will start anew."""
+    return list(filter(None, (commit.server, commit.restart and commit.restart.server)))
 
 
 def referenced(commit: Commit) -> set[str]:
@@ -77,7 +82,7 @@ def sweep(commits: Commits, last: Commit | None) -> None:
     kept |= _journals(commits, last.version if last else -1)
     if last is not None:
         kept |= {blob.key for models in last.models.values() for blob in models.values()}
-        kept |= {blob.key for blob in (*last.private.values(), *([last.server] if last.server else []))}
+        kept |= {blob.key for blob in (*last.private.values(), *_server_tensors(last))}
         kept |= {blob.key for blob in (last.setting, *last.validation.blobs)} | awaited(last)
     if (final := commits.final()) and final.setting:
         kept.add(final.setting.key)

@@ -1,10 +1,12 @@
 """Released functions that the product no longer calls. Their former modules still offer them."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 
 from quorate.compute.tensors import Tensors
+from quorate.infra.clock import Clock
 from quorate.learning.linear.model_tensors import ModelTensors
+from quorate.orchestrator.engine.encoding import Batches
 from quorate.orchestrator.engine.registration import CheckedDescriptions
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.stragglers import required_owners
@@ -17,7 +19,7 @@ from quorate.reports.html.pictures import Labelled, tested_images
 from quorate.reports.plain_text import _findings
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import Task, _is_since
+from quorate.schemas.messages import Description, Manifest, Task, _is_since
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import OpenTask
@@ -89,6 +91,18 @@ def goes_on_at_once(plan: Plan) -> bool:
 def awaited_tasks(state: RunState, group: str, now: float) -> list[OpenTask]:
     """The tasks of `required_owners`, without their reasons."""
     return [required.task for required in required_owners(state, group, now)]
+
+
+Ask = Callable[[list[OpenTask]], Mapping[str, Manifest | str]]
+
+
+def encode_images(
+    descriptions: Iterable[Description], ask: Ask, clock: Clock, *, has_captions: bool = False, has_public: bool = False
+) -> None:
+    """Ask all sites for one batch after another, until each is done."""
+    batches = Batches(descriptions, has_captions=has_captions, has_public=has_public)
+    while batches.allowance:
+        batches.take(ask(batches.next_tasks(clock.now())))
 
 
 def on_embedding(tensors: Tensors) -> Tensors:

@@ -7,9 +7,10 @@ import pytest
 from rich.console import Console
 
 import quorate
+from quorate.compat.functions import encode_images
 from quorate.infra.clock import VirtualClock
 from quorate.learning.method import Method
-from quorate.orchestrator.engine.encoding import MOST_PUBLIC, TASKS, encode_images
+from quorate.orchestrator.engine.encoding import MOST_PUBLIC, TASKS
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.schemas.messages import Description, Manifest, Split
 from quorate.schemas.run_records import Event, OpenTask
