@@ -278,6 +278,14 @@ DISCLOSURES = (
         is_sent=_is_unprotected,
         is_allowed=lambda policy: policy.share_own_model,
     ),
+    Disclosure(
+        "the sums of round 1 twice; with masks the first are of a secret half of each owner's patients, so their "
+        "difference shows a late site's sums added to those of the other halves; and whether there are enough "
+        "patients for halves",
+        {"Description": "can_halve"},
+        when="with `rounds.restart`",
+        is_sent=lambda experiment: experiment.get("rounds", {}).get("restart") and not experiment.get("privacy"),
+    ),
     PRIVATE_STATE,
     Disclosure(
         "the privacy and secure aggregation that its policy demands, the epsilon left, whether it is enrolled, and "
@@ -294,7 +302,7 @@ DISCLOSURES = (
         "how its workers run: their random names, version, device, backbone, load, times and numbers of encoded images",
         {
             "Manifest": "wire run task_id attempt worker results outputs encodes seconds device early",
-            "Description": "fingerprint flags release can_halve",
+            "Description": "fingerprint flags release",
             "ClientResult": "encodes",
             "Label": "encodes",
             "metrics": "queries alone_overdue per_class_withheld balanced_withheld comparisons_withheld "
@@ -330,6 +338,7 @@ MOST_REVEALING: ExperimentJson = {
     "method": {"params": {"preset": "narrow"}},
     "model": {"inner_blocks": True},
     "use_all_labels": True,
+    "rounds": {"restart": True},
     "evaluate": {"score": "auc", "thresholds": "auto", "noisy_scores": True},
 }
 """An experiment that asks for everything."""

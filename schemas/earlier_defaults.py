@@ -8,17 +8,17 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator
 
-Release = Annotated[Literal["0.3", "0.4", "0.29", "0.31", "0.32"], BeforeValidator(str)]
+Release = Annotated[Literal["0.3", "0.4", "0.29", "0.31", "0.32", "0.36"], BeforeValidator(str)]
 """A release that has its own defaults. To YAML, 0.3 without quotes is a number, and so there is no release 0.30."""
 
 METHOD_DEFAULTS: Release = "0.29"
 """With these defaults, each method brings its best settings, and a written value is used or refused."""
 
-NEWEST_DEFAULTS: Release = "0.32"
+NEWEST_DEFAULTS: Release = "0.36"
 """What `init` writes. Since 0.31, FedCLIP ends sooner, and runs wait less for slow and dead sites. Since 0.32, private
-runs have better settings, and `lora` is faster."""
+runs have better settings, and `lora` is faster. Since 0.36, `lora` and masked `logistic` start without a slow site."""
 
-WITH_METHOD_DEFAULTS = (METHOD_DEFAULTS, "0.31", NEWEST_DEFAULTS)
+WITH_METHOD_DEFAULTS = (METHOD_DEFAULTS, "0.31", "0.32", NEWEST_DEFAULTS)
 
 
 def is_since(defaults: Release, release: Release) -> bool:

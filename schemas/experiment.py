@@ -50,6 +50,7 @@ _TURNED_ON_BY_METHODS = {
     "secure_aggregation": ("running_sum",),
 }
 _TURNED_ON_BY_PRIVACY = {"evaluate": ("noisy_scores",)}
+_TURNED_ON_SINCE_0_36 = {"rounds": ("restart",)}
 _TURNED_ON_BY_LORA = {"": ("augment",), "rounds": ("task_s",), "evaluate": ("test_share",)}
 
 
@@ -142,9 +143,9 @@ class Evaluate(Frozen):
     """every: evaluate each n-th version; 0: none before the last one. final: evaluate the last version.
 
     per_class: owners also report how many test images of each class are taken for which class. With `privacy`
-    the default is false, except in a simulation with `defaults: "0.32"`.
+    the default is false, except in a simulation with `defaults: "0.32"` or later.
     noisy_scores: with privacy per image or group, sites send noisy counts of the last version's right and wrong
-    answers. That costs no more epsilon. It is on with `defaults: "0.32"`.
+    answers. That costs no more epsilon. It is on with `defaults: "0.32"` or later.
     patience: stop after so many evaluations in a row without a better validation score, once each live owner has its
     `rounds.min_updates`; null never stops early.
     score: what picks the best version and the thresholds. With another one than `accuracy`, all classes count the same
@@ -287,7 +288,7 @@ class Experiment(Frozen):
         rounds, evaluate = self.rounds, with_default(self.evaluate, "tuning_images", stored.evaluate.tuning_images)
         is_weakly_masked = self.secure_aggregation and stored.rounds.floor == 2  # keeping that must be a choice
         at_sites = () if is_weakly_masked else stored.protected_counts
-        for key in COUNTS if self.data else at_sites:
+        for key in COUNTS if self.data else (*at_sites, "restart"):
             rounds = with_default(rounds, key, getattr(stored.rounds, key))
         kept = with_default(kept, "use_all_labels", stored.use_all_labels)
         kept = kept.model_copy(update={"rounds": rounds, "evaluate": evaluate})
@@ -373,7 +374,8 @@ class Experiment(Frozen):
             return values
         of_lora = _TURNED_ON_BY_LORA.items() if self.method.name == "lora" else ()
         of_privacy = _TURNED_ON_BY_PRIVACY.items() if self.privacy and self.has_defaults_of("0.32") else ()
-        for name, keys in (*_TURNED_ON_BY_METHODS.items(), *of_lora, *of_privacy):
+        newer = _TURNED_ON_SINCE_0_36.items() if self.has_defaults_of("0.36") else ()
+        for name, keys in (*_TURNED_ON_BY_METHODS.items(), *of_lora, *of_privacy, *newer):
             section, dumped = (getattr(self, name), values.get(name, {})) if name else (self, values)
             if section is None:
                 continue

@@ -45,7 +45,7 @@ def counts_for(clients: int, least: int = 1, *, spares_one: bool = True) -> dict
 class Rounds(Frozen):
     """When a round closes and which updates are aggregated (docs/rounds.md). Times are in seconds of the run's clock.
 
-    With `defaults: "0.32"`, the method replaces some of the defaults below; `quorate check FILE --verbose` shows yours.
+    With `defaults: "0.36"`, the method replaces some of the defaults below; `quorate check FILE --verbose` shows yours.
     Unset `in_flight`, `quorum` and `floor` then follow the number of owners. A round asks all of
     them. Its quorum is three quarters of them, and its floor is half, both rounded up. With `min_updates` and no
     `privacy`, the quorum spares at least one owner if the floor allows it. A site counts as one owner, so several
@@ -86,7 +86,8 @@ class Rounds(Frozen):
     restart: for `lora`, and for `logistic` with secure aggregation, whose first round needs every owner. The ready
     sites train an early model without a slow one, and the training starts anew when that site is ready. The versions
     then count from there. With secure aggregation, the early model learns from half of the images
-    (docs/masked-rounds.md). If false, the first round waits for a site that is still encoding.
+    (docs/masked-rounds.md). If false, the first round waits for a site that is still encoding. It is on with
+    `defaults: "0.36"`, if the run can spare a site and has no `privacy`.
     """
 
     versions: int = Field(default=20, ge=0, le=99_999_999)

@@ -53,6 +53,7 @@ STEPS: tuple[Callable[[Draft], Iterable[Outcome]], ...] = (
     following.fit_server_lr,
     following.fit_staleness,
     unused_keys.find_discount,
+    unused_keys.drop_restart,
     following.share_tasks,
 )
 

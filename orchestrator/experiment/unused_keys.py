@@ -7,11 +7,14 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from quorate.infra import plugins
+from quorate.learning.pipeline import Transform
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.adjustments import Adjustment
-from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Draft, leaves, with_unset
+from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Draft, leaves, with_rounds, with_unset
+from quorate.orchestrator.experiment.plan import load_plugin
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.presets import is_narrow, lacking
+from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy
 from quorate.schemas.experiment import Experiment
 
 _PLAIN = Experiment.model_validate({"name": "x", "sites": ["x"], "method": {"name": "x"}, "secure_aggregation": True})
@@ -43,6 +46,31 @@ def find_discount(draft: Draft) -> Iterator[Adjustment]:
     if not rounds.max_staleness and name not in ("constant", _PLAIN.rounds.staleness.name):
         reason, cure = "no update may be late", "leave it out, or set rounds.max_staleness above 0"
         yield Adjustment("rounds.staleness", name, name, reason, cure)
+
+
+def drop_restart(draft: Draft) -> Iterator[Change]:
+    """Turn `rounds.restart` off if the run never starts anew. Workers before 0.36 would refuse the key."""
+    e = draft.experiment
+    if e.rounds.restart and (reason := _against_restart(draft)):
+        is_written = draft.is_written("rounds.restart")
+        yield Change(with_rounds(e, restart=False) if is_written else with_unset(e, {"rounds.restart": False}), reason)
+
+
+def _against_restart(draft: Draft) -> str:
+    e, rounds, traits = draft.experiment, draft.experiment.rounds, draft.method.traits
+    transforms = [load_plugin("transform", choice, Transform) for choice in e.transforms]
+    policy = StragglerPolicy.of(e, draft.method, draft.aggregator, transforms)
+    has_opening_round = traits.probes or (traits.once and e.secure_aggregation)
+    reasons = {
+        "a simulation has no sites to wait for": not e.sites,
+        "a private run cannot spend its budget twice": e.privacy,
+        f"method {e.method.name} needs no new start for a late site": not has_opening_round,
+        f"rounds.floor is {rounds.floor}, so no site can be spared": len(e.sites or ()) <= rounds.floor,
+        "rounds.quorum needs every owner that is asked": rounds.quorum >= rounds.in_flight,
+        'defaults before "0.31" let the start wait for every site': not e.has_defaults_of("0.31"),
+        "the rounds of this run do not go on without a slow site": not policy.goes_on_at_once,
+    }
+    return next((reason for reason, holds in reasons.items() if holds), "")
 
 
 def _inner_blocks(draft: Draft) -> Iterator[_Unused]:

@@ -66,8 +66,8 @@ def init(
     roles: the [fields](../data.md#choose-the-roles) of `class`, `owner`, `group`, `split`, as in `{"group": "name:1"}`.
     unknown: what [unknown labels](../labels.md#a-column-for-each-label) mean: "absent", or `{"uncertain": "present"}`.
     method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
-    defaults: "0.32" gives what `quorate init` writes, and "0.4" spells the settings out. epsilon: a privacy budget,
-    which implies "0.32". verbose: print what was found on stderr. fields: list them too. Raises DataError, ConfigError.
+    defaults: "0.36" gives what `quorate init` writes, and "0.4" spells the settings out. epsilon: a privacy budget,
+    which implies "0.36". verbose: print what was found on stderr. fields: list them too. Raises DataError, ConfigError.
     """
     logs.set_up_library()
     from quorate.api.confirmation_page import propose_with_page  # noqa: PLC0415

@@ -147,13 +147,15 @@ def _exposure_of(experiment: Experiment, site: Path, policy: Policy) -> Iterator
         yield f"privacy per {unit_word(privacy.unit)} with epsilon {privacy.epsilon:g} limits what {shown}"
         if privacy.noise_by == "server":
             yield "the coordinator adds the noise, so it sees the updates, or with masks their sums, without noise"
-    elif experiment.method.name == "logistic":
+        return
+    if experiment.method.name == "logistic":
         yield from _exposure.of_sums(_training_images(site, experiment.use_all_labels and policy.allows_folds))
         yield from _exposure.of_folds(policy) if experiment.use_all_labels else ()
     else:
         yield "this run has no differential privacy, so its updates can reveal something about the images"
         if experiment.use_all_labels and policy.allows_folds:
             yield "with use_all_labels, the updates come from the test images too"
+    yield from _exposure.of_restart(experiment)
 
 
 def _training_images(site: Path, uses_all_labels: bool) -> list[int]:

@@ -85,3 +85,20 @@ def test_the_name_of_a_run_with_two_experiments_approves_neither(approvals):
     refusal = command("approve", "r", "--yes").exception
     assert "several experiments" in refusal.message and sha256[:12] in refusal.hint
     assert not approvals.covers(federated())
+
+
+def test_a_run_that_drops_its_restart_or_ends_sooner_needs_no_second_answer(approvals):
+    approvals.request("anew", asked := federated(secure_aggregation=True))
+    with_key = asked.model_copy(update={"rounds": asked.rounds.model_copy(update={"restart": True})})
+    assert not approvals.covers(with_key)
+    approvals.approve(experiment_hash(with_key))
+    assert approvals.covers(asked) and approvals.covers(federated({"versions": 1}, secure_aggregation=True))
+
+
+@pytest.mark.parametrize(("is_masked", "restart"), [(True, True), (True, False), (False, False)])
+def test_the_owner_reads_what_a_restart_shows_of_masked_sums_even_if_it_is_still_off(approvals, is_masked, restart):
+    asked = federated(seed=7, secure_aggregation=is_masked)
+    approvals.request("anew", asked.model_copy(update={"rounds": asked.rounds.model_copy(update={"restart": restart})}))
+    said = " ".join(command("approve", "anew", "--yes").stdout.split())
+    assert ("rounds.restart" in said and "secret half" in said) == is_masked
+    assert ("rounds.restart, which is on" in said) == restart

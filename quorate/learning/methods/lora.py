@@ -70,7 +70,7 @@ class FederatedLora(Method):
         batch: images per step; null is 8, and up to 32 for a large owner.
         class_weight: with `balanced`, an owner draws the images of each of its classes equally often.
         fast_attention: speeds up towers with torch's attention, such as ViT-B/32, and changes only the rounding. It is
-        on with `defaults: "0.32"`.
+        on with `defaults: "0.32"` or later.
         """
 
         rank: PositiveInt = 8
