@@ -7,6 +7,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 import torch
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from PIL import Image
 
 from quorate.data.image_contents import short_hash
@@ -16,11 +17,14 @@ from quorate.data.train_test_split import Parts
 from quorate.learning.linear.moments import COUNTS
 from quorate.learning.methods.logistic import Logistic
 from quorate.learning.methods.lora import FederatedLora
+from quorate.learning.privacy.share import REPLACES, STAMP, stamp
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.experiment import Data, Setting, SiteData
 from quorate.schemas.messages import Description
+from quorate.schemas.privacy import Protection
 from quorate.schemas.splits import FOLDS
 from quorate.workers.execution.halves import LEAST_PATIENTS, Halves
+from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.execution.site import Site
 from tests.support.toys import TOY, paint
 from tests.support.worker_bench import CLASSES, Bench
@@ -211,6 +215,20 @@ def test_after_a_new_start_an_update_is_that_of_a_run_that_has_just_begun(tmp_pa
     again = trained(bench, model, 7 + age)
     assert first.keys() == again.keys() and all(first[name].equal(again[name]) for name in first)
     assert any(tensor.any() for tensor in first.values())
+
+
+def test_a_share_weighs_as_its_half_and_after_a_new_start_is_whole_and_has_the_true_stamp(tmp_path, clients):
+    bench = at_site(tmp_path, method=LORA, secure_aggregation={"running_sum": True})
+    split, model = described(bench).clients["north"], bench.model()
+    key = X25519PrivateKey.generate().public_key().public_bytes_raw().hex()
+    protected = {"protection": Protection(public_key=key, weight_unit=split.train)}
+    tell(bench, uses_half=True)
+    half = bench.do(task(bench, model).model_copy(update=protected)).results[0]
+    tell(bench, first_version=7)
+    whole = bench.do(task(bench, model, 7).model_copy(update=protected)).results[0]
+    assert half.weight == len(clients[0].train) < whole.weight == split.train and REPLACES not in whole.metrics
+    kept = PrivateFiles(tmp_path / "private").find("toy", "north", whole.private.sha256)
+    assert [int(t) for name, t in kept.items() if name.endswith(STAMP)] == [stamp(7)]
 
 
 def test_the_evaluations_count_from_the_new_start_too(tmp_path):
