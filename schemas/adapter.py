@@ -7,6 +7,7 @@ from pydantic import Field, NonNegativeInt, model_validator
 
 from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.base import Choice, Frozen, Name, Sha256, Shown
+from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.experiment import Fit
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.scores._doubt import Doubt
@@ -31,6 +32,7 @@ class AdapterFacts(Frozen):
     visitors_get: `main` if the model for visitors has all tensors of this one and no mix; `this` in that model.
     doubt: the temperature of the probabilities, and where the flags begin.
     adaptations: the steps of `quorate adapt` that have changed the model of the run, the first one first.
+    early: what the model lacks, if it was made before all sites were ready.
     """
 
     method: Choice
@@ -53,6 +55,7 @@ class AdapterFacts(Frozen):
     visitors_get: Literal["main", "this"] | None = Field(default=None, exclude_if=operator.not_)
     doubt: Doubt | None = Field(default=None, exclude_if=operator.not_)
     adaptations: tuple[Adaptation, ...] = Field(default=(), exclude_if=operator.not_)
+    early: EarlyModel | None = Field(default=None, exclude_if=operator.not_)
 
     @property
     def classes_of_run(self) -> tuple[str, ...]:

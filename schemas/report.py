@@ -8,6 +8,7 @@ from typing import Literal
 from pydantic import Field, NonNegativeInt
 
 from quorate.schemas.base import Frozen, Label, Name, Sha256
+from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.run_records import LedgerEntry
@@ -112,6 +113,7 @@ class Absence(Frozen):
     unscored: bool = Field(description="its scores of the last version were due, and did not arrive")
     refused: bool = Field(description="its site has refused, or was refused; `warnings` has the reason")
     left: Departure | None = Field(default=None, exclude_if=operator.not_, description="if it did not come back")
+    unready: bool = Field(default=False, exclude_if=operator.not_, description="its site was not ready in time")
 
     @property
     def never_counted(self) -> bool:
@@ -128,6 +130,17 @@ class Pace(Frozen):
     held_up: tuple[int, ...] = Field(description="versions that it held up")
     held_up_s: float = Field(description="seconds lost")
     first_task_s: float = Field(0.0, description="of these, in its first task")
+    start_s: float = Field(0.0, exclude_if=operator.not_, description="seconds that the start waited for it alone")
+
+
+class Hold(Frozen):
+    """The run delivered a model, and then waited for sites."""
+
+    version: NonNegativeInt = Field(description="of that model")
+    sites: tuple[Name, ...] = Field(description="for which it waited")
+    came: tuple[Name, ...] = Field(description="those of them that took part afterwards")
+    model_s: float = Field(description="seconds from the start of the run to that model")
+    later_s: float = Field(description="seconds from there to the final model, or else to the end of the run")
 
 
 class Report(Frozen):
@@ -146,6 +159,8 @@ class Report(Frozen):
     ranking: Ranking | None = Field(None, exclude_if=operator.not_, description="if multi-label: the AUC")
     missing: tuple[Absence, ...] = Field((), exclude_if=operator.not_, description="who missed versions or scores")
     pace: tuple[Pace, ...] = Field((), exclude_if=operator.not_, description="if a site cost much time")
+    hold: Hold | None = Field(None, exclude_if=operator.not_, description="if the run waited after an early model")
+    early: EarlyModel | None = Field(None, exclude_if=operator.not_, description="if this version is an early model")
     why_waited: str = Field("", exclude_if=operator.not_, description="if secure aggregation made all sites wait")
     cross_validated: tuple[Name, ...] = Field(
         (),

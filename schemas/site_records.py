@@ -88,3 +88,13 @@ class KeptEvaluation(Frozen):
     domains: dict[Name, tuple[str, ...]]
     results: tuple[ClientResult, ...]
     test: SiteTest | None = Field(default=None, exclude_if=operator.not_)
+
+    @property
+    def is_delivered(self) -> bool:
+        """Whether the run has stopped at this version, for good or to wait for other sites."""
+        return self.version >= self.setting.last_version
+
+    @property
+    def is_early(self) -> bool:
+        """Whether the run meant to make a final model after this one."""
+        return bool(self.setting.lacks or self.setting.uses_half)

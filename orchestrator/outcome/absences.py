@@ -54,6 +54,8 @@ class _Turnout:
                     self.owing[owner] = facts.group
             case kinds.LostEvent() | kinds.RejectedEvent() if self.takes_turns:
                 self.owing[owner] = min(self.groups[owner], default=facts.group)
+            case kinds.ClosedEvent(starts_anew=True):  # the model keeps nothing of the versions before
+                self.closed, self.counted, self.missed, self.owing = Counter(), Counter(), Counter(), {}
             case kinds.ClosedEvent():
                 owners = {name for name, _ in facts.updates} | facts.weights.keys()
                 self.closed[facts.group] += 1
@@ -69,7 +71,7 @@ class _Turnout:
             case kinds.InvitedEvent():
                 self.refused -= set(facts.sites)
 
-    def absence(self, name: str, left: Departure | None, *, unscored: bool) -> Absence | None:
+    def absence(self, name: str, left: Departure | None, *, unscored: bool, unready: bool) -> Absence | None:
         known, site, times = self.evaluations, self.evaluations.site_of(name), self.counted[name]
         versions = sum(self.closed[group] for group in self.groups[name]) or self.closed.total()
         if name in known.held_out or known.clients.get(name, {}).get("train") == 0:
@@ -78,12 +80,13 @@ class _Turnout:
         missed = min(self.missed[name], versions - times)
         has_gaps = missed > 0 and (not times or (site and missed / versions >= NOTABLE))
         came_too_late = (name in self.joined or self.owners_come_and_go) and versions and not times
-        if not (is_silent or unscored or has_gaps or came_too_late or left):
+        if not (is_silent or unscored or unready or has_gaps or came_too_late or left):
             return None
         refused = site in self.refused
         return Absence(
-            name=name, site=site, counted=times, versions=versions, unscored=unscored, refused=refused, left=left
-        )
+            name=name, site=site, counted=times, versions=versions, unscored=unscored, refused=refused, left=left,
+            unready=unready and not refused,
+        )  # fmt: skip
 
 
 def find(events: Iterable[Event], evaluations: Evaluations, version: int) -> tuple[Absence, ...]:
@@ -95,7 +98,10 @@ def find(events: Iterable[Event], evaluations: Evaluations, version: int) -> tup
         if event.event != "closed" or event.version <= version:
             turnout.add(event, facts)
     left, names = departures.find(), sorted({*evaluations.clients, *evaluations.silent_sites(), *unscored})
-    return tuple(filter(None, (turnout.absence(name, left.get(name), unscored=name in unscored) for name in names)))
+    lacks = evaluations.early_start.lacks(version) if version else ()
+    unready = {name for name in evaluations.clients if evaluations.site_of(name) in lacks}
+    found = (turnout.absence(n, left.get(n), unscored=n in unscored, unready=n in unready) for n in names)
+    return tuple(filter(None, found))
 
 
 def saved_report(folder: Path) -> Report:
@@ -122,7 +128,7 @@ def sentences(missing: Iterable[Absence], warnings: Sequence[str] = ()) -> Itera
         if not (warnings and is_told):
             by_fate[_fate(absence)].append(absence.name)
     for fate, names in list(by_fate.items())[:MOST_SENTENCES]:
-        yield f"{listed(names, MOST_NAMED)} {fate.replace('was not scored', 'were not scored') if names[1:] else fate}"
+        yield f"{listed(names, MOST_NAMED)} {fate.replace('was not', 'were not') if names[1:] else fate}"
     if more := sum(map(len, list(by_fate.values())[MOST_SENTENCES:])):
         yield f"{counted(more, 'more owner')} missed versions or scores"
 
@@ -142,6 +148,8 @@ def _has_harmed(absence: Absence) -> bool:
 
 
 def _fate(absence: Absence) -> str:
+    if absence.unready:
+        return "was not ready in time, and took no part"
     if not absence.versions:
         return "was not scored" if absence.unscored else "took no part"
     said = f"counted in {absence.counted:,} of {counted(absence.versions, 'version')}"

@@ -44,6 +44,8 @@ class Departures:
                 self.is_virtual = facts.virtual
             case kinds.DescribedEvent():
                 self.began = event.at
+            case kinds.ClosedEvent(starts_anew=True) if event.version <= self.version:
+                self.counted, self.included = {}, {}
             case kinds.ClosedEvent() if event.version <= self.version:
                 owners = [name for name, _ in facts.updates]
                 self.counted |= dict.fromkeys(owners, event.version)

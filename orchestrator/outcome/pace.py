@@ -4,9 +4,11 @@ A site holds a round up if the round stays open for it well after the others hav
 least twice as long as they, or is given up. So the last of equally fast sites holds nothing up, and neither does one
 that the round does not wait for. A simulated owner counts as a site of its own.
 
-A site encodes its images during its first task, and sites have unequal numbers of them. So that wait is no warning.
+The start is judged like a round: a site has answered when it has encoded its images. With a fast backbone it does that
+during its first task, and sites have unequal numbers of images. So the wait for a first task is no warning.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -14,7 +16,8 @@ from itertools import pairwise
 from math import inf
 from statistics import median, median_low
 
-from quorate.infra.terminal.formatting import counted, duration
+from quorate.infra.terminal.formatting import counted, duration, listed
+from quorate.orchestrator.outcome._sentences import Answer
 from quorate.schemas import events as kinds
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.report import Pace
@@ -27,6 +30,7 @@ SLOWER = 2
 NOTABLE_S, NOTABLE_SHARE = 3.0, 0.1
 """The result names a site that has cost so many seconds after its first task, and this share of all rounds' time."""
 MOST_SENTENCES = 3
+_START_TASK = re.compile(r"v0-(?:describe-(?P<describing>.+)|encode-(?P<encoding>.+)-\d+)")
 
 
 @dataclass(frozen=True)
@@ -46,7 +50,9 @@ class Pacing:
     asked: when, by group and then by (owner, task), for the updates that are due. waits: of the open round, by group
     and site. held: by site and version, the seconds that it has cost.
     first_task_s: by site, what it had cost when it first answered.
+    starting: by site, its wait before version 0; None after that. start_s: what the slow ones have cost there.
     is_disturbed: the loop was away in the open round, so its times say nothing about the sites.
+    resumed_at: when the rounds went on after the last hold, whose time belongs to no round.
     """
 
     def __init__(self, evaluations: Evaluations) -> None:
@@ -57,13 +63,19 @@ class Pacing:
         self.held = defaultdict[str, dict[int, float]](dict)
         self.first_task_s: dict[str, float] = {}
         self.offline: set[str] = set()
+        self.starting: dict[str, _Wait] | None = {}
+        self.began, self.start_s, self.was_on_hold = 0.0, dict[str, float](), False
+        self.resumed_at = 0.0
         self.rounds, self.seconds, self.is_disturbed = 0, 0.0, False
 
     def add(self, event: Event, facts: kinds.Facts) -> None:
         """Take in the next event."""
+        if self.starting is not None:
+            self._follow_start(event, facts, self.starting)
         match facts:
             case kinds.AskedEvent():
                 self.asked[facts.group][str(event.client), facts.task] = event.at
+                self.resumed_at, self.was_on_hold = event.at if self.was_on_hold else self.resumed_at, False
             case kinds.Update():
                 self._end_task(event, facts)
             case kinds.OfflineEvent():
@@ -72,6 +84,10 @@ class Pacing:
                 self.offline.discard(facts.site)
             case kinds.LoadedEvent() | kinds.RecoveredEvent():
                 self.is_disturbed |= event.version > 0 or isinstance(facts, kinds.RecoveredEvent)
+            case kinds.StoppedEvent() | kinds.ClosedEvent(starts_anew=True):  # the open round is given up
+                self.asked.clear()
+                self.waits.clear()
+                self.was_on_hold = isinstance(facts, kinds.StoppedEvent)
             case kinds.ClosedEvent():
                 self._close(event, facts)
 
@@ -85,10 +101,25 @@ class Pacing:
                 held_up=tuple(self.held.get(site, {})),
                 held_up_s=self._cost_s(site),
                 first_task_s=self.first_task_s.get(site, 0.0),
+                start_s=self.start_s.get(site, 0.0),
             )
-            for site in sorted({*self.task_seconds, *self.held})
+            for site in sorted({*self.task_seconds, *self.held, *self.start_s})
         )
-        return tuple(sorted(found, key=lambda pace: -pace.held_up_s))
+        return tuple(sorted(found, key=lambda pace: -pace.held_up_s - pace.start_s))
+
+    def _follow_start(self, event: Event, facts: kinds.Facts, waits: dict[str, _Wait]) -> None:
+        seconds = event.at - self.began
+        match facts:
+            case kinds.StartedEvent():
+                self.began = event.at
+            case kinds.AnsweredEvent() if task := _START_TASK.fullmatch(facts.task):
+                site = task["describing"] or task["encoding"]
+                if site in self.evaluations.sites and (task["describing"] or facts.encodes):
+                    waits[site] = _Wait(site, event.at, seconds, has_answered=True)
+            case kinds.DeferredEvent():
+                waits |= {site: _Wait(site, event.at, seconds, is_given_up=True) for site in facts.sites}
+            case kinds.LoadedEvent() | kinds.AskedEvent():
+                self.start_s, self.starting = _holders(waits.values(), self.began), None
 
     def _cost_s(self, site: str) -> float:
         return sum(self.held.get(site, {}).values())
@@ -124,11 +155,12 @@ class Pacing:
         if end - max((wait.end for wait in waits.values()), default=inf) >= LEAST_WAIT_S:
             for site, since in self._owing(facts.group).items():
                 waits[site] = _Wait(site, end, end - since, is_given_up=facts.quorum_s is None)
+        opened = max(opened, self.resumed_at)
         for site, seconds in _holders(waits.values(), opened).items() if not self.is_disturbed else ():
             self.held[site][event.version] = seconds
         for site in self.task_seconds.keys() - self.first_task_s.keys():
             self.first_task_s[site] = self._cost_s(site)
-        self.rounds, self.seconds, self.is_disturbed = self.rounds + 1, self.seconds + facts.seconds, False
+        self.rounds, self.seconds, self.is_disturbed = self.rounds + 1, self.seconds + event.at - opened, False
 
     def _grace_end_s(self, quorum_s: float) -> float:
         """How long a round may stay open for any site. After that it waits only for those that it needs."""
@@ -165,7 +197,8 @@ def find(events: Iterable[Event], evaluations: Evaluations) -> tuple[Pace, ...]:
     for event in events if evaluations.sites else ():
         pacing.add(event, kinds.facts_of(event))
     paces = pacing.paces()
-    return paces if _most_s(paces) >= max(NOTABLE_S, NOTABLE_SHARE * pacing.seconds) else ()
+    most_s = max([_most_s(paces), *pacing.start_s.values()])
+    return paces if most_s >= max(NOTABLE_S, NOTABLE_SHARE * pacing.seconds) else ()
 
 
 def _later_s(pace: Pace) -> float:
@@ -183,8 +216,12 @@ def task_time(seconds: float | None) -> str:
 
 
 def sentences(paces: Sequence[Pace]) -> Iterator[str]:
-    """Say who has held rounds up. paces: the costliest first."""
-    least_s = max(NOTABLE_S, NOTABLE_SHARE * _most_s(paces))
+    """Say who has held the start or rounds up. paces: the costliest first."""
+    start_s = max((pace.start_s for pace in paces), default=0.0)
+    least_s = max(NOTABLE_S, NOTABLE_SHARE * max(_most_s(paces), start_s))
+    if slow := [pace.name for pace in paces if pace.start_s >= least_s]:
+        who = listed(slow, MOST_SENTENCES)
+        yield Answer(f"the start waited {duration(start_s)} for {who} after the others were ready")
     for pace in [pace for pace in paces if _later_s(pace) >= least_s][:MOST_SENTENCES]:
         yield f"{pace.name} {holdup(pace)}{explanation(pace, paces)}"
 

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from quorate.orchestrator.outcome import absences, new_owners, pace, tuning
+from quorate.orchestrator.outcome import absences, holds, new_owners, pace, tuning
 from quorate.orchestrator.outcome._trust import trust_at
 from quorate.orchestrator.outcome.overall import overall_at
 from quorate.orchestrator.outcome.private_scores import noisy_scores_at
@@ -83,6 +83,7 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
     answers = Answers(evaluations, version)
     return {
         "version": version,
+        "early": evaluations.early_start.model_at(version),
         "accuracy": evaluations.report(version),
         "overall": overall_at(evaluations, version),
         "ranking": ranking_at(evaluations, version),
@@ -136,10 +137,11 @@ def _warnings(events: Iterable[Event]) -> list[str]:
     return [*warnings, *refused.values()]
 
 
-def _waits(events: Iterable[Event], totals: Totals) -> dict[str, Any]:
+def _waits(events: list[Event], totals: Totals) -> dict[str, Any]:
     """The fields of a report that say who has held the run up, and why the others had to wait."""
     paces, why = pace.find(events, totals.evaluations), why_all_wait(totals.started.experiment, totals.evaluations)
-    return {"pace": paces, "why_waited": why if paces or totals.counts["paused"] else ""}
+    hold = holds.find(events, totals.evaluations)
+    return {"pace": paces, "hold": hold, "why_waited": why if paces or totals.counts["paused"] else ""}
 
 
 def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> Report:

@@ -37,7 +37,8 @@ def warnings(events: Iterable[Event], totals: Totals) -> Iterator[str]:
     """Yield a warning if the tower has learned from owners that the probe has not."""
     if Answers(totals.evaluations, totals.version).tuning() is None:
         return
+    first = totals.evaluations.early_start.first_version
     updates = [(str(event.client), facts.base) for event, facts in of_type(events, AcceptedEvent)]
-    if late := {owner for owner, _ in updates} - {owner for owner, base in updates if not base}:
+    if late := {owner for owner, base in updates if base > first} - {owner for owner, base in updates if base == first}:
         owners = listed(sorted(late), MOST_NAMED)
         yield f"the gain of tuning may be overstated: round 1 fitted the frozen probe without {owners}"

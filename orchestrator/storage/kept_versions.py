@@ -8,12 +8,14 @@ from quorate.infra.disk import files
 from quorate.orchestrator.storage import personal_models, snapshots
 from quorate.orchestrator.storage.snapshots import Snapshot
 from quorate.schemas.base import digest
+from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import Event
 from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.governance.kept_results import MODEL, PERSONAL, PRIVATE, KeptResults
+from quorate.workers.governance.run_states import ending_of
 
 if TYPE_CHECKING:
     from quorate.compute.tensors import Tensors
@@ -54,12 +56,27 @@ def journal(evaluations: Sequence[KeptEvaluation]) -> list[Event]:
     ]
 
 
+def early_model(results: KeptResults, kept: KeptEvaluation) -> EarlyModel | None:
+    """What a kept version lacks, if it is an early model. Raises ConfigError."""
+    setting, ending = kept.setting, _ending(results, kept.run)
+    is_final = ending == "finished" and kept.version == results.versions(kept.run)[-1]
+    if not (kept.version and (setting.uses_half or (setting.lacks and not is_final))):
+        return None
+    return EarlyModel(lacks=setting.lacks, uses_half=setting.uses_half, run_goes_on=not ending)
+
+
+def _ending(results: KeptResults, run: str) -> str:
+    """The status of a run that has ended, as far as the site knows; else empty."""
+    ending = "finished" if results.has_final(run) else ending_of(results.private, run)
+    return "cancelled" if ending in ("deleted", "needless") else ending
+
+
 def snapshot(results: KeptResults, run: str, version: int | None, client: str | None) -> Snapshot:
-    """A version, by default the newest, with the site's own scores and a client's own model. Raises ConfigError."""
+    """A version, by default the current one, with the site's scores and a client's own model. Raises ConfigError."""
     from quorate.compute.tensors import below  # noqa: PLC0415
 
     versions = results.versions(run)
-    version = versions[-1] if version is None else version
+    version = results.current(run) if version is None else version
     if version not in versions:
         raise snapshots.not_stored(run, version, versions)
     groups = results.read(run, version)
@@ -67,13 +84,18 @@ def snapshot(results: KeptResults, run: str, version: int | None, client: str | 
     everything = {name: tensor for tensors in stored.values() for name, tensor in tensors.items()}
     client = client and owner_id(client, [name for kept in groups.values() for name in kept.clients])
     own, more = _personal_files(everything, client)
-    events = journal(evaluations_up_to(results, run, version))
+    evaluations = evaluations_up_to(results, run, version)
+    events = journal(evaluations)
     for event in events:
         if PERSONAL in own and (event.client, event.version) == (client, version):
             event.facts["personal_model"] = own[PERSONAL].model_dump()
-    has_ended = all(versions[-1] >= kept.setting.experiment.rounds.versions for kept in groups.values())
+    status = "finished" if results.has_final(run) else "unfinished"
+    if early := early_model(results, evaluations[-1]):
+        deferred = {"sites": early.lacks, "restarts": True, "uses_half": early.uses_half}
+        events.append(_event("deferred", evaluations[-1], None, deferred))
+        status = status if early.run_goes_on else _ending(results, run)
     private = {str(client): own[PRIVATE].sha256} if PRIVATE in own else {}
-    events.append(snapshots.last_event(events[-1], version, "finished" if has_ended else "unfinished", private))
+    events.append(snapshots.last_event(events[-1], version, status, private))
     members = {r.client: kept.group for kept in groups.values() for r in kept.results if r.client in kept.clients}
     models = {group: below(MODEL, tensors) for group, tensors in stored.items()}
     return Snapshot(run, events, models, members, more, source="as this site has kept it")

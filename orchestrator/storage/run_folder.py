@@ -154,6 +154,7 @@ def adapter_file(
         zero_shot_for_visitors=visitors.share,
         visitors_get="main" if visitors.is_main_model(has_inner_blocks=has_inner_blocks) else None,
         doubt=ReportedDoubt(evaluations, version.number).for_model(),
+        early=evaluations.early_start.model_at(version.number),
     )
     return facts, serialise(facts, tensors)
 

@@ -19,9 +19,11 @@ from quorate.orchestrator.storage.journal import FILE as JOURNAL
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import canonical
+from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.errors import BlobMissing, ConfigError
 from quorate.schemas.events import EARLY, FinishedEvent, StartedEvent, first, of_type
 from quorate.schemas.experiment import Setting
+from quorate.schemas.from_events.early_start import EarlyStart
 from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.messages import ALL, OWN
 from quorate.schemas.run_records import Commit, Event, home
@@ -58,10 +60,15 @@ class Snapshot:
         return self.events[-1].version
 
     @property
+    def early(self) -> EarlyModel | None:
+        """What it lacks, if it was made before all sites were ready."""
+        return EarlyStart(self.events).model_at(self.version)
+
+    @property
     def has_ended(self) -> bool:
         """Whether its run makes no further versions."""
         is_delivered = any(EARLY in event.facts for event in self.events if event.version == self.version)
-        return is_delivered or first(self.events[-1:], FinishedEvent).status != "unfinished"
+        return (is_delivered and not self.early) or first(self.events[-1:], FinishedEvent).status != "unfinished"
 
     def adapter(self) -> "Adapter":
         """The model, as it would be read from its file."""
@@ -141,9 +148,9 @@ class StoredRun:
         return [c.version for c in commits if all(blob.key in models for blob in c.models[c.version].values())]
 
     def newest(self, client: str | None = None) -> Snapshot:
-        """The last version. If the run goes on and deletes that one meanwhile, then the next."""
+        """The version that the run's name stands for. If the run goes on and deletes it meanwhile, then the next."""
         tried = None
-        while (last := self._committed()[-1]) != tried:
+        while (last := self._current()) != tried:
             if snapshot := self.snapshot(last, client):
                 return snapshot
             tried = last
@@ -158,6 +165,7 @@ class StoredRun:
         except BlobMissing:
             return None
         events, final = [e for e in JournalReader().journal(commits) if e.event != "finished"], commits.final()
+        events += self._early_scores(events, version)
         groups = {name: home(name, commit.assignment, tensors) for d in commit.descriptions for name in d.clients}
         client = client and owner_id(client, groups)
         more = dict(self._personal_files(commit, events, client))
@@ -166,6 +174,21 @@ class StoredRun:
         events.append(last_event(events[-1], version, final.status if final else "unfinished", private))
         split = Setting.model_validate_json(commits.blobs.get((commits.last() or commit).setting)).split
         return Snapshot(commits.run, events, tensors, groups, more, split)
+
+    def _current(self) -> int:
+        """The last version. But after a restart it is the early model, until the final one is delivered."""
+        commits, last = self.commits, self._committed()[-1]
+        restart = commits.read(keys.version(commits.run, last)).restart
+        if restart and restart.version and not commits.early_events(last) and commits.early_events(restart.version - 1):
+            final = commits.final()
+            return last if final and final.status == "finished" else restart.version - 1
+        return last
+
+    def _early_scores(self, events: list[Event], version: int) -> list[Event]:
+        """The scores with which a version was delivered, of the owners whose answers the journal lacks."""
+        answered = {e.client for e in events if (e.event, e.version) == ("evaluated", version)}
+        scores = (e for e in self.commits.early_events(version) if (e.event, e.version) == ("evaluated", version))
+        return [event for event in scores if event.client not in answered]
 
     def _personal_files(self, commit: Commit, events: list[Event], client: str | None) -> Iterator[tuple[str, bytes]]:
         for blobs in (commit.private, personal_models.references(events, commit.version)):

@@ -112,7 +112,9 @@ def _print_run(catalog: RunCatalog, run: RunTimeline, *, verbose: bool) -> None:
         return
     answer = short_report.opening(run.report, run.method) if run.report else None
     scores = (run.scores[-1].mean, run.scores[-1].worst, run.scores[-1].measure) if run.scores else (None, None)
-    said = answer or short_report.so_far(run, *scores, is_ready=catalog.is_delivered(run))
+    said = answer or short_report.so_far(
+        run, *scores, is_ready=catalog.is_delivered(run), events=catalog.events(run.run)
+    )
     formatting.print_lines(console, "\n".join(said), wrap=True)
     if verbose:
         console.print()

@@ -12,6 +12,7 @@ from quorate.orchestrator.outcome import (
     _sentences,
     _trust,
     absences,
+    holds,
     overall,
     pace,
     private_scores,
@@ -64,8 +65,9 @@ CROSS_VALIDATION = (
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
+    first = (_early, _review, _overall)
     of_scores = (_missing, _untested, _folds, _distrust, _failures, _private, _each_label, _joining, _earlier)
-    made = (make(report, room) for make in (_review, _overall, *of_scores, _tuning, _visitors, _reliability, _pace))
+    made = (make(report, room) for make in (*first, *of_scores, _tuning, _visitors, _reliability, _pace))
     return [section for section in made if section.sentences or section.table or section.details]
 
 
@@ -86,6 +88,10 @@ def warnings(report: Report, most: int) -> Iterator[str]:
     yield from (f"warning: {warning}" for warning in report.warnings[:most])
     if len(report.warnings) > most:
         yield f"report.json has all {len(report.warnings)} warnings"
+
+
+def _early(report: Report, room: Room) -> Section:
+    return Section("early", "An early model", [str(report.early)] if report.early else [])
 
 
 def _overall(report: Report, room: Room) -> Section:
@@ -111,11 +117,12 @@ def _missing(report: Report, room: Room) -> Section:
 def _pace(report: Report, room: Room) -> Section:
     head = ("site", "usual time per task", "rounds held up", "time lost")
     rows = [
-        (p.name, pace.task_time(p.task_s), f"{len(p.held_up):,} of {p.rounds:,}", duration(p.held_up_s))
+        (p.name, pace.task_time(p.task_s), f"{len(p.held_up):,} of {p.rounds:,}", duration(p.held_up_s + p.start_s))
         for p in report.pace[: room.rows]
     ]
     details = [Rows("time per task, and rounds held up", head, rows, by="site")] if rows else []
-    sentences = list(filter(None, (*pace.sentences(report.pace), report.why_waited)))
+    held = map(_sentences.Answer, holds.sentences(report.hold, has_finished=report.status == "finished"))
+    sentences = list(filter(None, (*held, *pace.sentences(report.pace), report.why_waited)))
     return Section("pace", "Who held the run up", sentences, details=details)
 
 

@@ -1,7 +1,7 @@
 """A run on one screen: the result, what to worry about, and the next steps. `plain_text` has the full report."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from quorate.infra.terminal.formatting import ago, counted, duration, listed, percent, plain, wrapped
@@ -22,10 +22,12 @@ from quorate.reports import _sections
 from quorate.reports._tables import WITHIN_OWNERS
 from quorate.reports.screen import HEIGHT, Step, screen
 from quorate.schemas.events import WaitingEvent
+from quorate.schemas.from_events.early_start import EarlyStart
 from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Accuracies, Report
+from quorate.schemas.run_records import Event
 from quorate.schemas.scores.benefit import PERSONAL_METHODS, Question
 from quorate.schemas.scores.class_scores import ranking_scores
 
@@ -108,11 +110,19 @@ def meaning(report: Report) -> Iterator[str]:
 
 
 def so_far(
-    run: RunTimeline, mean: float | None, worst: float | None, measure: Measure = "accuracy", *, is_ready: bool = False
-) -> list[str]:
-    """How far a run without a report is. mean, worst: the scores of its owners at the latest evaluation."""
+    run: RunTimeline, mean: float | None, worst: float | None, measure: Measure = "accuracy", *,
+    is_ready: bool = False, events: Iterable[Event] = (),
+) -> list[str]:  # fmt: skip
+    """How far a run without a report is.
+
+    mean, worst: the scores of its owners at the latest evaluation. events: its journal, which shows an early model.
+    """
     state = {"unfinished": "was interrupted", "failed": "has failed"}.get(run.status, f"is {run.status}")
     result = f"{run.run}@{run.version} is ready to use, without a verdict yet" if is_ready else "none yet"
+    start = EarlyStart(events)
+    version = start.first_version - 1 if start.first_version and not is_ready else run.version
+    if version in start.held and (early := start.model_at(version)):
+        result = f"{run.run}@{version} is ready to use; {early}"
     said = [f"Result: {result}. Run {run.run} {state} at version {run.version} of {run.versions}."]
     said += [f"reason: {run.reason}"] if run.reason else []
     if mean is not None:
@@ -140,7 +150,7 @@ def worries(report: Report) -> list[str]:
         section.key: [s for s in section.sentences if not isinstance(s, Answer | Detail)]
         for section in _sections.sections(report)
     }
-    keys = ("review", "missing", "trust", "untested", "private")
+    keys = ("early", "review", "missing", "trust", "untested", "private")
     first = [*(sentence for key in keys for sentence in said.pop(key, [])), *report.warnings]
     if skipped := sum(report.skipped.values()):
         first.append(f"left out {counted(skipped, 'file')} that cannot be read as images")

@@ -9,9 +9,11 @@ from quorate.infra.terminal.formatting import ago, percent, print_lines, table
 from quorate.orchestrator.outcome import reviews
 from quorate.orchestrator.storage.kept_versions import (  # noqa: F401 - earlier releases had these names here
     COUNTS,
+    early_model,
     evaluations_up_to,
     journal,
 )
+from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.scores.ranking import AUC, ZERO_SHOT_AUC
 from quorate.schemas.scores.review import Review, ReviewCounts
@@ -28,14 +30,15 @@ def scores_here() -> list[dict[str, Any]]:
 
 
 def own_scores(results: KeptResults) -> Iterator[dict[str, Any]]:
-    """A row for each run and owner of the site, at the newest version. Raises ConfigError."""
+    """A row for each run and owner of the site, at the version that the run's name stands for. Raises ConfigError."""
     for run in results.runs():
-        evaluations = evaluations_up_to(results, run, results.versions(run)[-1])
+        evaluations = evaluations_up_to(results, run, results.current(run))
         last = evaluations[-1]
         before = {r.client: r.metrics for e in evaluations for r in e.results if "zero_shot" in r.metrics}
         now = {r.client: r for e in evaluations if e.version == last.version for r in e.results}
         experiment = last.setting.experiment
-        facts = {"run": run, "version": last.version, "versions": experiment.rounds.versions, "last": last.time}
+        facts = {"run": run, "version": last.version, "versions": last.setting.last_version, "last": last.time}
+        facts |= {"early": early.model_dump(mode="json")} if (early := early_model(results, last)) else {}
         facts |= _review(last.test.review if last.test else None)
         for owner in (*last.clients, *last.held_out):
             result = now.get(owner, ClientResult(client=owner))
@@ -85,5 +88,7 @@ def _print_table(rows: Sequence[dict[str, Any]], measure: str, console: Console)
         title += f" (balanced for {', '.join(dict.fromkeys(row['run'] for row in rows if row['balanced']))})"
     print_lines(console, title, wrap=True)
     console.print(table(head, cells, left=2))
+    for run, early in {row["run"]: EarlyModel(**row["early"]) for row in rows if "early" in row}.items():
+        print_lines(console, f"{run}: {early}", wrap=True)
     for run, review in {row["run"]: Review(**row["review"]) for row in rows if "review" in row}.items():
         print_lines(console, f"{run}: {reviews.warning(review, measure)[0]}", wrap=True)

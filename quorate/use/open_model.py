@@ -85,7 +85,8 @@ def open_file(file: Path, wanted: Wanted, check: Check | None = None) -> Opened:
         check(adapter.facts)
     with site_weights(wanted):
         model = _classifier(adapter, file.parent, wanted)
-    return Opened(model, adapter, file, wanted, tuple(_notes_on_choice(model, wanted)), tuple(_notes(model, wanted)))
+    on_choice, on_use = _notes_on_choice(model, wanted), _notes(model, wanted, file)
+    return Opened(model, adapter, file, wanted, tuple(on_choice), tuple(on_use))
 
 
 def site_weights(wanted: Wanted) -> AbstractContextManager[None]:
@@ -129,9 +130,15 @@ def _with_error_rate(adapter: Adapter, error_rate: float | None, folder: Path) -
 
 def _notes_on_choice(model: Classifier, wanted: Wanted) -> Iterator[str]:
     facts = model.facts
+    yield from early_notes(facts)
     if not is_own(facts) and has_personal_models(facts.method.name, wanted.plugins):
         yield f"this is the shared model, but {facts.method.name} trains personal ones: --owner takes one"
     yield from threshold_notes(facts, wanted)
+
+
+def early_notes(facts: AdapterFacts) -> list[str]:
+    """Say what a model lacks that was made before all sites were ready."""
+    return [str(facts.early)] if facts.early else []
 
 
 def threshold_notes(facts: AdapterFacts, wanted: Wanted) -> Iterator[str]:
@@ -146,7 +153,7 @@ def threshold_notes(facts: AdapterFacts, wanted: Wanted) -> Iterator[str]:
     yield f"this model has no thresholds, so a label needs over 50 %, which a rare one seldom reaches; {cure}"
 
 
-def _notes(model: Classifier, wanted: Wanted) -> Iterator[str]:
+def _notes(model: Classifier, wanted: Wanted, file: Path) -> Iterator[str]:
     facts = model.facts
     if facts.adaptations:
         return
@@ -166,6 +173,17 @@ def _notes(model: Classifier, wanted: Wanted) -> Iterator[str]:
             needs = "one class per image"
         elif wanted.group == VISITORS and not facts.group:
             needs = "the main model; the one for visitors never has it"
-        yield f"this model has no flag for unfamiliar images (that needs {needs})"
+        elif _may_get_flag(facts, file):
+            needs = ""
+        why = f"that needs {needs}" if needs else "the run goes on, and its final model may have one"
+        yield f"this model has no flag for unfamiliar images ({why})"
     if facts.doubt and facts.doubt.why_no_promise:
         yield f"this model is unsure of every image: {facts.doubt.why_no_promise}"
+
+
+def _may_get_flag(facts: AdapterFacts, file: Path) -> bool:
+    """Whether this is a version of a run that goes on, and whose last evaluation is still to come."""
+    if facts.method.name != "logistic" or (facts.doubt and not facts.early) or not run_folder.is_of_run_folder(file):
+        return False
+    report = run_folder.read_report(file.parent / run_folder.REPORT)
+    return report.status == "unfinished" and not report.privacy

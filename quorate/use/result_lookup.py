@@ -46,5 +46,5 @@ def _written(snapshot: Snapshot, parent: Path) -> Found:
     folder, facts = snapshot.write(parent)
     report = build_report(snapshot.run, snapshot.events, facts.sha256)
     files.write_whole(folder / run_folder.REPORT, (report.model_dump_json(indent=2) + "\n").encode())
-    more = "" if snapshot.has_ended else "; later ones may follow"
+    more = "" if facts.early or snapshot.has_ended else "; later ones may follow"
     return Found(str(folder), note=f"using version {snapshot.version} of run {snapshot.run}, {snapshot.source}{more}")

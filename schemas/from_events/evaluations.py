@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from quorate.schemas.from_events._questions import Answers
+from quorate.schemas.from_events.early_start import EarlyStart
 from quorate.schemas.from_events.visitors import VisitorsChoice
 from quorate.schemas.names import reading
 from quorate.schemas.privacy import keeps_scores
@@ -61,7 +62,7 @@ class Evaluations:
     start_differs: why the run cannot be compared with the model of `start_from`; empty if it can.
     has_other_settings: that model needs its own settings, so older workers cannot score it.
     earlier_thresholds: those of that model, by label. class_changes: what has become of its classes.
-    tests: as in the event `described`.
+    tests: as in the event `described`. early_start: which versions lack the sites that were not ready.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
@@ -89,6 +90,7 @@ class Evaluations:
         self.earlier_thresholds: dict[str, float] = {}
         self.tests: dict[str, SiteTest] = {}
         self.class_changes = ClassChanges()
+        self.early_start = EarlyStart()
         self.last_complete = -1
         for event in events:
             self.add(event)
@@ -96,6 +98,7 @@ class Evaluations:
     def add(self, event: Event) -> Evaluation | None:
         """Add an event. Returns the evaluation that it completes, unless a later version has a complete one."""
         facts = event.facts
+        self.early_start.add(event)
         if event.event == "started":
             self.experiment = experiment = facts.get("experiment", {})
             self.spec, self.method = experiment.get("evaluate", {}), experiment.get("method", {}).get("name", "")

@@ -50,9 +50,7 @@ def has_reached_end(private: Path, run: str, sent: Iterable[SentRecord]) -> bool
     results = KeptResults(private)
     trained_from = max((r.version or 0 for r in sent if r.kind == "train"), default=-1)
     with suppress(ConfigError):  # a damaged file can be deleted too
-        for version in results.versions(run)[-1:]:
-            planned = (kept.setting.experiment.rounds.versions for kept in results.read(run, version).values())
-            return trained_from < version and max(planned, default=0) <= version
+        return results.has_final(run) and trained_from < results.versions(run)[-1]
     return False
 
 

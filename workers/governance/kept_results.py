@@ -17,9 +17,12 @@ from quorate.schemas.base import NAME, digest
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.governance.approvals import experiment_hash
+from quorate.workers.governance.run_states import ending_of
 
 KEPT_VERSIONS = 5
-"""Versions that are kept besides version 0. With `evaluate.patience` there are as many more, so the best one stays."""
+"""Versions that are kept besides version 0, and the one before a restart.
+
+With `evaluate.patience` there are as many more, so the best one stays."""
 
 FACTS = "evaluation"
 """The field of a file's metadata that holds its KeptEvaluation."""
@@ -32,7 +35,7 @@ class KeptResults:
     """One safetensors file for each version and group, under `<private>/.results/<run>/`."""
 
     def __init__(self, private: Path) -> None:
-        self.folder = private / ".results"
+        self.private, self.folder = private, private / ".results"
 
     def runs(self) -> list[str]:
         """The names of the runs with a result, sorted."""
@@ -47,6 +50,24 @@ class KeptResults:
         """The file of each group at a version, and what the site knows of it. Raises ConfigError."""
         return {file: _read(file) for file in self._files(run, version)}
 
+    def current(self, run: str) -> int:
+        """The version that the name of a kept run stands for. Raises ConfigError.
+
+        It is the newest one. But after a restart it is the early model, until the final one is here.
+        """
+        newest = self.versions(run)[-1]
+        for kept in self.read(run, newest).values():
+            if kept.setting.first_version and not kept.is_delivered and ending_of(self.private, run) != "finished":
+                early = kept.setting.first_version - 1
+                return early if any(one.is_delivered for one in self.read(run, early).values()) else newest
+        return newest
+
+    def has_final(self, run: str) -> bool:
+        """Whether the newest version here is the last that the run has planned. Raises ConfigError."""
+        newest = [kept for version in self.versions(run)[-1:] for kept in self.read(run, version).values()]
+        goes_on = any(kept.is_early for kept in newest) and ending_of(self.private, run) != "finished"
+        return bool(newest) and all(kept.is_delivered for kept in newest) and not goes_on
+
     def write(self, kept: KeptEvaluation, data: bytes) -> None:
         """Store the file of an evaluation, and delete old versions. Raises StoreError."""
         folder = self.folder / kept.run
@@ -58,7 +79,7 @@ class KeptResults:
                 made.mkdir(parents=True, exist_ok=True, mode=0o700)
             write_whole(folder / f"{kept.version}-{digest(kept.group.encode())[:16]}.safetensors", data)
             newest = KEPT_VERSIONS + (kept.setting.experiment.evaluate.patience or 0)
-            for version in filter(None, self.versions(kept.run)[:-newest]):
+            for version in set(self.versions(kept.run)[:-newest]) - {0, kept.setting.first_version - 1}:
                 for file in self._files(kept.run, version):
                     file.unlink(missing_ok=True)
 

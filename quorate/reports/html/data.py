@@ -11,6 +11,7 @@ from typing import Any
 from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.outcome.ranking import ranking_at
 from quorate.reports.owner_intervals import owner_interval
+from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import AskedEvent, ClosedEvent, Problem, facts_of, of_type
 from quorate.schemas.from_events.evaluations import Evaluation, Evaluations
 from quorate.schemas.from_events.measure import Measure, measured
@@ -75,7 +76,8 @@ class PageData:
     training and before it. loss: the mean over the updates of a version. lags: {lag: updates}. bytes_up,
     bytes_down: per round, and at the end what came after the last round. privacy: the spent budget by version.
     left_out: who is missing from the mean, for the versions that lack somebody.
-    measure: of `accuracy`, the clients and their curves. ranking: of the version `evaluated`.
+    measure: of `accuracy`, the clients and their curves. ranking, early: of the version `evaluated`.
+    first_version: from which the training has started anew; 0 if it has not.
     """
 
     timeline: RunTimeline
@@ -105,6 +107,8 @@ class PageData:
     left_out: Mapping[int, tuple[str, ...]]
     measure: Measure = "accuracy"
     ranking: Ranking | None = None
+    early: EarlyModel | None = None
+    first_version: int = 0
 
     @property
     def shared_domains(self) -> bool:
@@ -148,6 +152,8 @@ def page_data(timeline: RunTimeline, events: Sequence[Event]) -> PageData:
         seconds=events[-1].at - events[0].at if events else 0.0,
         measure=measure,
         ranking=ranking_at(totals.evaluations, latest or 0),
+        early=evaluations.early_start.model_at(latest or 0),
+        first_version=evaluations.early_start.first_version,
     )
 
 

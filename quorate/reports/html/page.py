@@ -24,6 +24,7 @@ from quorate.reports.html.confusion import matrix
 from quorate.reports.html.data import PageData
 from quorate.reports.html.pictures import Picture
 from quorate.schemas.decisions import SETTLED
+from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.timeline import RunTimeline
@@ -40,7 +41,7 @@ HELD_OUT = 4
 _WARNINGS = 20
 NOTE_LENGTH = 120
 """The most characters of a note. Longer lists of names become a count."""
-_WORRIES = ("review", "missing", "untested", "trust", "failures", "pace")
+_WORRIES = ("early", "review", "missing", "untested", "trust", "failures", "pace")
 """The sections that stand right below the scores."""
 
 
@@ -66,7 +67,7 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
         scores=[(name, before, after) for name, before, after in _scores(data) if (before, after) != (None, None)],
         meaning=_meaning(data, experiment),
         noisy=private_scores.headline(report.noisy_scores) if report and report.noisy_scores else "",
-        worries=[*_trouble(data.timeline), *(s for s in sections if _is_worry(s))],
+        worries=[*_trouble(data.timeline, data.early), *(s for s in sections if _is_worry(s))],
         answers=[s for s in sections if not _is_worry(s) and s not in background],
         background=background,
         charts=plots,
@@ -111,7 +112,7 @@ def _meaning(data: PageData, experiment: Mapping[str, Any]) -> str:
     return f"The AUC is the mean over the labels, with a 95 % interval of {low} to {high}. Guessing gives 50 %."
 
 
-def _trouble(timeline: RunTimeline) -> list[Section]:
+def _trouble(timeline: RunTimeline, early: EarlyModel | None) -> list[Section]:
     """A section on an early end and on the warnings of the run, if there is something to say."""
     lines = []
     if timeline.status != "finished" or timeline.reason not in ("", SETTLED):
@@ -120,6 +121,7 @@ def _trouble(timeline: RunTimeline) -> list[Section]:
         reason = f": {timeline.reason}" if timeline.reason else ""
         lines.append(f"{said} version {timeline.version} of {timeline.versions}{reason}")
     lines += _sections.warnings(timeline.report, _WARNINGS) if timeline.report else []
+    lines += [str(early)] if early and not timeline.report else []
     return [Section("trouble", "The run", lines)] if lines else []
 
 

@@ -37,7 +37,7 @@ from quorate.use.client_model import CLIENTS, has_personal_models, personal_adap
 from quorate.use.export import _card_privacy, _self_check, decoding_copy, model_card
 from quorate.use.export.export_copy import copy_export
 from quorate.use.export.onnx_files import write_onnx
-from quorate.use.open_model import Opened, open_file, site_weights, threshold_notes
+from quorate.use.open_model import Opened, early_notes, open_file, site_weights, threshold_notes
 from quorate.use.result_lookup import find_result
 
 LOAD = '''"""Classifies images with CLIP and this adapter: python load.py IMAGE_OR_FOLDER...{usage}"""
@@ -157,7 +157,8 @@ def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, sin
     with site_weights(wanted):
         opened = open_file(file, wanted)
         notes = write(opened, to, onnx=onnx, single_output=single_output)
-    return "\n".join(filter(None, [notes, *threshold_notes(opened.adapter.facts, wanted)]))
+    facts = opened.adapter.facts
+    return "\n".join(filter(None, [*early_notes(facts), notes, *threshold_notes(facts, wanted)]))
 
 
 def check_target(to: Path) -> None:

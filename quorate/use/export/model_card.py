@@ -170,7 +170,9 @@ def _head(card: CardData, clients: int) -> list[str]:
     facts = card.facts
     purpose = PURPOSE[facts.objective].format(len(facts.classes))
     pipeline = "image-classification" if facts.classes else "zero-shot-image-classification"
-    owners = f"{len(first(card.events, StartedEvent).experiment['sites'])} sites" if card.site else f"{clients} owners"
+    sites = {*(first(card.events, StartedEvent).experiment.get("sites") or ())}
+    sites -= {*facts.early.lacks} if facts.early else set()
+    owners = f"{len(sites)} sites" if card.site else f"{clients} owners"
     return [
         f"---\nlibrary_name: open_clip\npipeline_tag: {pipeline}\ntags: [clip, federated-learning]\n---",
         f"# {facts.run}: {text(facts.method.name)} on {text(_backbone(card))}",
@@ -179,6 +181,7 @@ def _head(card: CardData, clients: int) -> list[str]:
         + (f" It is the model of the owner `{facts.client}`." if facts.client else "")
         + (f" It is the variant `{facts.group}`, one of several models." if facts.group else "")
         + (f" All figures are those of the site `{card.site}`, which made this export." if card.site else ""),
+        *([f"**Note:** {text(str(facts.early))}."] if facts.early else []),
     ]
 
 

@@ -1,0 +1,22 @@
+"""What a model lacks that was made before all sites were ready. Reports and adapter files say it in the same words."""
+
+from pydantic import Field
+
+from quorate.schemas.base import Frozen, Name
+
+MOST_NAMED = 5
+
+
+class EarlyModel(Frozen):
+    """A model that was made before all sites were ready."""
+
+    lacks: tuple[Name, ...] = Field(description="the sites that it has not learned from")
+    uses_half: bool = Field(description="it has learned from only half of each owner's images")
+    run_goes_on: bool = Field(description="a final model was still to follow when this was written")
+
+    def __str__(self) -> str:
+        more = len(self.lacks) - MOST_NAMED
+        names = ", ".join(self.lacks[:MOST_NAMED]) + (f" and {more:,} more" if more > 0 else "")
+        gaps = [f"lacks {names}"] if names else []
+        gaps += ["has learned from only half of the ready sites' images"] if self.uses_half else []
+        return f"this early model {' and '.join(gaps)}{'; a final model will follow' if self.run_goes_on else ''}"

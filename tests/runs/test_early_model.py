@@ -1,0 +1,174 @@
+"""What users get while a run waits for a slow site, and what its summary says of the wait."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+import yaml
+
+from quorate.orchestrator.experiment.starting_model import lasting_file
+from quorate.orchestrator.outcome.summary import build_report
+from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.journal import read_journal
+from quorate.orchestrator.storage.model_lookup import Wanted, find_model
+from quorate.orchestrator.storage.snapshots import last_event
+from quorate.reports import short_report
+from quorate.reports.html.data import page_data
+from quorate.reports.run_catalog import saved_timeline
+from quorate.schemas.early_model import EarlyModel
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.withdrawals import state_line
+from quorate.use.export import model_card
+from quorate.use.result_lookup import find_result
+from quorate.workers.governance import run_states
+from quorate.workers.governance._run_files import has_seen_end
+from quorate.workers.governance.kept_results import KEPT_VERSIONS, KeptResults
+from tests.support.site_federation import command
+from tests.support.slow_encoder import ENCODING_S, SLOW_BACKBONE, as_written, images, with_slow_south
+
+__all__ = ["images"]
+
+pytestmark = pytest.mark.slow
+
+HALF = EarlyModel(lacks=("south",), uses_half=True, run_goes_on=True)
+
+
+@pytest.fixture(scope="module")
+def moments(images, tmp_path_factory):
+    """Copies of a masked `logistic` run: on `hold`, one version `after` the restart, and at its `end`."""
+    root = tmp_path_factory.mktemp("moments")
+    experiment, restarts = as_written("logistic", masks=True, evaluate={"every": 1, "alone": False}), []
+
+    def watch(event):
+        if event.event == "delivered" and event.facts.get("expected"):
+            shutil.copytree(root / "end", root / "hold")
+        if event.facts.get("starts_anew"):
+            restarts.append(event.version)
+        if event.event == "committed" and event.version - 1 in restarts:
+            shutil.copytree(root / "end", root / "after")
+
+    outcome = with_slow_south(root / "end", images).run(experiment, watch=watch)
+    run_folder.save(outcome, experiment, root / "end" / "runs")
+    return root, outcome
+
+
+@pytest.fixture
+def go_to(moments, tmp_path, monkeypatch):
+    """Go to the folder of the coordinator or of a site at a moment. Returns the copy of that moment."""
+
+    def go(moment: str, site: str = "") -> Path:
+        folder = shutil.copytree(moments[0] / moment, tmp_path / moment)
+        monkeypatch.setenv("QUORATE_BLOBS", f"file:{folder / ('nothing' if site else 'blobs')}")
+        monkeypatch.setenv("QUORATE_STATE", f"file:{folder / 'state'}")
+        monkeypatch.chdir(folder / site)
+        if site:
+            Path("site.yaml").write_text(yaml.safe_dump({"data": {"params": {"root": "images"}}, "private": "."}))
+        return folder
+
+    return go
+
+
+def said(*words: str) -> str:
+    done = command(*words)
+    assert done.exit_code == 0, done.output
+    return " ".join(done.output.split())
+
+
+@pytest.mark.parametrize("site", ["", "east"])
+@pytest.mark.parametrize("moment", ["hold", "after"])
+def test_the_name_of_the_run_stands_for_the_early_model_which_says_what_it_lacks(moments, go_to, images, moment, site):
+    go_to(moment, site)
+    version, image = moments[1].report.hold.version, next((images / "east").rglob("*.png"))
+    found = find_result(Wanted("r"))
+    facts, report = (
+        run_folder.checked_adapter(found.file).facts,
+        run_folder.read_report(found.file.parent / "report.json"),
+    )
+    assert (facts.version, facts.early, report.early) == (version, HALF, HALF)
+    assert facts.doubt.calibrating
+    assert report.accuracy.final["east"] is not None
+    predicted = said("predict", "r", str(image), "--plugin", SLOW_BACKBONE)
+    assert predicted.count(str(HALF)) == said("report", "r").count(str(HALF)) == 1
+    assert "new logistic run" not in predicted
+    card = model_card.write(model_card.CardData(facts, report, read_journal(found.file.parent), None, 1))
+    assert card.count("lacks south") == 1
+    assert f"images of 3 {'sites' if site else 'owners'}" in card
+    assert not has_seen_end(Path(), "r")
+
+
+def test_a_new_run_does_not_take_the_early_model_for_the_result(go_to):
+    go_to("hold")
+    with pytest.raises(ConfigError, match="has not ended"):
+        lasting_file(Wanted("r"))
+
+
+def test_without_a_delivered_early_model_the_name_stands_for_the_newest_version(moments, go_to):
+    for file in go_to("after").rglob("*-early.jsonl"):
+        file.unlink()
+    assert find_model(Wanted("r")).version == moments[1].report.hold.version + 2
+
+
+@pytest.mark.parametrize("site", ["", "east"])
+def test_at_the_end_the_name_stands_for_the_final_model_and_the_early_one_stays(moments, go_to, site):
+    folder, report = go_to("end", site), moments[1].report
+    final, early = (run_folder.checked_adapter(find_result(Wanted("r", v)).file) for v in (None, report.hold.version))
+    assert (final.facts.sha256, final.facts.early) == (report.adapter_sha256, None)
+    assert early.facts.early == HALF.model_copy(update={"run_goes_on": False})
+    assert has_seen_end(folder / "east", "r")
+
+
+def test_a_site_keeps_the_early_model_however_long_the_training_takes_after_it(moments, go_to):
+    results, early = KeptResults(go_to("after") / "east"), moments[1].report.hold.version
+    ((file, kept),) = KeptResults(moments[0] / "end" / "east").read("r", early + 2).items()
+    for version in range(early + 2, early + 3 + KEPT_VERSIONS):
+        results.write(kept.model_copy(update={"version": version}), file.read_bytes())
+    assert results.versions("r")[:2] == [0, early]
+    assert results.current("r") == early
+
+
+@pytest.mark.parametrize("ending", ["finished", "cancelled"])
+def test_a_site_that_hears_of_the_end_expects_no_final_model(go_to, ending):
+    go_to("hold", "east")
+    Path(run_states.FILE).write_text(state_line("r", ending))
+    assert find_model(Wanted("r")).early == HALF.model_copy(update={"run_goes_on": False})
+    assert has_seen_end(Path(), "r") == (ending == "finished")
+
+
+def test_finish_says_that_the_run_trains_anew_if_it_holds_half_of_the_images(go_to):
+    go_to("hold")
+    assert "anew" in said("finish", "r")
+    go_to("after")
+    assert "anew" not in said("finish", "r")
+
+
+def test_the_summary_says_what_the_wait_has_cost(moments, go_to):
+    folder, report, events = go_to("end"), moments[1].report, moments[1].events
+    deferred_s = next(event.at for event in events if event.event == "deferred") - events[0].at
+    assert (report.hold.sites, report.hold.came) == (("south",), ("south",))
+    assert (report.hold.model_s, report.hold.later_s) == pytest.approx((deferred_s, ENCODING_S - deferred_s))
+    assert {pace.name: pace.start_s for pace in report.pace if pace.start_s} == {"south": pytest.approx(deferred_s)}
+    assert not (report.early or report.missing or any(pace.held_up for pace in report.pace))
+    summary = said("report", "r")
+    assert f"without south after {deferred_s:.0f} s" in summary
+    assert f"waited {deferred_s:.0f} s for south" in summary
+    page = page_data(saved_timeline(folder / "runs" / "r"), events)
+    assert [client.name for client in page.clients] == ["east", "north", "south", "west"]
+    assert report.best.version > page.first_version == report.hold.version + 1
+
+
+def test_a_run_that_has_ended_with_half_of_the_images_says_so_and_names_who_took_no_part(moments):
+    events = moments[1].events
+    events = events[: next(place for place, event in enumerate(events) if event.event == "joined")]
+    report = build_report("r", [*events, last_event(events[-1], events[-1].version, "finished", {})], None)
+    first, second, *_ = short_report.worries(report)
+    assert first == str(HALF.model_copy(update={"run_goes_on": False}))
+    assert second.startswith("south")
+    assert [(absence.name, absence.unready) for absence in report.missing] == [("south", True)]
+    assert report.hold.came == ()
+
+
+def test_after_a_restart_the_frozen_probe_has_learned_from_the_slow_site_too(images, tmp_path):
+    report = with_slow_south(tmp_path, images).run(as_written("lora", masks=False, rounds={"versions": 2})).report
+    assert report.hold.came == ("south",)
+    assert report.tuning
+    assert not any("probe" in warning for warning in report.warnings)
