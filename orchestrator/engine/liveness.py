@@ -4,12 +4,13 @@ It looks at the heartbeats that workers leave in the store, and at what still wa
 is alive but does not answer is given up at its deadline instead (`Dispatcher.settle`).
 """
 
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Mapping
 
 from quorate.infra.clock import VirtualClock
 from quorate.infra.queues.bus import Bus
 from quorate.infra.state_store.state import StateStore, site_beat
 from quorate.infra.state_store.stream import START
+from quorate.orchestrator.engine.task_state import WORKER_GONE as WORKER_GONE  # noqa: PLC0414
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.lease import Lease
@@ -23,8 +24,8 @@ SETTLE_S = 3.0
 LOST_AFTER = 6
 """A task is lost after this many checks in a row in which it had no heartbeat and could not be in a queue."""
 
-WORKER_GONE = "worker gone"
-"""Why a task that has lost its heartbeats is sent again."""
+MOST_HEARD = 100
+"""So many of a task's latest attempts are listened to. One that waits for an approval may have thousands."""
 
 Attempts = dict[str, OpenTask]
 """Tasks by the id of their current attempt."""
@@ -35,6 +36,9 @@ class LivenessMonitor:
 
     A worker is dead when a started task has no heartbeat in two checks in a row. `OpenTask.started_at` says that the
     task has started, even if another loop noticed it.
+
+    The worker may only have stalled. So the heartbeat of an earlier attempt counts too, unless that has failed: a
+    heartbeat outlasts its attempt by seconds.
 
     A task that never started and that no queue can hold is lost: a broker hands a task to a connection and forgets it,
     so if the connection breaks at that moment, the task is gone. Queues are first in, first out: a queue cannot hold a
@@ -52,6 +56,8 @@ class LivenessMonitor:
         self.last_attempts: Attempts = {}
         self.last_taken: dict[str | None, float] = {}  # by site: when the newest task was asked that has left its queue
         self.checks_missing: dict[str, int] = {}
+        self.failed: Mapping[str, Container[int]] = {}  # as in TaskState
+        self.earliest: dict[str, int] = {}  # by task: its first attempt that had a heartbeat in the last check
 
     def renew(self, tasks: TaskState, lease: Lease) -> None:
         """Renew the lease, and start over if the store was emptied. Raises LeaseLost, Cancelled."""
@@ -65,6 +71,7 @@ class LivenessMonitor:
         """
         self.reset()
         tasks.mark_all_unsent()
+        tasks.renew_invitations(self.bus.clock.now())
         tasks.cursor = tasks.cursor if self.is_virtual else START
 
     def check_health(self, tasks: TaskState, lease: Lease) -> tuple[list[OpenTask], list[tuple[OpenTask, str]]]:
@@ -72,9 +79,14 @@ class LivenessMonitor:
         self.renew(tasks, lease)
         if self.is_virtual:
             return [], []
-        unanswered, now = tasks.unanswered(), self.bus.clock.now()
+        unanswered, now, self.failed = tasks.unanswered(), self.bus.clock.now(), tasks.failed
         tasks.note_activities(self._activities([task for task in unanswered if task.started_at is not None]), now)
-        return self.check(unanswered, now, tasks.expired)
+        found = self.check(unanswered, now, tasks.expired)
+        for task in unanswered:
+            has_head_start = task.started_at is not None and now >= task.started_at + SETTLE_S  # then both go on
+            if (attempt := self.earliest.get(task.task_id, task.attempt)) < task.attempt and not has_head_start:
+                tasks.mark_revived(task, attempt)
+        return found
 
     @property
     def is_virtual(self) -> bool:
@@ -90,22 +102,37 @@ class LivenessMonitor:
         """
         self.last_attempts = {id: task for id, task in self.last_attempts.items() if task.task_id not in expired}
         attempts = {attempt_id(task.task_id, task.attempt): task for task in tasks}
-        alive = self._alive(attempts) if attempts else set()
+        self.earliest = self._earliest_alive(attempts.values()) if attempts else {}
+        alive = {id for id, task in attempts.items() if task.task_id in self.earliest}
         started = [task for id, task in attempts.items() if id in alive and task.started_at is None]
         dead = [task for task in self._without_worker(attempts, alive, now) if not self.simulator.drops(task)]
         lost = self._lost(attempts, alive)
         return started, [(task, WORKER_GONE) for task in dead] + [(task, "lost on the way") for task in lost]
 
-    def _alive(self, attempts: Attempts) -> set[str]:
-        """Attempts with a heartbeat."""
-        beats = {beat: id for id, task in attempts.items() for beat in _beats(task)}
-        return {beats[beat] for beat in self.state.beating(self.run, beats)}
+    def _earliest_alive(self, tasks: Iterable[OpenTask]) -> dict[str, int]:
+        """The first attempt with a heartbeat, by the id of each task that has one."""
+        beats = self._beats(tasks)
+        heard = self.state.beating(self.run, beats)
+        return dict(attempt for beat, attempt in beats.items() if beat in heard)
+
+    def _beats(self, tasks: Iterable[OpenTask]) -> dict[str, tuple[str, int]]:
+        """The task and the attempt by each id that a heartbeat may have, the latest attempt first.
+
+        That of a site with its own Redis user counts only for the site's tasks.
+        """
+        beats = {}
+        for task in tasks:
+            for attempt in range(task.attempt, 0, -1)[:MOST_HEARD]:
+                if attempt == task.attempt or attempt not in self.failed.get(task.task_id, ()):
+                    id = attempt_id(task.task_id, attempt)
+                    beats[id] = beats[site_beat(task.site, id) if task.site else id] = task.task_id, attempt
+        return beats
 
     def _activities(self, tasks: Iterable[OpenTask]) -> dict[str, Activity]:
         """What the heartbeats of these tasks say, by the id of the task."""
-        beats = {beat: task.task_id for task in tasks for beat in _beats(task)}
+        beats = self._beats(tasks)
         notes = self.state.notes(self.run, beats) if beats else {}
-        return {beats[beat]: found for beat, note in notes.items() if (found := Activity.in_heartbeat(note))}
+        return {beats[beat][0]: found for beat, note in notes.items() if (found := Activity.in_heartbeat(note))}
 
     def _without_worker(self, attempts: Attempts, alive: set[str], now: float) -> list[OpenTask]:
         """Started tasks whose worker is dead."""
@@ -119,7 +146,7 @@ class LivenessMonitor:
         """Tasks that never started and that no queue can hold."""
         waiting = {id: t for id, t in attempts.items() if t.sent and t.started_at is None and id not in alive}
         for id, task in (self.last_attempts | attempts).items():
-            if id not in waiting and (task.sent or id in alive):
+            if task.attempt == 1 and id not in waiting and (task.sent or id in alive):  # a repeat may still be queued
                 self.last_taken[task.site] = max(task.asked_at, self.last_taken.get(task.site, task.asked_at))
         self.last_attempts = attempts
         empty = {site for site in {task.site for task in waiting.values()} if not self.bus.backlog(site)}
@@ -130,9 +157,3 @@ class LivenessMonitor:
     def _is_overtaken(self, task: OpenTask) -> bool:
         """Whether a later task has left the queue. A task that was sent again is in the queue after later ones."""
         return task.attempt == 1 and task.asked_at < self.last_taken.get(task.site, task.asked_at)
-
-
-def _beats(task: OpenTask) -> list[str]:
-    """The ids that its heartbeats may have. That of a site with its own Redis user counts only for the site's tasks."""
-    id = attempt_id(task.task_id, task.attempt)
-    return [id, site_beat(task.site, id)] if task.site else [id]

@@ -26,6 +26,9 @@ from quorate.schemas.run_records import Accepted, Held, OpenTask, Refining, Roun
 ATTEMPTS = 3
 """How often a task is sent before it is given up."""
 
+WORKER_GONE = "worker gone"
+"""Why a task that has lost its heartbeats is sent again."""
+
 
 @dataclass(frozen=True)
 class Pause:
@@ -49,6 +52,8 @@ class TaskState:
     has_newcomers: a site has just joined, and is asked in the open round.
     activities: by task, what its worker has last said that it does, and since when. Only a living loop knows them.
     answered_at: when each site, or the pool, has last answered a task. Only a living loop knows that too.
+    failed: by task, the attempts whose workers have said that they failed.
+    needless: by task, the attempts that were made for a worker that had only stalled. Only a living loop knows them.
     cursor: the last entry of the stream that was taken in.
     """
 
@@ -72,6 +77,8 @@ class TaskState:
     has_newcomers: bool = field(default=False, kw_only=True)
     activities: dict[str, tuple[Activity, float]] = field(default_factory=dict, compare=False, kw_only=True)
     answered_at: dict[str | None, float] = field(default_factory=dict, compare=False, kw_only=True)
+    failed: dict[str, set[int]] = field(default_factory=dict, compare=False, kw_only=True)
+    needless: dict[str, set[int]] = field(default_factory=dict, compare=False, kw_only=True)
 
     def __post_init__(self) -> None:
         self.open, self.held = TimerQueue(self.expires_at), TimerQueue(self.admissible_at)
@@ -253,8 +260,10 @@ class TaskState:
             journal.record("refused", at, self.version, site=site, reason=reason[:500])
 
     def note_trouble(self, answer: Manifest | TaskFailure) -> None:
-        """Note whether a site's answer asks for its owner. Any other answer ends the site's trouble."""
-        task = self.open.get(answer.task_id) or self.expired.get(answer.task_id)
+        """Note a failed attempt, and whether a site's answer asks for its owner. Any other ends the site's trouble."""
+        task = self.find(answer)
+        if task and isinstance(answer, TaskFailure):
+            self.failed = self._with_attempts(self.failed, task, [answer.attempt])
         if task is None or task.site is None:
             return
         self.troubles.pop(task.site, None)
@@ -297,6 +306,21 @@ class TaskState:
     def mark_started(self, task_id: str, at: float) -> None:
         """Note that a worker has begun a task, if it is open: its own deadline counts from then."""
         self._update(task_id, started_at=at)
+        if self.excuses.get(task_id) == WORKER_GONE:
+            del self.excuses[task_id]
+
+    def mark_revived(self, task: OpenTask, attempt: int) -> None:
+        """Note that the worker of an earlier attempt is back, so that the later ones were needless."""
+        self.needless = self._with_attempts(self.needless, task, range(attempt + 1, task.attempt + 1))
+
+    def attempts_used(self, task: OpenTask) -> int:
+        """How many attempts count towards ATTEMPTS. A long task may outlast any number of stalls."""
+        return task.attempt - len(self.needless.get(task.task_id, ()))
+
+    def _with_attempts(self, known: dict[str, set[int]], task: OpenTask, new: Iterable[int]) -> dict[str, set[int]]:
+        kept = {name: attempts for name, attempts in known.items() if name in self.open}
+        kept.setdefault(task.task_id, set()).update(new)
+        return kept
 
     def mark_sent(self, task_ids: Iterable[str]) -> None:
         """Note that the bus has these tasks."""
@@ -307,6 +331,11 @@ class TaskState:
         """Note that the broker was emptied, so that every open task is sent again."""
         for task_id in list(self.open):
             self._update(task_id, sent=False)
+
+    def renew_invitations(self, at: float) -> None:
+        """Give the sites that are asked for a description their whole time again. The run may have ended long ago."""
+        for task in [task for task in self.open.values() if task.kind == "describe"]:
+            self._update(task.task_id, asked_at=max(at, task.asked_at), started_at=None)
 
     def mark_resent(self, decision: Resent, at: float) -> None:
         """Begin a new attempt of a task. One that may wait for its site, or has `task_s`, counts as asked now."""

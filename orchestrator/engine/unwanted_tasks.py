@@ -26,9 +26,13 @@ def withdraw(sent: SentTasks, state: RunState) -> None:
 
 
 def is_unwanted(state: RunState, sent: SentTask) -> bool:
-    """Whether no answer to this message can count any more. The answer to any attempt at a task may."""
+    """Whether no answer to this message can count any more, or it only repeats what a stalled worker goes on with.
+
+    The answer to any attempt at a task may count. A repeat that encodes is no waste: it goes on where the other stops.
+    """
     if task := state.open.get(sent.task_id):
-        return is_too_late(state, task)
+        is_repeat = sent.attempt in state.needless.get(sent.task_id, ()) and sent.kind not in STARTING
+        return is_repeat or is_too_late(state, task)
     if task := state.expired.get(sent.task_id):
         return task.kind != "evaluate" and not _may_count_late(state, task)
     bases = (state.rounds[group].base for group in state.groups_in_turn())
