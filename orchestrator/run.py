@@ -19,6 +19,7 @@ from quorate.infra.runtime import CheckedStore, Runtime
 from quorate.infra.terminal.formatting import listed
 from quorate.learning.inference.adapter_file import flatten_groups
 from quorate.orchestrator.engine import lost_tasks
+from quorate.orchestrator.engine.final_model import send_to_absent_sites
 from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.engine.registration import sites_joined_later
 from quorate.orchestrator.engine.startup import Startup
@@ -51,7 +52,7 @@ from quorate.schemas.errors import (
 )
 from quorate.schemas.experiment import Experiment, Setting, StoredExperiment
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.messages import OWN
+from quorate.schemas.messages import OWN, BlobRef
 from quorate.schemas.run_records import Commit, Event, Final
 from quorate.schemas.validation_errors import main_error
 
@@ -115,6 +116,7 @@ def _run(
         broadcast.catch_up(_events_so_far(commits))
         _run_to_end(plan, runtime, commits, lease, broadcast.watch, outages=outages, reopened=reopen)
     if final := commits.final():
+        send_to_absent_sites(plan.experiment, runtime, commits, final)
         withdraw_at_end(runtime.sent, final)
     _clean(commits, runtime)
     found = outcome(commits)
@@ -283,8 +285,14 @@ def _run_to_end(
     journal.record("finished", at, number, status=status, reason=reason, **coded, **chosen, **_kept_at_sites(last))
     stored = commits.put_journal(number, journal.events)
     final = Final(run=commits.run, status=status, reason=reason, code=code, version=number, journal=stored, best=best)
-    commits.finish(final.model_copy(update={"setting": loop.versions.last_setting if loop else None}))
+    commits.finish(final.model_copy(update={"setting": _last_setting(loop, last) if loop else None}))
     lost_tasks.report_at_end(runtime, commits.run, loop.state if loop else start.tasks)
+
+
+def _last_setting(loop: Loop, last: Commit | None) -> BlobRef | None:
+    """That of the last evaluation, unless the last commit names it. The sweep keeps it for absent sites."""
+    setting = loop.versions.last_setting or loop.state.commit.setting
+    return None if last and setting == last.setting else setting
 
 
 def _grown(experiment: Experiment) -> dict[str, object]:

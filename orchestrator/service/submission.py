@@ -9,6 +9,7 @@ from pydantic import ValidationError
 
 from quorate.infra import settings
 from quorate.infra.disk.file_status import exists
+from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment import preflight
 from quorate.orchestrator.experiment.plan import Plan
@@ -62,6 +63,7 @@ def _repeats(known: Experiment, asked: Experiment) -> bool:
 
 def _hand_over(job: Job, plan: Plan, need: Need | None) -> str:
     experiment, is_first = plan.experiment, not job.exists()
+    outcome = "is submitted" if is_first else "is submitted again"
     if known := None if is_first else _experiment(job):
         progress, continued = job.progress(), experiment.continuing(known)
         if experiment.has_method_defaults:
@@ -70,10 +72,23 @@ def _hand_over(job: Job, plan: Plan, need: Need | None) -> str:
             preflight.check_extension(known, plan, job.name, progress.version if progress else 0)
         elif job.is_open() and not job.is_cancelled() and runs.continues(known, experiment):
             return "was submitted before, and goes on"
+        elif _status(job, experiment) == "finished":
+            outcome = _has_finished(job, plan)
         experiment = experiment.model_copy(update={"rounds": continued.rounds, "method": continued.method})
     unset = {"defaults"} - experiment.model_fields_set  # a run of an earlier release keeps its own
     job.submit(Submission(experiment=experiment.model_dump(mode="json", exclude=unset), need=need), is_first=is_first)
-    return "is submitted" if is_first else "is submitted again"
+    return outcome
+
+
+def _has_finished(job: Job, plan: Plan) -> str:
+    """What becomes of a finished run that gets the same experiment, and how to train more."""
+    said, new_run = "has already finished and trains nothing more", "leave out --name for a new run"
+    longer = f"add --set rounds.versions={2 * plan.experiment.rounds.versions}"
+    missing = read_report(FOLDER / job.name / REPORT).missing
+    if not (absent := sorted({one.site for one in missing if one.site and one.never_counted and not one.refused})):
+        return f"{said}. To train more, {longer}, or {new_run}"
+    cure = new_run if preflight.needs_all_sites(plan) else f"{longer}, or {new_run}"
+    return f"{said}. To train with {listed(absent)} too, {cure}"
 
 
 def _choose(spool: Spool, experiment: Experiment, name: str | None, need: Need | None, taken: Container[str]) -> Job:

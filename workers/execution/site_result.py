@@ -3,43 +3,87 @@
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import Any
+
+import structlog
 
 from quorate import __version__
 from quorate.compute.tensors import Tensors, pack
-from quorate.data.splitting.owners import Owner
+from quorate.data.splitting.owners import Owner, read_images
 from quorate.data.splitting.split_gaps import site_test
+from quorate.infra.plugins import load
 from quorate.learning.linear.personal_model import folder_name
 from quorate.learning.pipeline import of_method
-from quorate.schemas.errors import BlobError, CodecError, ConfigError
-from quorate.schemas.messages import ClientResult, Split, Task
+from quorate.schemas.errors import BlobError, CodecError, ConfigError, DataError
+from quorate.schemas.experiment import Setting
+from quorate.schemas.messages import ClientResult, Header, Split, Task
+from quorate.schemas.names import unknown_names
 from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.execution.private_state import PrivateFiles
-from quorate.workers.execution.resources import Resources
-from quorate.workers.execution.site import shared_domains
+from quorate.workers.execution.resources import MAX_LOGGED, Resources
+from quorate.workers.execution.site import Site, shared_domains
 from quorate.workers.governance.kept_results import FACTS, MODEL, PERSONAL, PRIVATE, KeptResults
+
+log = structlog.get_logger()
+
+
+def delivery_id(version: int, site: str) -> str:
+    """The id of the evaluation task that only brings the final model to a site that never joined the run."""
+    return f"v{version}-deliver-{site}"
+
+
+def is_delivery(task: Header, site: Site) -> bool:
+    """Whether this is such a task."""
+    return task.kind == "evaluate" and task.task_id == delivery_id(task.base, site.name)
 
 
 def keep_result(task: Task, resources: Resources, results: Sequence[ClientResult]) -> None:
     """Keep the model of a task with its results, if this worker serves a site. Raises StoreError, BlobError."""
     if (site := resources.site) is None:
         return
-    owners, model = resources.owners_in(task), task.inputs["model"]
-    setting = resources.read_setting(task.setting)
-    kept = KeptEvaluation(
-        run=task.run,
-        site=site.name,
-        version=task.base,
-        group=task.group,
-        time=time.time(),
-        code_version=__version__,
-        setting=setting,
-        model=model.blob.sha256,
+    owners = resources.owners_in(task)
+    _keep(
+        task,
+        resources,
+        site,
+        results,
         clients={name: split_of(owner) for name, owner in owners.clients.items()},
         held_out={name: split_of(owner) for name, owner in owners.held_out.items()},
         domains=shared_domains(owners, site.data),  # a model card shows them, and exports are passed on
-        results=tuple(results),
-        test=site_test(owners, setting.experiment),
+        test=site_test(owners, resources.read_setting(task.setting).experiment),
     )
+
+
+def keep_delivered(task: Task, resources: Resources, site: Site) -> None:
+    """Keep the model of a run that the site never joined, and warn if it does not fit. Opens no image.
+
+    Raises StoreError, BlobError, and ConfigError if the site does not allow the plugins that the model needs.
+    """
+    setting = resources.read_setting(task.setting)
+    load("quorate.learning.methods", setting.experiment.method, allowed=resources.allowed)
+    backbone = resources.features(setting.experiment.model.backbone).backbone
+    _keep(task, resources, site, (), clients={site.name: Split()}, held_out={}, domains={})
+    log.info("kept the model of a run that has finished without this site", version=task.base)
+    if backbone.fingerprint != setting.fingerprint:
+        log.warning("the model needs another backbone than the one here", hint="install the weights of the other sites")
+    if unknown := _unknown_classes(setting, site, resources):
+        hint = "rename them with `classes` under data.params in site.yaml, or ask for a new run"
+        log.warning("the model never predicts some classes of this site", classes=unknown[:MAX_LOGGED], hint=hint)
+
+
+def _unknown_classes(setting: Setting, site: Site, resources: Resources) -> list[str]:
+    with suppress(ConfigError, DataError):  # the model is of use without the site's images
+        own = read_images(site.data.data, resources.cache).classes if setting.classes else ()
+        return list(unknown_names(own, setting.classes or ()))
+    return []
+
+
+def _keep(task: Task, resources: Resources, site: Site, results: Sequence[ClientResult], **of_owners: Any) -> None:
+    model = task.inputs["model"]
+    kept = KeptEvaluation(
+        run=task.run, site=site.name, version=task.base, group=task.group, time=time.time(), code_version=__version__,
+        setting=resources.read_setting(task.setting), model=model.blob.sha256, results=tuple(results), **of_owners,
+    )  # fmt: skip
     tensors = _named(MODEL, resources.model(model)) | _of_clients(task, results, PrivateFiles(site.data.private))
     KeptResults(site.data.private).write(kept, pack(tensors, {FACTS: kept.model_dump_json()}))
 

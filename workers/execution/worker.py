@@ -63,7 +63,7 @@ from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, 
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.site_capacity import check_capacity
-from quorate.workers.execution.site_result import keep_early_result, keep_result
+from quorate.workers.execution.site_result import is_delivery, keep_delivered, keep_early_result, keep_result
 from quorate.workers.execution.task_document import MAX_DOCUMENT as MAX_DOCUMENT  # noqa: PLC0414  a released name
 from quorate.workers.execution.task_document import fetch_task as fetch_task  # noqa: PLC0414
 from quorate.workers.execution.task_output import TaskOutput as TaskOutput  # noqa: PLC0414
@@ -216,6 +216,9 @@ class Worker:
         self.fault, self.error_type = machine_fault(error), type(cause)
         failure, reason = task_failure(task, error, self.site), redact_urls(f"{type(cause).__name__}: {cause}")
         log.warning("task refused" if failure.refused else "task failed", kind=task.kind, error=reason)
+        if self.site and is_delivery(task, self.site):
+            hint = f"remove the cause, then ask the coordinator for `quorate submit --resume {task.run}`"
+            log.warning("this site has not got the model of a finished run", hint=hint)
         if self._gate:
             self._gate.has_refused = failure.refused
         if self.fault and self.may_leave_gpu and not self._needs_gpu and device.give_up(cause):
@@ -224,6 +227,9 @@ class Worker:
         return failure
 
     def _execute(self, task: Task) -> TaskOutput:
+        if self.site and is_delivery(task, self.site):
+            keep_delivered(task, self._resources, self.site)
+            return TaskOutput()
         if self.site and task.kind not in STARTING:  # a large site has more time, but not for a hang
             self._stall.limit_s = self._resources.read_setting(task.setting).experiment.rounds.slow_task_s
         setting, method = self._prepare(task)
