@@ -47,6 +47,11 @@ def queue(site: str | None) -> str:
     return f"quorate.site.{site}" if site else POOL
 
 
+def delivery_id(version: int, site: str) -> str:
+    """The id of the evaluation task that only brings the final model to a site that never joined the run."""
+    return f"v{version}-deliver-{site}"
+
+
 def celery_id(run: str, task_id: str, attempt: int) -> str:
     """The id that Celery has for one attempt at a task, e.g. `demo:v7.client-3:1`."""
     return f"{run}:{task_id}:{attempt}"

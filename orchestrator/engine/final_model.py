@@ -5,14 +5,13 @@ Everything follows from the store. So a run that was interrupted here, or is res
 
 import structlog
 
-from quorate.infra.queues.bus import LocalBus
+from quorate.infra.queues.bus import LocalBus, delivery_id
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.engine.publisher import Publisher
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import VISITORS
 from quorate.schemas.run_records import Commit, Final, OpenTask, home
-from quorate.workers.execution.site_result import delivery_id
 
 log = structlog.get_logger()
 

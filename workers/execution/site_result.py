@@ -12,6 +12,7 @@ from quorate.compute.tensors import Tensors, pack
 from quorate.data.splitting.owners import Owner, read_images
 from quorate.data.splitting.split_gaps import site_test
 from quorate.infra.plugins import load
+from quorate.infra.queues.bus import delivery_id
 from quorate.learning.linear.personal_model import folder_name
 from quorate.learning.pipeline import of_method
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, DataError
@@ -27,13 +28,8 @@ from quorate.workers.governance.kept_results import FACTS, MODEL, PERSONAL, PRIV
 log = structlog.get_logger()
 
 
-def delivery_id(version: int, site: str) -> str:
-    """The id of the evaluation task that only brings the final model to a site that never joined the run."""
-    return f"v{version}-deliver-{site}"
-
-
 def is_delivery(task: Header, site: Site) -> bool:
-    """Whether this is such a task."""
+    """Whether the task only brings the model of a run that has finished without the site."""
     return task.kind == "evaluate" and task.task_id == delivery_id(task.base, site.name)
 
 
