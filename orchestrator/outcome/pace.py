@@ -1,4 +1,4 @@
-"""How long each site takes for a task, and which rounds it has held up. All of it comes from the journal.
+"""How long each site takes for a task, and what waiting for it has cost. All of it comes from the journal.
 
 A site holds a round up if the round stays open for it well after the others have answered, and if it has taken at
 least twice as long as they, or is given up. So the last of equally fast sites holds nothing up, and neither does one
@@ -20,7 +20,7 @@ from quorate.infra.terminal.formatting import counted, duration, listed
 from quorate.orchestrator.outcome._sentences import Answer
 from quorate.schemas import events as kinds
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.report import Pace
+from quorate.schemas.report import Hold, Pace
 from quorate.schemas.run_records import Event
 
 LEAST_WAIT_S, LEAST_WAIT_SHARE = 0.5, 0.25
@@ -239,3 +239,30 @@ def explanation(pace: Pace, paces: Sequence[Pace]) -> str:
         is_start = pace.first_task_s > _later_s(pace)
         return "; that was mostly its first task, when a site encodes its images" if is_start else ""
     return f"; it usually takes {task_time(pace.task_s)} per task, and the others {task_time(median_low(others))}"
+
+
+def find_hold(events: Sequence[Event], evaluations: Evaluations) -> Hold | None:
+    """Return the first hold for deferred sites of a run that has ended; None if it had none."""
+    start = evaluations.early_start
+    version = min((version for version in start.held if start.lacks(version)), default=None)
+    made = {event.version: event.at for event in events if event.event == "closed"}
+    if version not in made or not start.has_ended:
+        return None
+    sites, last = start.lacks(version), max(made)
+    came = tuple(site for site in sites if site not in start.lacks(last))
+    end = made[last] if came else max(event.at for event in events)
+    model_s = made[version] - events[0].at
+    return Hold(version=version, sites=sites, came=came, model_s=model_s, later_s=end - made[version])
+
+
+def hold_sentences(hold: Hold | None, *, has_finished: bool) -> Iterator[str]:
+    """Say when the early model came, and how much later the final one."""
+    if hold is None:
+        return
+    who, later = listed(hold.sites, MOST_SENTENCES), duration(hold.later_s)
+    early = f"early model without {who} after {duration(hold.model_s)} (version {hold.version})"
+    if hold.came and has_finished:
+        whom = "" if hold.came == hold.sites else f" with {listed(hold.came, MOST_SENTENCES)}"
+        yield f"{early}; final model{whom} {later} later"
+    else:
+        yield f"{early}; the run ended {later} later{'' if hold.came else f', still without {who}'}"

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from quorate.orchestrator.outcome import absences, holds, new_owners, pace, tuning
+from quorate.orchestrator.outcome import absences, new_owners, pace, tuning
 from quorate.orchestrator.outcome._trust import trust_at
 from quorate.orchestrator.outcome.overall import overall_at
 from quorate.orchestrator.outcome.private_scores import noisy_scores_at
@@ -140,7 +140,7 @@ def _warnings(events: Iterable[Event]) -> list[str]:
 def _waits(events: list[Event], totals: Totals) -> dict[str, Any]:
     """The fields of a report that say who has held the run up, and why the others had to wait."""
     paces, why = pace.find(events, totals.evaluations), why_all_wait(totals.started.experiment, totals.evaluations)
-    hold = holds.find(events, totals.evaluations)
+    hold = pace.find_hold(events, totals.evaluations)
     return {"pace": paces, "hold": hold, "why_waited": why if paces or totals.counts["paused"] else ""}
 
 

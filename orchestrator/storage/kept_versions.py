@@ -15,7 +15,6 @@ from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import Event
 from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.governance.kept_results import MODEL, PERSONAL, PRIVATE, KeptResults
-from quorate.workers.governance.run_states import ending_of
 
 if TYPE_CHECKING:
     from quorate.compute.tensors import Tensors
@@ -58,17 +57,11 @@ def journal(evaluations: Sequence[KeptEvaluation]) -> list[Event]:
 
 def early_model(results: KeptResults, kept: KeptEvaluation) -> EarlyModel | None:
     """What a kept version lacks, if it is an early model. Raises ConfigError."""
-    setting, ending = kept.setting, _ending(results, kept.run)
+    setting, ending = kept.setting, results.ending(kept.run)
     is_final = ending == "finished" and kept.version == results.versions(kept.run)[-1]
     if not (kept.version and (setting.uses_half or (setting.lacks and not is_final))):
         return None
     return EarlyModel(lacks=setting.lacks, uses_half=setting.uses_half, run_goes_on=not ending)
-
-
-def _ending(results: KeptResults, run: str) -> str:
-    """The status of a run that has ended, as far as the site knows; else empty."""
-    ending = "finished" if results.has_final(run) else ending_of(results.private, run)
-    return "cancelled" if ending in ("deleted", "needless") else ending
 
 
 def snapshot(results: KeptResults, run: str, version: int | None, client: str | None) -> Snapshot:
@@ -93,7 +86,7 @@ def snapshot(results: KeptResults, run: str, version: int | None, client: str | 
     if early := early_model(results, evaluations[-1]):
         deferred = {"sites": early.lacks, "restarts": True, "uses_half": early.uses_half}
         events.append(_event("deferred", evaluations[-1], None, deferred))
-        status = status if early.run_goes_on else _ending(results, run)
+        status = status if early.run_goes_on else results.ending(run)
     private = {str(client): own[PRIVATE].sha256} if PRIVATE in own else {}
     events.append(snapshots.last_event(events[-1], version, status, private))
     members = {r.client: kept.group for kept in groups.values() for r in kept.results if r.client in kept.clients}

@@ -23,7 +23,7 @@ from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.errors import BlobMissing, ConfigError
 from quorate.schemas.events import EARLY, FinishedEvent, StartedEvent, first, of_type
 from quorate.schemas.experiment import Setting
-from quorate.schemas.from_events.early_start import EarlyStart
+from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.messages import ALL, OWN
 from quorate.schemas.run_records import Commit, Event, home

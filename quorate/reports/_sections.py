@@ -12,7 +12,6 @@ from quorate.orchestrator.outcome import (
     _sentences,
     _trust,
     absences,
-    holds,
     overall,
     pace,
     private_scores,
@@ -121,7 +120,7 @@ def _pace(report: Report, room: Room) -> Section:
         for p in report.pace[: room.rows]
     ]
     details = [Rows("time per task, and rounds held up", head, rows, by="site")] if rows else []
-    held = map(_sentences.Answer, holds.sentences(report.hold, has_finished=report.status == "finished"))
+    held = map(_sentences.Answer, pace.hold_sentences(report.hold, has_finished=report.status == "finished"))
     sentences = list(filter(None, (*held, *pace.sentences(report.pace), report.why_waited)))
     return Section("pace", "Who held the run up", sentences, details=details)
 

@@ -22,7 +22,7 @@ from quorate.reports import _sections
 from quorate.reports._tables import WITHIN_OWNERS
 from quorate.reports.screen import HEIGHT, Step, screen
 from quorate.schemas.events import WaitingEvent
-from quorate.schemas.from_events.early_start import EarlyStart
+from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.objective import ACCURACY

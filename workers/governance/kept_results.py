@@ -68,6 +68,11 @@ class KeptResults:
         goes_on = any(kept.is_early for kept in newest) and ending_of(self.private, run) != "finished"
         return bool(newest) and all(kept.is_delivered for kept in newest) and not goes_on
 
+    def ending(self, run: str) -> str:
+        """The status of a run that has ended, as far as the site knows; else empty. Raises ConfigError."""
+        ending = "finished" if self.has_final(run) else ending_of(self.private, run)
+        return "cancelled" if ending in ("deleted", "needless") else ending
+
     def write(self, kept: KeptEvaluation, data: bytes) -> None:
         """Store the file of an evaluation, and delete old versions. Raises StoreError."""
         folder = self.folder / kept.run
