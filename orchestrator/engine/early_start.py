@@ -22,8 +22,18 @@ def can_restart(plan: Plan, ready: Collection[Description]) -> bool:
     """Whether these sites can train an early model, after which the training starts anew."""
     experiment = plan.experiment
     is_hidden = not experiment.secure_aggregation or all(site.can_halve for site in ready)
-    has_opening_round = plan.method.traits.probes or needs_all_sites(plan)
-    return experiment.rounds.restart and has_opening_round and plan.straggler_policy.goes_on_at_once and is_hidden
+    return experiment.rounds.restart and is_hidden
+
+
+def why_no_restart(plan: Plan, sites: Collection[Description]) -> str:
+    """Return a note if some of these sites keep a masked run from training an early model; else empty."""
+    if not plan.experiment.rounds.restart or can_restart(plan, sites):
+        return ""
+    small = ", ".join(str(found.site) for found in sites if not found.can_halve)
+    return (
+        f"no early model can learn from {small}, whose patients are too few for two secret halves, so the start may "
+        "wait for every site (method fedclip does not)"
+    )
 
 
 @dataclass(frozen=True)
@@ -47,7 +57,7 @@ class EarlyStart:
         has_quorum = owners >= max(rounds.floor, plan.least, rounds.quorum - len(self.absent))
         if None in encoding or not (has_quorum and plan.straggler_policy.goes_on_at_once):
             return False
-        if (plan.method.traits.probes or needs_all_sites(plan)) and not can_restart(plan, ready):
+        if plan.straggler_policy.opening and not can_restart(plan, ready):
             return False
         late = (found for found in self.descriptions if found.site in encoding)
         return self._hides_labels(ready) and not any(self._against(found, ready) for found in late)

@@ -13,7 +13,7 @@ from quorate.infra.runtime import Runtime
 from quorate.learning.method import State
 from quorate.orchestrator.engine import running_sum
 from quorate.orchestrator.engine.continuation import Continuation
-from quorate.orchestrator.engine.early_start import EarlyStart, can_restart
+from quorate.orchestrator.engine.early_start import EarlyStart, can_restart, why_no_restart
 from quorate.orchestrator.engine.encoding import Batches, Encoding, encodes_first
 from quorate.orchestrator.engine.events import _first_warnings, described_facts
 from quorate.orchestrator.engine.first_estimate import checked_estimate
@@ -109,6 +109,8 @@ class Startup:
         self.journal.record("described", self.clock.now(), 0, **facts)
         for reason in (*warnings, *running_sum.warnings(self.plan, descriptions)):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
+        if text := why_no_restart(self.plan, descriptions):
+            self.journal.record("noted", self.clock.now(), 0, text=text)
         return descriptions
 
     def _first_commit(self, state: State, start: EarlyStart, deferred: set[str]) -> Commit:

@@ -29,6 +29,7 @@ from quorate.learning.setting import agree
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import capacity, loader, starting_model
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
@@ -59,7 +60,7 @@ def checked_plan(experiment: Experiment, environment: Settings) -> Plan:
 
 def needs_all_sites(plan: Plan) -> bool:
     """Whether only the clients of version 1 can ever train, because masks would not hide a later first update."""
-    return plan.experiment.is_protected and bool(plan.method.traits.once)
+    return plan.straggler_policy.opening is Reason.JOINT_START
 
 
 def floor_warnings(plan: Plan) -> Iterator[str]:

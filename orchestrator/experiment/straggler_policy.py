@@ -46,13 +46,15 @@ class StragglerPolicy:
     against_reuse: why an owner's latest model cannot replace its update; empty if it can.
     reuses_shares: the latest models are kept in a masked running sum, from which no single one can be taken.
     goes_on_at_once: a silent site is offline within seconds, and its place is kept for one deadline. Otherwise the
-    rounds wait that deadline for it.
+    rounds wait that deadline for it. Only such a run begins without a site that is still encoding.
+    opening: why round 1 needs every owner, so that the run can only begin without one if it starts anew later.
     """
 
     rounds: Rounds
     against_reuse: str = ""
     reuses_shares: bool = False
     goes_on_at_once: bool = False
+    opening: Reason | None = None
 
     @classmethod
     def of(
@@ -61,11 +63,13 @@ class StragglerPolicy:
         """Return the policy of an experiment with these plugins."""
         rounds, plugins = experiment.rounds, (method, aggregator, transforms)
         unmasked = experiment.model_copy(update={"secure_aggregation": None})  # masks come last: they have a cure
+        against_reuse = against_latest_models(unmasked, *plugins) or against_latest_models(experiment, *plugins)
         return cls(
             rounds,
-            against_reuse=against_latest_models(unmasked, *plugins) or against_latest_models(experiment, *plugins),
+            against_reuse="" if method.traits.incremental else against_reuse,  # its sums keep every owner's share
             reuses_shares=experiment.has_running_sum and rounds.keep_latest,
             goes_on_at_once=_goes_on_at_once(experiment, method),
+            opening=_opening(experiment, method),
         )
 
     @property
@@ -103,6 +107,12 @@ class StragglerPolicy:
         return reason.value.format(floor=self.rounds.floor, against_reuse=self.against_reuse)
 
 
+def _opening(experiment: Experiment, method: Method) -> Reason | None:
+    if experiment.is_protected and method.traits.once:
+        return Reason.JOINT_START
+    return Reason.MOMENTS if method.traits.probes else None
+
+
 def _goes_on_at_once(experiment: Experiment, method: Method) -> bool:
     rounds, traits = experiment.rounds, method.traits
     if not (experiment.sites and traits.trains and rounds.versions > 1 and experiment.has_defaults_of("0.31")):
@@ -133,9 +143,27 @@ def about_slow_sites(
     """Return what a slow site does to a run that makes all its sites count; empty if there is nothing to say."""
     if not method.traits.trains:
         return ""
-    rounds, policy = experiment.rounds, StragglerPolicy.of(experiment, method, aggregator, transforms)
+    policy = StragglerPolicy.of(experiment, method, aggregator, transforms)
+    return " ".join(filter(None, (_about_the_start(experiment, policy), _about_rounds(experiment, method, policy))))
+
+
+def _about_the_start(experiment: Experiment, policy: StragglerPolicy) -> str:
+    """What a site that is still encoding does to a method whose first round needs every owner."""
+    if experiment.rounds.restart:
+        share = " from half of their images" if experiment.secure_aggregation else ""
+        return f"If a site is late, the others get an early model{share}. The training starts anew when it is ready."
+    if not (policy.opening and experiment.sites) or experiment.privacy or policy.needs_all(len(experiment.sites)):
+        return ""
+    key = "rounds.restart: true" if experiment.has_defaults_of("0.31") else f'defaults: "{NEWEST_DEFAULTS}"'
+    cure = f"; with {key} or method fedclip, the ready sites get a model sooner"
+    is_spared = experiment.rounds.quorum < experiment.rounds.in_flight
+    return f"The start waits for every site, because {policy.explain(policy.opening)}{cure if is_spared else ''}."
+
+
+def _about_rounds(experiment: Experiment, method: Method, policy: StragglerPolicy) -> str:
+    rounds = experiment.rounds
     reason = policy.why_rounds_wait(rounds.in_flight)
-    cure = _cure(experiment, policy, reason)
+    cure = _cure(experiment, method, policy, reason)
     if why := why_all_wait(experiment.model_dump()):
         if reason is Reason.NO_REUSE and not cure:
             return f"{why.capitalize()}. More sites would wait too, because {policy.explain(reason)}."
@@ -148,10 +176,11 @@ def about_slow_sites(
     return f"The others go on beside a slow site: it answers {how_often}, and its model stays in the mean."
 
 
-def _cure(experiment: Experiment, policy: StragglerPolicy, reason: Reason | None) -> str:
+def _cure(experiment: Experiment, method: Method, policy: StragglerPolicy, reason: Reason | None) -> str:
     """What follows the reason if a key would let the others go on; else empty."""
     if reason is Reason.STALE:
-        key = "a higher rounds.max_staleness" if policy.rounds.keep_latest else "rounds.keep_latest: true"
+        is_kept = policy.rounds.keep_latest or method.traits.incremental
+        key = "a higher rounds.max_staleness" if is_kept else "rounds.keep_latest: true"
         return f"; with {key} the others go on"
     if reason is Reason.NO_REUSE and policy.against_reuse == MASKS_HIDE_MODELS:
         is_old = not experiment.has_defaults_of("0.31")

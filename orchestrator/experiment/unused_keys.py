@@ -57,14 +57,13 @@ def drop_restart(draft: Draft) -> Iterator[Change]:
 
 
 def _against_restart(draft: Draft) -> str:
-    e, rounds, traits = draft.experiment, draft.experiment.rounds, draft.method.traits
+    e, rounds = draft.experiment, draft.experiment.rounds
     transforms = [load_plugin("transform", choice, Transform) for choice in e.transforms]
     policy = StragglerPolicy.of(e, draft.method, draft.aggregator, transforms)
-    has_opening_round = traits.probes or (traits.once and e.secure_aggregation)
     reasons = {
         "a simulation has no sites to wait for": not e.sites,
         "a private run cannot spend its budget twice": e.privacy,
-        f"method {e.method.name} needs no new start for a late site": not has_opening_round,
+        f"method {e.method.name} needs no new start for a late site": not policy.opening,
         f"rounds.floor is {rounds.floor}, so no site can be spared": len(e.sites or ()) <= rounds.floor,
         "rounds.quorum needs every owner that is asked": rounds.quorum >= rounds.in_flight,
         'defaults before "0.31" let the start wait for every site': not e.has_defaults_of("0.31"),

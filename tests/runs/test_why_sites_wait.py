@@ -32,6 +32,22 @@ def test_the_reason_and_the_cure_fit_the_run(sites, changes, ending):
     assert len(sites) > 3 or not list(floor_warnings(made))
 
 
+@pytest.mark.parametrize(
+    ("changes", "facts"),
+    [
+        ({"defaults": "0.36"}, ("early model", "half")),
+        ({}, ("start waits", "rounds.restart", "fedclip")),
+        ({"defaults": "0.29"}, ("start waits", '"0.36"', "fedclip")),
+        ({"rounds": {"max_staleness": 0}}, ("Each round waits", "higher rounds.max_staleness")),
+    ],
+)
+def test_masked_logistic_says_what_a_late_site_does_to_it(changes, facts):
+    masked = {"defaults": "0.32", "model": BACKBONE, "method": "logistic", "secure_aggregation": True}
+    made = plan(read(masked | {"sites": list("abcd")} | changes, "r", {}))
+    said = about_slow_sites(made.experiment, made.method, made.aggregator, made.transforms)
+    assert all(fact in said for fact in facts), said
+
+
 def test_the_protection_has_the_floor_the_epsilon_and_its_unit():
     both = {"secure_aggregation": {"max_value": 8}, "rounds": {"floor": 3}, "privacy": {"epsilon": 8.0}}
     labels = map(protection_label, (both, {"privacy": {"epsilon": 3, "unit": "image"}}, {"name": "r"}, {}))

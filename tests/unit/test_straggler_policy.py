@@ -93,8 +93,10 @@ def test_an_owner_is_required_once_the_others_have_converged_unless_it_is_offlin
     assert required(state) == {}
 
 
-@pytest.mark.parametrize(("changes", "reasons"), [({}, {"late": Reason.NEW_SITE}), (LOGISTIC, {})])
-def test_a_joining_site_is_required_unless_a_missing_update_is_dropped(changes, reasons):
+@pytest.mark.parametrize(
+    ("changes", "reasons"), [({}, {}), (LOGISTIC, {}), ({"defaults": "0.29"}, {"late": Reason.NEW_SITE})]
+)
+def test_a_joining_site_is_required_only_in_a_run_that_cannot_hold_for_it(changes, reasons):
     state = round_without_west(changes)
     state.invite("late", 0.0)
     assert required(state) == reasons

@@ -1,0 +1,227 @@
+"""The ready sites get a model without a site that encodes or comes late, and the run then takes that site in."""
+
+import contextlib
+
+import pytest
+
+from quorate.infra.state_store.state import FileState
+from quorate.orchestrator.audit.event_rules import History
+from quorate.orchestrator.engine import encoding
+from quorate.orchestrator.engine.encoding import SOON_S
+from quorate.orchestrator.engine.startup_tasks import ABSENT_S, StartupTasks
+from quorate.schemas.activity import Activity
+from quorate.schemas.decisions import ON_HOLD
+from quorate.workers.execution import halves
+from tests.support.embedded import Killed
+from tests.support.four_sites import FOUR
+from tests.support.hospitals import NIGHT_S, PENDING, Trouble, assert_sites_survive_crashes
+from tests.support.slow_encoder import ENCODING_S, METHODS, as_written, images, with_slow_south
+from tests.support.small_runs import events
+
+__all__ = ["images"]
+
+READY = {"east", "north", "west"}
+STARTS_ANEW = [("logistic", True), ("lora", False), ("lora", True)]
+slow = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True)
+def small_batches(monkeypatch):
+    monkeypatch.setattr(encoding, "TASKS", 1)
+
+
+def watched(sites, experiment, act=lambda _: None):
+    """The outcome, and all events, including those that the journal does not keep."""
+    seen = []
+    return sites.run(experiment, watch=lambda event: (seen.append(event), act(event))), seen
+
+
+def owners(closed):
+    return {owner for owner, _ in closed.facts["updates"]}
+
+
+def with_south(outcome):
+    return [closed for closed in events(outcome.events, "closed") if "south" in owners(closed)]
+
+
+@pytest.mark.parametrize("masks", [pytest.param(False, marks=slow), True])
+@pytest.mark.parametrize("method", ["logistic", *(pytest.param(name, marks=slow) for name in ("fedclip", "lora"))])
+def test_the_ready_sites_get_a_model_and_then_one_with_all(method, masks, images, tmp_path):
+    outcome, seen = watched(with_slow_south(tmp_path, images), as_written(method, masks=masks))
+    early, (joined,) = events(seen, "delivered")[0], events(seen, "joined")
+    assert early.at < 2 * SOON_S and early.facts["expected"] == ("south",)
+    before = [closed for closed in events(seen, "closed") if closed.at < ENCODING_S]
+    assert all(owners(closed) == READY for closed in before)
+    assert before[-1].version == early.version == joined.version  # no version is made while the run holds
+    assert outcome.report.status == "finished" and len(with_south(outcome)) >= 3
+    assert outcome.report.accuracy.final.keys() == set(FOUR)
+    assert outcome.report.accuracy.final["south"] > 2 / 3  # a third of its images are of its own class
+
+
+@slow
+@pytest.mark.parametrize(("method", "masks"), STARTS_ANEW)
+def test_a_run_that_starts_anew_ends_with_the_model_of_one_that_waits(method, masks, images, tmp_path):
+    waiting = as_written(method, masks=masks, rounds={"restart": False})
+    expected = with_slow_south(tmp_path / "waits", images).run(waiting)
+    assert events(expected.events, "closed")[0].at >= ENCODING_S
+    outcome = with_slow_south(tmp_path / "goes-on", images).run(as_written(method, masks=masks))
+    (restart,) = (closed for closed in events(outcome.events, "closed") if closed.facts.get("starts_anew"))
+    assert outcome.report.version == restart.version + expected.report.version
+    for name, tensor in expected.tensors["all"].items():  # masks round the shares of lora by the first sum's unit
+        assert outcome.tensors["all"][name].allclose(tensor, atol=1e-4), name
+
+
+@slow
+def test_the_early_training_is_given_up_as_soon_as_the_site_is_ready(images, tmp_path):
+    sites = with_slow_south(tmp_path, images, 420.0)
+    sites.seconds |= dict.fromkeys(READY, 17.0)
+    outcome, seen = watched(sites, as_written("logistic", masks=True))
+    (joined,), lost = events(seen, "joined"), events(seen, "lost")
+    restart = next(closed for closed in events(seen, "closed") if closed.facts.get("starts_anew"))
+    assert restart.version == joined.version + 1
+    assert ON_HOLD not in [stop.facts["reason"] for stop in events(seen, "stopped")]
+    assert {event.client for event in lost} == READY and {event.facts["reason"] for event in lost} == {"started anew"}
+    assert owners(with_south(outcome)[0]) == set(FOUR)
+
+
+def test_a_site_that_is_ready_soon_is_awaited(images, tmp_path):
+    outcome = with_slow_south(tmp_path, images, SOON_S - 1).run(
+        as_written("fedclip", masks=False, rounds={"versions": 2})
+    )
+    assert not events(outcome.events, "deferred") and owners(events(outcome.events, "closed")[0]) == set(FOUR)
+
+
+def test_a_site_that_needs_minutes_is_not_awaited_at_all(images, tmp_path, monkeypatch):
+    monkeypatch.setattr(StartupTasks, "activity_of", lambda *_: Activity(work="encoding images", left_s=120))
+    sites, seen = with_slow_south(tmp_path, images), []
+
+    def watch(event):
+        if event.event == "deferred":
+            seen.append(event.at)
+            raise Killed
+
+    with contextlib.suppress(Killed):
+        sites.run(as_written("fedclip", masks=False), watch=watch)
+    assert seen == [0.0]
+
+
+@slow
+@pytest.mark.parametrize(
+    ("method", "changes"),
+    [
+        ("fedclip", {"sites": ("east", "north", "south")}),  # masks need all three
+        ("fedclip", {"rounds": {"quorum": 4}}),
+        ("logistic", {"defaults": "0.32"}),
+        ("logistic", {"privacy": {"epsilon": 8, "unit": "image"}}),
+    ],
+)
+def test_some_runs_wait_for_every_site(method, changes, images, tmp_path):
+    rounds = {"versions": 2} | changes.get("rounds", {})
+    outcome = with_slow_south(tmp_path, images).run(as_written(method, masks=True, **changes | {"rounds": rounds}))
+    assert not events(outcome.events, "deferred") and "south" in owners(events(outcome.events, "closed")[0])
+
+
+def test_sites_with_too_few_patients_for_two_halves_wait(images, tmp_path, monkeypatch):
+    monkeypatch.setattr(halves, "LEAST_PATIENTS", 7)  # only south has enough
+    sites = with_slow_south(tmp_path, images)
+    outcome = sites.run(as_written("logistic", masks=True, rounds={"versions": 2}))
+    assert owners(events(outcome.events, "closed")[0]) == set(FOUR)
+    assert any(
+        "east" in noted.facts["text"] and "fedclip" in noted.facts["text"] for noted in events(outcome.events, "noted")
+    )
+
+
+@slow
+@pytest.mark.parametrize("failure", [None, PENDING])
+def test_masked_logistic_gives_a_model_and_still_takes_a_site_that_comes_next_morning(failure, images, tmp_path):
+    night_s = 1500.0 if failure else NIGHT_S  # a pending site is asked twice a minute
+    sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", 0, night_s, failure)])
+    sites.seconds.clear()
+    made = as_written("logistic", masks=True)
+    made = made.model_copy(update={"model": made.model.model_copy(update={"classes": ("amber", "blue", "green")})})
+    outcome, seen = watched(sites, made)
+    assert events(seen, "delivered")[0].at <= (made.start_s if failure else ABSENT_S) + 1
+    assert with_south(outcome)[0].at >= night_s and with_south(outcome)[0].facts["constants"]
+
+
+@slow
+@pytest.mark.parametrize("is_finished", [False, True])
+def test_a_model_of_half_the_images_is_never_the_final_one(is_finished, images, tmp_path):
+    def finish(event):
+        if is_finished and event.event == "delivered" and event.facts.get("expected"):
+            FileState(tmp_path / "state").flag("r", "finish")
+
+    sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", seconds=1e9)])
+    sites.seconds.clear()
+    made = as_written("logistic", masks=True, pause_s=3600)
+    outcome, _ = watched(sites, made, finish)
+    restart = next(closed for closed in events(outcome.events, "closed") if closed.facts.get("starts_anew"))
+    assert (restart.at > made.pause_s) != is_finished
+    expected = with_slow_south(tmp_path / "three", images).run(as_written("logistic", masks=True, sites=sorted(READY)))
+    assert outcome.report.adapter_sha256 == expected.report.adapter_sha256
+
+
+@slow
+def test_a_straggler_that_dies_keeps_its_place_for_one_deadline(images, tmp_path):
+    sites, made = with_slow_south(tmp_path, images, 1e9), as_written("fedclip", masks=True)
+    runtime, died_at = sites.runtime, []
+
+    def with_mortal_south(fuse):
+        found = runtime(fuse)
+        owner = found.state.owner
+        found.state.owner = lambda name: None if died_at else owner(name)
+        return found
+
+    sites.runtime = with_mortal_south
+    outcome, _ = watched(sites, made, lambda event: died_at.extend([event.at] if event.event == "delivered" else []))
+    assert outcome.report.status == "finished" and not with_south(outcome)
+    assert 0.9 * made.rounds.deadline_s < outcome.events[-1].at - died_at[0] <= 1.1 * made.rounds.deadline_s
+
+
+@slow
+def test_switching_a_site_on_does_not_stop_the_rounds(images, tmp_path):
+    """South is off at the start. Each of its tasks then takes 100 s, and those of the others take 10."""
+    sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", seconds=250.0)])
+    sites.seconds = dict.fromkeys(READY, 10.0) | {"south": 100.0}
+    made = as_written("fedclip", masks=True, rounds={"versions": 30, "tolerance": 0, "min_updates": 2})
+    made = made.model_copy(update={"model": made.model.model_copy(update={"classes": ("amber", "blue", "green")})})
+    outcome = sites.run(made)
+    (joined,) = events(outcome.events, "joined")
+    assert len([closed for closed in events(outcome.events, "closed") if joined.at - 100 < closed.at < joined.at]) >= 8
+    assert len(with_south(outcome)) >= 2
+
+
+@slow
+def test_the_first_share_of_a_new_site_waits_for_a_floor_of_others(images, tmp_path):
+    """After south has joined, west is slow. The other three are a quorum, but two would not hide south well."""
+    sites = with_slow_south(tmp_path, images)
+    made = as_written("fedclip", masks=True, rounds={"tolerance": 0, "versions": 40, "min_updates": 2})
+    sites.seconds |= dict.fromkeys(READY, 4.0)
+    outcome, _ = watched(
+        sites, made, lambda event: sites.seconds.update({"west": 40.0} if event.event == "joined" else {})
+    )
+    first, *later = with_south(outcome)
+    assert owners(first) == set(FOUR) and any("west" not in owners(closed) for closed in later)
+
+
+@slow
+@pytest.mark.parametrize(("method", "masks"), [("fedclip", True), ("logistic", True)])
+def test_a_run_survives_crashes_while_it_waits_for_a_straggler(method, masks, images, tmp_path, sweep):
+    made = as_written(method, masks=masks, rounds={"versions": 3, "min_updates": 1})
+    assert_sites_survive_crashes(lambda root: with_slow_south(root, images), made, tmp_path, sweep)
+
+
+@slow
+def test_the_audit_finds_a_second_sum_of_whole_constants_and_an_update_of_the_early_model(images, tmp_path):
+    outcome = with_slow_south(tmp_path, images).run(as_written("logistic", masks=True, rounds={"versions": 2}))
+
+    def violations(name, **facts):
+        history = History()
+        for event in outcome.events:
+            history.add(event.model_copy(update={"facts": event.facts | facts}) if event.event == name else event)
+        return " ".join(history.violations)
+
+    assert not violations("deferred")
+    assert "held all images" in violations("deferred", uses_half=False)
+    assert "no restart was pending" in violations("deferred", restarts=False)
+    assert "belongs to the early model" in violations("accepted", base=0)
