@@ -2,6 +2,7 @@
 
 import json
 from collections import defaultdict
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -10,7 +11,12 @@ import torch
 
 from quorate.api.functions import read
 from quorate.infra.plugins import load, names
+from quorate.learning.linear.folds import NO_FOLD
+from quorate.learning.linear.moments import COUNTS, GRAM
+from quorate.learning.method import ONCE
+from quorate.learning.methods._moments import symmetric
 from quorate.learning.methods.fedclip import FedClip
+from quorate.learning.methods.lora import FOR_HEAD, FOR_PROBE
 from quorate.orchestrator.experiment import constant_rules
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
@@ -18,16 +24,22 @@ from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.splits import FOLDS
 from quorate.workers.execution.client_tasks import ClientTask
 from tests.support.embedded import run
-from tests.support.hospitals import BACKBONE
+from tests.support.four_sites import FOUR
+from tests.support.hospitals import BACKBONE, Federation, Trouble
+from tests.support.slow_encoder import SlowToy, as_written
 from tests.support.small_runs import PARAMS, events
-from tests.support.toys import paint
+from tests.support.toys import COLOURS, paint
 
 NARROW = {"name": "fedclip", "params": {"preset": "narrow", "epochs": 3}}
 """A single step of Adam is only a pattern of signs, which can repeat by chance. The preset itself takes ten."""
 METHODS = {name: {"name": name, "params": PARAMS.get(name, {})} for name in names(FAMILIES["method"])}
 OWNERS = ("a", "b", "c", "dies", "late", "slow")
+WIDE = f"{__name__}:WideToy"
+READY = {"east", "north", "west"}
+MOMENTS = {"logistic": [GRAM], "fedclip": [ONCE + "moments"], "lora": [FOR_HEAD + "squares", FOR_PROBE + "squares"]}
 
 
 @pytest.fixture(scope="module")
@@ -63,12 +75,12 @@ class Observer:
     """Sees each update before it is masked, and which updates the key holder lets into each sum."""
 
     def __init__(self, monkeypatch):
-        self.updates, self.replacing, self.sums = {}, set(), []
+        self.updates, self.clients, self.replacing, self.sums = {}, {}, set(), []
         upload, sum_masks = ClientTask._upload, KeyHolder.sum_masks
 
         def uploading(task, ready, update):
             result, key = upload(task, ready, update), (ready.slot.client, task.task.task_id)
-            self.updates[key] = update.tensors, ready.client.incoming
+            self.updates[key], self.clients[key] = (update.tensors, ready.client.incoming), ready.client
             if result.metrics.get("replaces_share"):
                 self.replacing.add(key)
             return result
@@ -84,6 +96,30 @@ class Observer:
         """The tensors in which a combination of the sums leaves only the values of a single owner."""
         tensors = {name for update, _ in self.updates.values() for name in update}
         return {name for name in tensors if self._isolates_an_owner(name)}
+
+    def sums_with(self, name):
+        """The members of each sum that holds this tensor."""
+        return [keys for keys in self.sums if any(self.updates[key][0].get(name, torch.zeros(1)).any() for key in keys)]
+
+    def owners_with_new_images(self, name):
+        """By fold, those with a row in the span of the second sum of these moments, and outside that of the first."""
+        first, second = self.sums_with(name)
+        owners = defaultdict(set)
+        for client in map(self.clients.get, second):
+            features = torch.nn.functional.normalize((client.frozen or client.train).x.double(), dim=1)
+            rows = torch.nn.functional.pad(features, (0, 1), value=1)
+            is_new = (self._outside(rows, name, first) > 0.05) & (self._outside(rows, name, second) < 0.001)
+            folds = torch.full((len(rows),), NO_FOLD) if client.folds is None else client.folds
+            for fold in folds[is_new].tolist():
+                owners[fold].add(client.name)
+        return owners
+
+    def _outside(self, rows, name, keys):
+        """The length of each row outside the span of a sum. No weights of the images would change it."""
+        values, vectors = torch.linalg.eigh(
+            symmetric(sum(self.updates[key][0][name] for key in keys).double(), rows.shape[1])
+        )
+        return (rows @ vectors[:, values < 1e-6 * values.max()]).norm(dim=1)
 
     def _isolates_an_owner(self, name):
         unknowns, previous = self._unknowns(name), {}
@@ -155,3 +191,76 @@ def test_all_versions_have_the_moments_of_the_first_sum(defaults, images, tmp_pa
         torch.testing.assert_close(downloaded, expected)
     late = events(outcome.events, "rejected")[0]
     assert (late.client, late.facts["reason"]) == ("slow-0", "first update")
+
+
+class WideToy(SlowToy):
+    """Its feature is the pixels. They are more than the images of all sites, so no row is in the span of the others."""
+
+    dim = 3 * 8 * 8
+
+    def preprocess(self, image):
+        return torch.from_numpy(np.asarray(image.resize((8, 8)), dtype=np.float32) / 255 - 0.5).permute(2, 0, 1)
+
+    def image_tower(self):
+        linear = torch.nn.utils.skip_init(torch.nn.Linear, self.dim, self.dim, bias=False)
+        linear.weight.data = torch.eye(self.dim)
+        return torch.nn.Sequential(torch.nn.Flatten(), linear).eval().requires_grad_(False)
+
+    def _project(self, pixels):
+        return pixels.flatten()
+
+
+@pytest.fixture(scope="module")
+def site_images(tmp_path_factory):
+    return paint(tmp_path_factory.mktemp("sites"), domains=FOUR, per_class=10)
+
+
+def run_with_late_south(images, folder, method, kind):
+    """South answers no task of this kind before version 2. West is slow, so that the others are a quorum first."""
+    model, trouble = {"backbone": WIDE, "classes": list(COLOURS)}, Trouble("south", kind)
+    changes = {"model": model, "use_all_labels": method == "logistic", "evaluate": {"every": 0, "final": False}}
+    rounds = {"versions": 2 if method == "logistic" else 4, "min_updates": 2}
+    made = as_written(method, masks=True, rounds=rounds, **changes)
+
+    def let_south_answer(event):
+        if (event.event, event.version) == ("committed", 2):
+            trouble.until = event.at
+
+    seconds = {"west": 2.0} | ({"south": 0.0} if kind == "encode" else {})
+    Federation(folder, images, [trouble], seconds=seconds, plugins=(WIDE,)).run(made, watch=let_south_answer)
+    return made.rounds.floor
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["encode", "describe"])
+@pytest.mark.parametrize("method", MOMENTS)
+def test_a_site_that_encodes_or_is_off_at_the_start_stays_hidden(method, kind, site_images, tmp_path, monkeypatch):
+    starts_anew = method == "logistic" or (method, kind) == ("lora", "encode")
+    observer = Observer(monkeypatch)
+    floor = run_with_late_south(site_images, tmp_path, method, kind)
+    assert {owner for owner, _ in observer.sums[0]} == READY and floor == len(READY)
+    assert observer.exposed() == set()
+    entry = next(dict(keys) for keys in observer.sums if "south" in dict(keys))
+    bases = {owner: observer.clients[owner, task].base for owner, task in entry.items()}
+    assert len([owner for owner in READY if bases.get(owner) == bases["south"]]) >= floor
+    for name in MOMENTS[method]:
+        assert len(observer.sums_with(name)) == 1 + starts_anew
+        if starts_anew:
+            folds = range(FOLDS) if method == "logistic" else [NO_FOLD]
+            assert observer.owners_with_new_images(name) == {fold: set(FOUR) for fold in folds}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_reweighted", [False, True])
+def test_the_observer_finds_the_leak_of_a_first_sum_with_all_images(is_reweighted, site_images, tmp_path, monkeypatch):
+    """If some images count twice, no constant is repeated. Only the projection then finds the leak."""
+
+    def all_images(_, owner):
+        train = owner.parts.train
+        return replace(owner.parts, train=np.sort([*train, *train[::2]])) if is_reweighted else owner.parts
+
+    monkeypatch.setattr(ClientTask, "_half", all_images)
+    observer = Observer(monkeypatch)
+    run_with_late_south(site_images, tmp_path, "logistic", "encode")
+    assert observer.exposed() & {GRAM, COUNTS} == (set() if is_reweighted else {GRAM, COUNTS})
+    assert observer.owners_with_new_images(GRAM) == {fold: {"south"} for fold in range(FOLDS)}
