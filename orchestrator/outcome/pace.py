@@ -42,6 +42,7 @@ class _Wait:
     seconds: float
     has_answered: bool = False
     is_given_up: bool = False
+    has_encoded: bool = False
 
 
 class Pacing:
@@ -50,7 +51,8 @@ class Pacing:
     asked: when, by group and then by (owner, task), for the updates that are due. waits: of the open round, by group
     and site. held: by site and version, the seconds that it has cost.
     first_task_s: by site, what it had cost when it first answered.
-    starting: by site, its wait before version 0; None after that. start_s: what the slow ones have cost there.
+    starting: by site, its wait before version 0; None after that.
+    start_s: the cost of those that encoded or were deferred.
     is_disturbed: the loop was away in the open round, so its times say nothing about the sites.
     resumed_at: when the rounds went on after the last hold, whose time belongs to no round.
     """
@@ -105,7 +107,7 @@ class Pacing:
             )
             for site in sorted({*self.task_seconds, *self.held, *self.start_s})
         )
-        return tuple(sorted(found, key=lambda pace: -pace.held_up_s - pace.start_s))
+        return tuple(sorted(found, key=lambda pace: (-pace.held_up_s, -pace.start_s)))
 
     def _follow_start(self, event: Event, facts: kinds.Facts, waits: dict[str, _Wait]) -> None:
         seconds = event.at - self.began
@@ -115,11 +117,12 @@ class Pacing:
             case kinds.AnsweredEvent() if task := _START_TASK.fullmatch(facts.task):
                 site = task["describing"] or task["encoding"]
                 if site in self.evaluations.sites and (task["describing"] or facts.encodes):
-                    waits[site] = _Wait(site, event.at, seconds, has_answered=True)
+                    waits[site] = _Wait(site, event.at, seconds, has_answered=True, has_encoded=facts.encodes > 0)
             case kinds.DeferredEvent():
                 waits |= {site: _Wait(site, event.at, seconds, is_given_up=True) for site in facts.sites}
             case kinds.LoadedEvent() | kinds.AskedEvent():
-                self.start_s, self.starting = _holders(waits.values(), self.began), None
+                slow, self.starting = _holders(waits.values(), self.began), None
+                self.start_s = {s: cost_s for s, cost_s in slow.items() if waits[s].has_encoded or waits[s].is_given_up}
 
     def _cost_s(self, site: str) -> float:
         return sum(self.held.get(site, {}).values())

@@ -183,7 +183,9 @@ def _notes(model: Classifier, wanted: Wanted, file: Path) -> Iterator[str]:
 
 def _may_get_flag(facts: AdapterFacts, file: Path) -> bool:
     """Whether this is a version of a run that goes on, and whose last evaluation is still to come."""
-    if facts.method.name != "logistic" or (facts.doubt and not facts.early) or not run_folder.is_of_run_folder(file):
+    if facts.method.name == "logistic" and facts.early:
+        return facts.early.run_goes_on
+    if facts.method.name != "logistic" or facts.doubt or not run_folder.is_of_run_folder(file):
         return False
     report = run_folder.read_report(file.parent / run_folder.REPORT)
     return report.status == "unfinished" and not report.privacy

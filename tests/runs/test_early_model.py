@@ -172,3 +172,11 @@ def test_after_a_restart_the_frozen_probe_has_learned_from_the_slow_site_too(ima
     assert report.hold.came == ("south",)
     assert report.tuning
     assert not any("probe" in warning for warning in report.warnings)
+
+
+def test_the_summary_says_how_long_a_start_that_needs_all_sites_has_waited_for_one_that_encodes(images, tmp_path):
+    sites = with_slow_south(tmp_path, images)
+    report = sites.run(as_written("logistic", masks=True, rounds={"restart": False, "versions": 1})).report
+    assert {pace.name: pace.start_s for pace in report.pace if pace.start_s} == {"south": pytest.approx(ENCODING_S)}
+    assert report.hold is None
+    assert any(f"{ENCODING_S / 60:.0f} min for south" in line for line in short_report.result(report))
