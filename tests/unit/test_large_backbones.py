@@ -8,6 +8,7 @@ from typing import Any
 
 import open_clip
 import pytest
+import torch
 from open_clip.transform import PreprocessCfg
 
 from quorate.data.encoding import features
@@ -39,7 +40,7 @@ def test_the_default_preprocessing_is_that_of_open_clip() -> None:
     assert list(({"size": 224} | PREPROCESS).items()) == list(asdict(PreprocessCfg()).items())
 
 
-def test_a_backbone_with_small_batches_caches_and_reports_after_four(
+def test_a_backbone_with_small_batches_caches_and_reports_after_the_first(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class OneByOne(ToyBackbone):
@@ -53,7 +54,7 @@ def test_a_backbone_with_small_batches_caches_and_reports_after_four(
     with reporting_to(told.append):
         slow.images(paths[:1])
         slow.images(paths[1:])
-    assert (told[0].encoded, told[0].cached) == (4, 2)
+    assert (told[0].encoded, told[0].cached) == (min(4, torch.get_num_threads()), 2)
     assert sum(step.encoded + step.cached for step in told) == len(paths)
     assert not slow.missing(paths)
 

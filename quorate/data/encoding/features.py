@@ -41,8 +41,8 @@ MAX_CHUNK = 256
 """Files looked up at a time, and most images decoded, encoded and cached together."""
 
 MIN_CHUNK = 32
-"""Images in the first chunk, so that something is cached soon; later at least as many for each torch thread, because a
-backbone takes as long for fewer."""
+"""The fewest images in a chunk for each torch thread, because a backbone takes as long for fewer. The first chunk has
+no more than that in all, and one batch for each thread, so that something is cached soon and the speed is known."""
 
 MIN_BATCHES = 4
 """Batches that take the place of MIN_CHUNK if they are fewer images. A CPU may take seconds for each image."""
@@ -204,7 +204,8 @@ class Features:
         count: of the files, as far as it is known. claims: None for `stream`.
         """
         began, left, is_loaded, progress = time.monotonic(), count, False, progress_of(count)
-        self._chunk_size = self._chunk_size or self._min_chunk
+        first_size = min(self._min_chunk, self.backbone.image_batch * torch.get_num_threads())
+        self._chunk_size = self._chunk_size or first_size
         is_alone = claims is None and count == 1 and self.backbone.device.type != "cpu"
         encode, threaded = self._encode_alone if is_alone else self._encode, count > min(self._chunk_size, MAX_CHUNK)
         with closing(prefetch(self._chunks(paths, count, claims), threaded=threaded)) as chunks:
