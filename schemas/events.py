@@ -4,7 +4,7 @@ Facts have defaults, because earlier releases wrote fewer of them. Unknown facts
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Literal, TypeVar
 
 from pydantic import ValidationError
@@ -17,6 +17,16 @@ from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_changes import ClassChanges
 from quorate.schemas.scores.untested import SiteTest
+
+MOST_NAMED = 8
+
+STARTS_ANEW = "the training starts anew with all sites that are ready"
+"""The words for `ClosedEvent.starts_anew`."""
+
+
+def _named(sites: Sequence[str]) -> str:
+    more = len(sites) - MOST_NAMED
+    return ", ".join(sites[:MOST_NAMED]) + (f" and {more:,} more" if more > 0 else "")
 
 
 class Facts(Frozen, extra="ignore"):
@@ -121,6 +131,14 @@ class DeferredEvent(Facts):
     restarts: bool = False
     uses_half: bool = False
 
+    @property
+    def line(self) -> str:
+        """The same in words."""
+        are, them = ("it is", "it") if len(self.sites) == 1 else ("they are", "them")
+        half = ", on half of the images" if self.uses_half else ""
+        then = "the training starts anew" if self.restarts else f"the run takes {them} in"
+        return f"the training begins without {_named(self.sites)}{half}; when {are} ready, {then}"
+
 
 class ContinuedEvent(Facts):
     """Version 0 is the result of this earlier run. ancestors: that run and those that it descends from."""
@@ -140,8 +158,12 @@ class ExtendedEvent(Facts):
 
 
 class LoadedEvent(Facts):
-    """A loop loaded a commit. open: the task of each client in flight. accepted: (client, task, base) of updates."""
+    """A loop loaded a commit. open: the task of each client in flight. accepted: (client, task, base) of updates.
 
+    first_version: from which the training has started anew.
+    """
+
+    first_version: int = 0
     open: dict[str, str] = {}
     accepted: tuple[tuple[str, str, int], ...] = ()
 
@@ -354,6 +376,10 @@ class Trouble(Facts):
     reason: str = ""
 
 
+TRUE_S, LASTING_S = 5.0, 60.0
+"""How long a `waiting` event stays true, and what it says of joining sites. The loop is silent while it aggregates."""
+
+
 class WaitingEvent(Facts):
     """The loop waits for `who` and `more` others, for `left_s` at most. The journal does not keep this event.
 
@@ -361,21 +387,52 @@ class WaitingEvent(Facts):
     sites: all at which it waits for somebody.
     simulated: in a simulation with delays, the clients that still train by its clock, although a worker may be done.
     reasons: why the round cannot do without them; none if it only waits for its quorum or its grace period.
+    left_s: None if no limit is known. doing: by site, what its worker does, whether the run waits for it or not.
+    joining: the sites that are not in the rounds yet. on_hold: the run has delivered an early model.
+    blocked: the loop cannot repeat the event until this wait is over. Otherwise it does so about once a second.
     """
 
     who: tuple[str, ...] = ()
     more: int = 0
-    left_s: float = 0.0
+    left_s: float | None = None
     paused: bool = False
     troubles: dict[str, Trouble] = {}
     sites: tuple[str, ...] = ()
     simulated: tuple[str, ...] = ()
     reasons: tuple[str, ...] = ()
+    doing: dict[str, str] = {}
+    joining: tuple[str, ...] = ()
+    on_hold: bool = False
+    blocked: bool = False
 
     @property
     def because(self) -> str:
         """The reasons as they follow the names, with a space in front; empty if there are none."""
         return f" because {' and '.join(self.reasons)}" if self.reasons else ""
+
+    @property
+    def meanwhile(self) -> str:
+        """What the sites do for which the run does not wait; empty if there are none."""
+        others = [f"{site} ({work})" for site, work in sorted(self.doing.items()) if site not in self.sites]
+        return f"{'also ' if self.who else ''}at work: {_named(others)}" if others else ""
+
+    def line(self, limit: str = "") -> str:
+        """For whom the run waits, and what the other sites do. limit: words that follow the names."""
+        who = ", ".join(self.who) + (f" and {self.more} more" if self.more else "")
+        start = "the early model is ready; the run waits" if self.on_hold else "waiting"
+        waits = f"{'paused: ' if self.paused else ''}{start} for {who}{limit}{self.because}"
+        return "; ".join(filter(None, (who and waits, self.meanwhile)))
+
+    def lasting(self) -> "WaitingEvent":
+        """What is still true after the round has closed."""
+        doing = {site: work for site, work in self.doing.items() if site in self.joining}
+        return WaitingEvent(troubles=self.troubles, doing=doing, joining=self.joining)
+
+    def after(self, seconds: float, *, is_closed: bool = False) -> "WaitingEvent":
+        """What is still true so much later. is_closed: the round has closed since."""
+        waiting = self if seconds < LASTING_S else self.model_copy(update={"doing": {}})
+        is_over = seconds >= TRUE_S and not (self.blocked or self.paused)
+        return waiting.lasting() if is_closed or is_over else waiting
 
 
 class FinishedEvent(Facts):

@@ -1,15 +1,25 @@
-"""Says which clients a run waits for, and how long at most. The display shows it; the journal does not keep it."""
+"""Says which clients a run waits for, how long at most, and what the sites do.
+
+The displays show it; the journal does not keep it. If the run waits for nobody, the event says that too, so that it
+replaces the one before it.
+"""
 
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from math import inf
 
+from quorate.infra.clock import Clock
+from quorate.infra.terminal.formatting import duration
 from quorate.orchestrator.engine import stragglers
 from quorate.orchestrator.engine.round_rule import deadline_at
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.task_state import TaskState
+from quorate.orchestrator.privacy.key_holder_client import waits_announced_to
 from quorate.schemas.activity import Activity
+from quorate.schemas.decisions import ON_HOLD
 from quorate.schemas.events import Trouble, way_out
+from quorate.schemas.messages import STILL_ENCODING
 from quorate.schemas.run_records import Event, OpenTask
 
 NAMED = 8
@@ -21,6 +31,12 @@ WORKING_S = 5.0
 BUSY = "online, probably busy with another run"
 """Why a site has not begun its task. It does not tell for whom it works."""
 
+USUAL_WORK = {
+    "describe": "reading its data", "init": "making version 0", "encode": "encoding images", "train": "training",
+    "evaluate": "scoring", "merge": "merging",
+}  # fmt: skip
+"""By the kind of a task that has begun, what its worker does if it does not say."""
+
 
 def at_start(
     tasks: Iterable[OpenTask],
@@ -30,34 +46,59 @@ def at_start(
     activity_of: Callable[[OpenTask], Activity | None] = lambda _: None,
     *,
     busy: Collection[str] = (),
-) -> Event | None:
-    """The sites that have not described themselves yet, or the worker that makes version 0; None if there are none.
+) -> Event:
+    """The sites that describe themselves or encode, or the worker that makes version 0.
 
     excuses: why tasks were postponed. busy: as in `TaskState`.
     """
-    who, sites = [], []
+    by_site: dict[str | None, list[OpenTask]] = {}
     for task in tasks:
-        activity = activity_of(task)
-        if task.kind == "encode" and not (activity and activity.work == "reading features"):
-            continue  # more of these may follow, so the end is not known
-        name = f"site {task.site}" if task.site else "the pool"
-        why = (excuses or {}).get(task.task_id, BUSY if task.site in busy else "no worker has taken the task yet")
-        who.append(f"{name} ({why})" if task.started_at is None else _doing(name, activity))
-        sites.append(task.site)
-    return _waiting(who, sites, now, 0, until)
+        by_site.setdefault(task.site, []).append(task)
+    who, is_encoding = [], False
+    for site, own in by_site.items():
+        task = max(own, key=lambda task: (activity_of(task) is not None, task.started_at is not None))
+        is_encoding |= task.kind == "encode"
+        if task.started_at is None:
+            idle = "no worker is encoding" if task.kind == "encode" else "no worker has taken the task yet"
+            doing = (excuses or {}).get(task.task_id, BUSY if site in busy else idle)
+        else:
+            doing = _in_words(activity_of(task)) or USUAL_WORK[task.kind]
+        who.append(_doing(f"site {site}" if site else "the pool", doing))
+    return _waiting(who, by_site, now, 0, inf if is_encoding else until)  # more tasks that encode may follow
 
 
-def in_round(state: RunState, now: float, offline_at: Callable[[str | None], float] = lambda _: inf) -> Event | None:
-    """The sites of a pause, the clients that train for the open round, or who evaluates; None if there are none.
+def in_round(
+    state: RunState,
+    now: float,
+    offline_at: Callable[[str | None], float] = lambda _: inf,
+    delivered: int | None = None,
+) -> Event:
+    """For whom the run waits, and what each site does.
 
-    offline_at: when a silent site will be given up.
+    offline_at: when a silent site will be given up. delivered: the latest version that was delivered.
     """
+    if paused := in_pause(state, now):
+        return _with_work(paused, state)
+    if state.stopped == ON_HOLD and state.expected and delivered == state.version:
+        return _with_work(_on_hold(state, now, offline_at), state)
+    return _with_work(_for_answers(state, now, offline_at), state)
+
+
+def _on_hold(state: RunState, now: float, offline_at: Callable[[str | None], float]) -> Event:
+    """The expected sites. Only offline ones have a limit."""
+    sites, work = sorted(state.expected), _work_by_site(state)
+    why = {site: "offline" if site in state.offline else work.get(site) or _busy(state, site) for site in sites}
+    until = max(offline_at(site) if site in state.offline else inf for site in sites)
+    who = [_doing(site, why[site] or "not ready yet") for site in sites]
+    return _waiting(who, sites, now, state.version, until, on_hold=True)
+
+
+def _for_answers(state: RunState, now: float, offline_at: Callable[[str | None], float]) -> Event:
+    """The clients that train for the open round, or who evaluates."""
 
     def end_of(tasks: Iterable[OpenTask]) -> float:
         return max((min(stragglers.given_up_at(state, task), offline_at(task.site)) for task in tasks), default=now)
 
-    if paused := in_pause(state, now):
-        return paused
     groups = () if state.has_last_version() else state.rounds
     if required := [found for group in groups for found in stragglers.required_owners(state, group, now)]:
         slow = [found.task for found in required]
@@ -70,7 +111,7 @@ def in_round(state: RunState, now: float, offline_at: Callable[[str | None], flo
         return _waiting(_names(state, asked), _sites(asked), now, state.version, until)
     tasks = [task for task in state.open.values() if task.kind in ("evaluate", "merge")]
     who = [f"{'the evaluation' if t.kind == 'evaluate' else 'the merge'} by {t.site or 'the pool'}" for t in tasks]
-    who = list(map(_doing, who, (state.activity_of(task) or _busy(state, task.site) for task in tasks)))
+    who = list(map(_doing, who, (_in_words(state.activity_of(task)) or _busy(state, task.site) for task in tasks)))
     return _waiting(who, _sites(tasks), now, state.version, end_of(tasks))
 
 
@@ -80,11 +121,10 @@ def _sites(tasks: Iterable[OpenTask]) -> list[str | None]:
 
 def _names(state: RunState, tasks: Iterable[OpenTask]) -> list[str]:
     """The clients of the tasks, or the sites that have none yet. A site may still be busy with an earlier task."""
-    busy = {t.site: activity for t in state.open.values() if t.site and (activity := state.activity_of(t))}
-    names = set[str]()
+    work, names = _work_by_site(state), set[str]()
     for task in tasks:
         site = task.site or ""
-        doing = state.activity_of(task) or busy.get(site) or _busy(state, site)
+        doing = _in_words(state.activity_of(task)) or work.get(site) or _busy(state, site)
         if task.clients or doing:
             names.update(_doing(name, doing) for name in task.clients or [site])
         else:
@@ -96,8 +136,40 @@ def _busy(tasks: TaskState, site: str | None) -> str | None:
     return BUSY if site in tasks.busy else None
 
 
-def _doing(name: str, activity: Activity | str | None) -> str:
-    return f"{name} ({activity})" if activity else name
+def _doing(name: str, work: str | None) -> str:
+    return f"{name} ({work})" if work else name
+
+
+def _in_words(activity: Activity | None) -> str:
+    if activity is None:
+        return ""
+    return f"{activity}, about {duration(activity.left_s)} left" if activity.left_s else str(activity)
+
+
+def _work_by_site(tasks: TaskState) -> dict[str, str]:
+    """What the sites say that they do. One that has asked for more time to encode is between two attempts."""
+    unanswered = [(task.site, task) for task in tasks.unanswered() if task.site and task.site not in tasks.offline]
+    excuses = ((site, tasks.excuses.get(task.task_id, "")) for site, task in unanswered)
+    work = {site: USUAL_WORK[task.kind] for site, task in unanswered if task.started_at is not None}
+    work |= {site: "encoding images" for site, excuse in excuses if excuse.startswith(STILL_ENCODING)}
+    return work | {site: said for site, task in unanswered if (said := _in_words(tasks.activity_of(task)))}
+
+
+def _with_work(waiting: Event, tasks: TaskState, *, only_joining: bool = False) -> Event:
+    joining = sorted({task.site for task in tasks.open.values() if task.site and task.kind == "describe"})
+    doing = {site: work for site, work in _work_by_site(tasks).items() if site in joining or not only_joining}
+    return waiting.model_copy(update={"facts": waiting.facts | {"doing": doing, "joining": joining}})
+
+
+def showing_key_holder(state: RunState, clock: Clock, run: str) -> AbstractContextManager[None]:
+    """In this block, announce when the loop waits for the key holder, and when that is over."""
+
+    def announce(is_waiting: bool) -> None:
+        who = ["the key holder"] if is_waiting else []
+        waiting = _waiting(who, (), clock.now(), state.version, inf, blocked=is_waiting)
+        state.journal.announce(with_troubles(_with_work(waiting, state, only_joining=True), state, run))
+
+    return waits_announced_to(announce)
 
 
 def in_pause(tasks: TaskState, now: float) -> Event | None:
@@ -105,13 +177,11 @@ def in_pause(tasks: TaskState, now: float) -> Event | None:
     idle = {task.site for task in tasks.open.values() if task.started_at is None or task.task_id in tasks.excuses}
     sites = [site for site in tasks.awaited_sites(now) if site in idle]
     who = _with_reasons(tasks, sites, {})
-    return _waiting(who, sites, now, tasks.version, tasks.pause.until, paused=True) if tasks.pause else None
+    return _waiting(who, sites, now, tasks.version, tasks.pause.until, paused=True) if tasks.pause and who else None
 
 
-def with_troubles(waiting: Event | None, tasks: TaskState, run: str = "NAME") -> Event | None:
+def with_troubles(waiting: Event, tasks: TaskState, run: str = "NAME") -> Event:
     """The event with all sites that cannot work until a person acts, whether the run waits for them or not."""
-    if waiting is None:
-        return None
     started = ((task.site, task.started_at) for task in tasks.open.values())
     working = {site for site, at in started if at is not None and waiting.at - at >= WORKING_S}
     found = {site: trouble for site, trouble in tasks.troubles.items() if site not in working}
@@ -136,9 +206,8 @@ def _with_reasons(tasks: TaskState, sites: Iterable[str], news: Mapping[str, str
 
 def _waiting(
     who: Sequence[str], sites: Iterable[str | None], now: float, version: int, until: float, **more: object
-) -> Event | None:
-    if not who:
-        return None
-    facts = {"who": who[:NAMED], "more": max(0, len(who) - NAMED), "left_s": max(0.0, until - now), **more}
+) -> Event:
+    facts = {"who": who[:NAMED], "more": max(0, len(who) - NAMED), **more}
+    facts |= {"left_s": max(0.0, until - now)} if until < inf else {}
     facts["sites"] = sorted(set(filter(None, sites)))
     return Event(event="waiting", at=now, wall=time.time(), version=version, facts=facts)

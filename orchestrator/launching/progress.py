@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 from quorate.data.encoding.encoding_progress import Step
 from quorate.orchestrator.launching.signals import Interrupts
+from quorate.orchestrator.monitoring.time_left import versions_after
 from quorate.schemas.from_events.evaluations import Evaluations, mean
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.ranking import AUC
@@ -37,7 +38,7 @@ class Reporter:
     def __init__(
         self, run: str, versions: int, callback: Callable[[Progress], object] | None, interrupts: Interrupts
     ) -> None:
-        self.callback, self.interrupts = callback, interrupts
+        self.callback, self.interrupts, self.planned = callback, interrupts, versions
         self.evaluations = Evaluations()
         self.progress, self.called = Progress(run, 0, versions, None), float("-inf")
 
@@ -48,6 +49,8 @@ class Reporter:
         progress = self.progress
         if event.event in ("committed", "loaded"):
             progress = replace(progress, version=event.version)
+        if versions := versions_after(event, self.planned):
+            progress = replace(progress, versions=versions)
         if evaluation := self.evaluations.add(event):
             aucs = self.evaluations.reported(evaluation.version, AUC)
             progress = replace(progress, accuracy=mean(evaluation.clients.values()), auc=mean(aucs.values()))

@@ -7,7 +7,7 @@ from functools import cache
 from quorate.schemas.events import TYPES, Facts, JoinedEvent, facts_of
 from quorate.schemas.run_records import Event
 
-FIRST_EVENTS = ("started", "described", "joined")
+FIRST_EVENTS = ("started", "described", "deferred", "joined")
 """What a watcher that starts in the middle of a run needs: how the run began, and which sites joined later."""
 
 

@@ -14,13 +14,13 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
-from quorate.data.encoding.encoding_progress import REPORT_EVERY_S, EncodingRate, Step
+from quorate.data.encoding.encoding_progress import EncodingRate, Step
 from quorate.infra import activity
 from quorate.infra.terminal.formatting import counted, duration, plain, print_lines
 from quorate.infra.terminal.status_line import LiveDisplay
-from quorate.orchestrator.monitoring.encoding_line import TASK, EncodingLine
-from quorate.orchestrator.monitoring.score_lines import ScoreLines
-from quorate.orchestrator.monitoring.time_left import TimeLeft
+from quorate.orchestrator.monitoring.encoding_line import EncodingLine
+from quorate.orchestrator.monitoring.score_lines import ScoreLines, early_model_line
+from quorate.orchestrator.monitoring.time_left import TimeLeft, versions_after
 from quorate.schemas import events
 from quorate.schemas._site_classes import overview
 from quorate.schemas.decisions import ON_HOLD
@@ -33,13 +33,15 @@ from quorate.schemas.run_records import Event
 
 SHOWN_REPEATS = 3
 """How many different reasons for rejected or lost updates get a line each. The others are only counted."""
-ROUTINE = ("deadline", "too stale", "moved", "counted", "run over")
+ROUTINE = ("deadline", "too stale", "moved", "counted", "run over", "the run is on hold", "started anew")
 """Reasons that are part of asynchronous training. Such updates are only counted."""
 
 CURRENT_S = 3.0
 """How long a `waiting` event stays true. The loop repeats it about once a second."""
 STEPS, STEP_S = 10, 60.0
 """Without a panel, a version gets a line after each tenth of the run, or after so many seconds without one."""
+SITES_EVERY_S = 30.0
+"""Without a panel, a line says so often what the sites do, if that has changed."""
 _MOST_PASSING = 6
 """The last lines that the panel shows above its bars, below the first warnings."""
 
@@ -77,9 +79,9 @@ class ProgressDisplay(LiveDisplay):
         self.at, self.is_store_away = 0.0, False
         self.last_event = self.printed_at = time.monotonic()
         self.rate, self.encoding = EncodingRate(), ""
-        self.encoding_line = EncodingLine(experiment.sites, has_captions=experiment.objective == "captions")
-        self.waiting, self.because, self.waiting_since = "", "", float("-inf")
-        self.waiting_until: float | None = None
+        self.encoding_line = EncodingLine(has_captions=experiment.objective == "captions")
+        self.waiting, self.waiting_since = events.WaitingEvent(), float("-inf")
+        self.told, self.told_at, self.is_on_hold = "", self.last_event, False
         self.lock = threading.RLock()  # the panel and the reminder run in threads of their own
         self.panel, self.time_left = Group(), TimeLeft()
         self.short_names: dict[str, str] = {}
@@ -101,13 +103,10 @@ class ProgressDisplay(LiveDisplay):
     def watch(self, event: Event) -> None:
         """Take in the next event."""
         with self.lock:
+            self.versions = versions_after(event, self.experiment.rounds.versions) or self.versions
             match facts := self.totals.add(event):
                 case events.WaitingEvent():
                     self._waiting(facts)
-                case events.AnsweredEvent() if facts.task.startswith(TASK):
-                    self.encoding = self.encoding_line.after_task(facts, event.at)
-                    if not self.live and facts.encodes and time.monotonic() - self.printed_at >= REPORT_EVERY_S:
-                        self._print(self.encoding)
                 case _:
                     self.at, self.encoding, self.last_event = event.at, "", time.monotonic()
                     self._show(event, facts)
@@ -135,6 +134,7 @@ class ProgressDisplay(LiveDisplay):
         """Print whom the run waits for, or what it works on."""
         with self.lock:
             working = f"still working on version {min(self.version + 1, self.versions)}"
+            self.told, self.told_at = self.waiting.line(), time.monotonic()
             print_lines(self.console, self._shown(self._activity() or working))
 
     # --- events
@@ -154,7 +154,7 @@ class ProgressDisplay(LiveDisplay):
                 self._print(f"{self._label(event.version)} waiting for a store: {facts.reason[:200]}", always=True)
                 self.is_store_away = True
             case events.ClosedEvent():
-                self.time_left.note_version(event.wall)
+                self._note_version(event, facts)
                 self._closed(facts)
             case events.EvaluatedEvent():
                 for line in self.scores.complete(event.version):
@@ -169,7 +169,7 @@ class ProgressDisplay(LiveDisplay):
                 self._announce(event, facts)
 
     def _announce(self, event: Event, facts: events.Facts) -> None:
-        """Print what has changed for the run or a site."""
+        """Print what has changed for the run."""
         version = self._label(event.version)
         match facts:
             case events.WarnedEvent():
@@ -179,7 +179,21 @@ class ProgressDisplay(LiveDisplay):
             case events.ContinuedEvent():
                 self._tell(f"starting with version {facts.version} of run {facts.run}")
             case events.ExtendedEvent():
-                self._tell(f"{version} going on to version {facts.versions}")
+                self._tell(f"{version} going on to version {max(facts.versions, self.versions)}")
+            case events.StoppedEvent():
+                self._stopped(event.version, facts.reason)
+            case events.RetriedEvent():
+                line = f"{self._open_version(event)} {counted(facts.accepted, 'update')} at the deadline, asking again"
+                self._print_once("retried", "", line)
+            case _:
+                self._announce_site(event, facts)
+
+    def _announce_site(self, event: Event, facts: events.Facts) -> None:
+        """Print what has changed for a site."""
+        version = self._label(event.version)
+        match facts:
+            case events.DeferredEvent():
+                self._tell(facts.line)
             case events.InvitedEvent():
                 self._tell(f"{version} asking {self._names(facts.sites, 'sites')} to join")
             case events.JoinedEvent():
@@ -193,13 +207,8 @@ class ProgressDisplay(LiveDisplay):
                 self._paused(event, facts)
             case events.OfflineEvent() | events.OnlineEvent():
                 self._tell(f"{version} {facts.site} is {event.event}")
-            case events.StoppedEvent():
-                self._stopped(event.version, facts.reason)
             case events.ResumedEvent():
                 self._tell(f"{version} going on after a pause of {duration(facts.seconds)}")
-            case events.RetriedEvent():
-                line = f"{self._open_version(event)} {counted(facts.accepted, 'update')} at the deadline, asking again"
-                self._print_once("retried", "", line)
 
     def _paused(self, event: Event, facts: events.PausedEvent) -> None:
         has_begun = self.totals.counts["described"]
@@ -215,10 +224,12 @@ class ProgressDisplay(LiveDisplay):
                 self._print_once("site", line, f"{self._label(self.version)} {line}")
         names = self._fitting(facts.who)
         more = facts.more + len(facts.who) - len(names)
-        self.waiting = ", ".join(names) + (f" and {more} more" if more else "")
-        self.because = facts.because
+        self.waiting = facts.model_copy(update={"who": names, "more": more})
         self.waiting_since = time.monotonic()
-        self.waiting_until = None if facts.paused else self.waiting_since + facts.left_s
+        is_long = facts.joining or (facts.left_s is None and not facts.blocked)
+        is_due = self.waiting_since >= self.told_at + SITES_EVERY_S and self.waiting.line() not in ("", self.told)
+        if is_long and is_due and not self.live:
+            self.remind()
 
     def _started(self, facts: events.StartedEvent) -> None:
         e = self.experiment
@@ -259,7 +270,15 @@ class ProgressDisplay(LiveDisplay):
         if self.version > 0 or self.totals.counts["loaded"] > 1:  # a new run has nothing to resume
             back = "the stores are back: " if self.is_store_away else ""
             self._print(f"{self._label(self.version)} {back}resuming from this version", always=self.is_store_away)
-        self.is_store_away, self.time_left = False, TimeLeft()
+        self.is_store_away, self.time_left, self.waiting = False, TimeLeft(), events.WaitingEvent()
+
+    def _note_version(self, event: Event, facts: events.ClosedEvent) -> None:
+        """The time of a hold is no part of a round, and after a restart the first round does not count again."""
+        if self.is_on_hold or facts.starts_anew:
+            self.time_left = TimeLeft()
+        if not facts.starts_anew:
+            self.time_left.note_version(event.wall)
+        self.waiting, self.is_on_hold = self.waiting.lasting(), False
 
     def _closed(self, facts: events.ClosedEvent) -> None:
         self.arrived, self.spent = 0, f"  epsilon {facts.privacy.rounded:g}" if facts.privacy else ""
@@ -267,7 +286,9 @@ class ProgressDisplay(LiveDisplay):
         self.restart_silence()  # a run that makes versions needs no reminder
         for version, scores in self.scores.overdue(self.version):
             self._tell(f"{self._label(version)} {scores}")
-        if self.verbose:
+        if facts.starts_anew:
+            self._tell(f"{self._label(self.version)} {events.STARTS_ANEW}, up to version {self.versions}")
+        elif self.verbose:
             group = "" if facts.group == ALL else f" of {facts.group}"
             without = f"  without {self._names(facts.without)}" if facts.without else ""
             line = f"v{self.version:<3} {facts.counted:>3} counted ({facts.late} late){group}"
@@ -276,6 +297,7 @@ class ProgressDisplay(LiveDisplay):
             self._print_progress()
 
     def _finished(self) -> None:
+        self.waiting = events.WaitingEvent()
         if self.totals.counts["asked"]:
             self._print_progress()
         if missing := self.totals.counts["unevaluated"]:
@@ -284,21 +306,25 @@ class ProgressDisplay(LiveDisplay):
             self._tell(f"warning: {warning}")
 
     def _stopped(self, version: int, reason: str) -> None:
-        if reason == ON_HOLD:
-            self._tell(f"{self._label(version)} scoring this version now; more may follow, because {reason}")
+        self.is_on_hold = reason == ON_HOLD
+        if self.is_on_hold:
+            self._tell(f"{self._label(version)} scoring this version as the early model, while a site is missing")
         else:
             self._tell(f"{self._label(version)} this is the last version, because {reason}")
             self.versions = version
 
     def _delivered(self, version: int, facts: events.DeliveredEvent) -> None:
-        label = self._label(version)
-        for line in self.scores.delivered(version, facts):
+        label, model = self._label(version), self.totals.evaluations.early_start.model_at(version)
+        if model and set(model.lacks).isdisjoint(facts.expected):  # a resumed loop does not say who has joined
+            model = None
+        left_out = sorted({*facts.left_out, *(model.lacks if model else ())})
+        for line in self.scores.delivered(version, facts.model_copy(update={"left_out": left_out})):
             self._tell(f"{label} {line}")
-        if facts.expected:  # the store may not keep this version if others follow
-            ready = f"{self.run}, while the run waits for {self._names(facts.expected, 'sites')}"
+        if facts.expected:
+            self._tell(f"{label} {early_model_line(self.run, model, facts.expected)}")
         else:
-            ready = f"{self.run}@{version}, while the owners fit their own models to compare"
-        self._tell(f"{label} ready to use as {ready}")
+            ready = f"ready to use as {self.run}@{version}"
+            self._tell(f"{label} {ready}, while the owners fit their own models to compare")
 
     def _problem(self, event: Event, facts: events.Problem) -> None:
         """Print what went wrong, if it is no routine and one of the first few reasons of its kind."""
@@ -360,22 +386,26 @@ class ProgressDisplay(LiveDisplay):
     def _used(self, passed: float = 0.0) -> str:
         """The time of the run, unless it is simulated as none, the spent privacy budget, and the time left."""
         seconds = self.at - self.totals.started_at + passed
-        is_unknown = self.totals.finished or self.experiment.rounds.tolerance  # nobody knows when a model will settle
+        is_unknown = self.totals.finished or self.is_on_hold or self.experiment.rounds.tolerance  # it may settle
         left = "" if is_unknown else self.time_left.text(self.versions - self.version, time.time())
         return (f"  t={seconds:.1f} s" if seconds > 0 else "") + self.spent + (left and f"  {left}")
 
     def _activity(self) -> str:
-        """Whom the run waits for and how much longer at most, or what this process has been busy with for a while."""
-        now = time.monotonic()
-        if not self.waiting or now - self.waiting_since >= CURRENT_S:
-            busy = activity.current() if now - self.last_event >= CURRENT_S else None
-            return self.encoding if not busy or busy.work == "encoding images" else f"working: {busy}"
-        if self.waiting_until is None:
-            return f"paused: waiting for {self.waiting}"
-        if self.experiment.rounds.task_s:  # hours, which say nothing about the wait
-            return f"waiting for {self.waiting}{self.because}"
-        line = f"waiting for {self.waiting}, at most {max(0.0, self.waiting_until - now):.0f} s more"
-        return f"{line},{self.because}" if self.because else line
+        """Whom the run waits for and what the sites do, or what this process has been busy with for a while."""
+        now, waiting = time.monotonic(), self.waiting
+        age_s = now - self.waiting_since
+        if age_s >= CURRENT_S and not waiting.blocked:
+            waiting = waiting.lasting()
+        if line := waiting.after(age_s).line(self._limit(waiting, age_s)):
+            return line
+        busy = activity.current() if now - self.last_event >= CURRENT_S else None
+        return self.encoding if not busy or busy.work == "encoding images" else f"working: {busy}"
+
+    def _limit(self, waiting: events.WaitingEvent, age_s: float) -> str:
+        """How much longer the run waits at most. With `task_s` that is hours, which say nothing about the wait."""
+        if waiting.left_s is None or waiting.paused or self.experiment.rounds.task_s:
+            return ""
+        return f", at most {max(0.0, waiting.left_s - age_s):.0f} s more{',' if waiting.reasons else ''}"
 
     def _names(self, names: Sequence[str], kind: str = "owners") -> str:
         """The names, or only their number if they would fill more than a line of the terminal."""

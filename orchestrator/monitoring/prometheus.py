@@ -22,6 +22,7 @@ from prometheus_client.core import CounterMetricFamily
 from quorate.infra.disk.files import os_errors
 from quorate.orchestrator.monitoring.action_metrics import ActionMetrics
 from quorate.orchestrator.monitoring.actions import actions
+from quorate.orchestrator.monitoring.time_left import versions_after
 from quorate.schemas import events
 from quorate.schemas.errors import SettingsError
 from quorate.schemas.experiment import Experiment
@@ -135,7 +136,7 @@ class Metrics:
         self.version: int | None = None
         self.closed: events.ClosedEvent | None = None
         self.is_store_away, self.scores = False, ScoreFeed(self.totals.evaluations)
-        rounds = experiment.rounds
+        self.planned, rounds = versions, experiment.rounds
         self._set("versions_wanted", versions)
         self._set("quorum", rounds.quorum)
         self._set("in_flight_limit", rounds.in_flight)
@@ -144,6 +145,7 @@ class Metrics:
 
     def watch(self, event: Event) -> None:
         """Take in the next event."""
+        self._set("versions_wanted", versions_after(event, self.planned))
         match facts := self.totals.add(event):
             case events.LoadedEvent():
                 self._loaded(facts, event.version)
@@ -214,6 +216,9 @@ class Metrics:
         closed, self.closed, self.version = self.closed, None, event.version
         self._set("version", event.version)
         self._set("last_commit_timestamp_seconds", event.wall)
+        if closed and closed.starts_anew:  # no round has made this version
+            self.admitted = {}
+            return
         self._observe("fold_seconds", facts.fold_s)
         self._observe("commit_seconds", facts.commit_s)
         if closed is None:

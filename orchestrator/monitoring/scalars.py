@@ -26,6 +26,8 @@ class Scalars:
         match facts := self.totals.add(event):
             case AcceptedEvent(metrics={"loss": loss}):
                 self.losses.append(loss)
+            case ClosedEvent(starts_anew=True):  # no round has made this version
+                self.losses = []
             case ClosedEvent():
                 return _known(self._closed(facts, event.at), event.version)
         if evaluation := self.totals.evaluation:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from quorate.infra.terminal.formatting import listed, percent
+from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import DeliveredEvent
 from quorate.schemas.from_events.evaluations import Evaluations, mean
 from quorate.schemas.from_events.measure import measured
@@ -58,3 +59,14 @@ class ScoreLines:
     def _line(self, version: int) -> Iterator[str]:
         if found := scores_of(self.evaluations, version):
             yield f"{found.measure} {_figures(found.mean, found.worst, found.left_out)}"
+
+
+def early_model_line(run: str, model: EarlyModel | None, expected: Sequence[str]) -> str:
+    """Return the line for a model that is delivered while the run waits for the expected sites.
+
+    model: None if all of them have been in the rounds. The command has no version, which the store may not keep.
+    """
+    said = [f"ready to use, as in `quorate predict {run} NEW_IMAGES`", str(model or "")]
+    if away := [site for site in expected if not model or site not in model.lacks]:
+        said.append(f"it lacks the latest updates of {listed(away)}, for which the run waits")
+    return "; ".join(filter(None, said))

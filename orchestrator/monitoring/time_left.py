@@ -4,6 +4,7 @@ from collections import deque
 
 from quorate.infra.terminal.formatting import duration
 from quorate.schemas.from_events.timeline import RunTimeline
+from quorate.schemas.run_records import Event
 
 ROUNDS = 4
 """A slow site answers once in so many rounds, so their mean includes the wait for it."""
@@ -33,10 +34,19 @@ class TimeLeft:
 
 def time_left_of(run: RunTimeline, now: float) -> str:
     """Return the text for a run that makes all its versions; empty unless it is training. now: Unix seconds."""
-    if run.status != "running" or (run.waiting and run.waiting.paused):
+    if run.status != "running" or (run.waiting and (run.waiting.paused or run.waiting.on_hold)):
         return ""
     left = TimeLeft()
     for closed in run.rounds[-ROUNDS - 1 :]:
-        left = TimeLeft() if closed.taken_up else left
-        left.note_version(closed.wall or 0.0)
+        left = TimeLeft() if closed.taken_up or closed.starts_anew or closed.follows_hold else left
+        if not closed.starts_anew:
+            left.note_version(closed.wall or 0.0)
     return left.text(run.versions - run.version, now)
+
+
+def versions_after(event: Event, planned: int) -> int | None:
+    """Return the new last version, if the event says that the training has started anew. planned: `rounds.versions`."""
+    if event.event == "closed" and event.facts.get("starts_anew"):
+        return event.version + planned
+    first_version = event.facts.get("first_version") if event.event == "loaded" else None
+    return first_version + planned if first_version else None

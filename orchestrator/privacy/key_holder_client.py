@@ -1,5 +1,8 @@
 """How the orchestrator reaches the key holder."""
 
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from http import HTTPStatus
 
 import urllib3
@@ -14,6 +17,21 @@ from quorate.schemas.privacy import MaskRequest
 TIMEOUT = urllib3.Timeout(connect=3, read=120)
 HINT = "set QUORATE_KEY_HOLDER to the address that `quorate key-holder serve` prints"
 
+_LISTENER: ContextVar[Callable[[bool], None]] = ContextVar("listener", default=lambda _: None)
+
+
+@contextmanager
+def waits_announced_to(listener: Callable[[bool], None]) -> Iterator[None]:
+    """In this block and this thread, call the listener with True when a long wait begins, and with False when it ends.
+
+    A sum of masks may take minutes. A key holder that does not answer begins a wait too, which has no end here.
+    """
+    token = _LISTENER.set(listener)
+    try:
+        yield
+    finally:
+        _LISTENER.reset(token)
+
 
 class RemoteKeyHolder:
     """A key holder in another process. All methods raise StoreUnavailable and SettingsError."""
@@ -27,11 +45,18 @@ class RemoteKeyHolder:
 
     def check(self, request: MaskRequest) -> None:
         """As KeyHolder."""
-        self._call("check", canonical(request), size=0)
+        try:
+            self._call("check", canonical(request), size=0)
+        except StoreUnavailable:
+            _LISTENER.get()(True)
+            raise
 
     def sum_masks(self, request: MaskRequest) -> bytes:
         """As KeyHolder."""
-        return self._call("sum", canonical(request), size=4 * request.terms.length)
+        _LISTENER.get()(True)
+        masks = self._call("sum", canonical(request), size=4 * request.terms.length)
+        _LISTENER.get()(False)
+        return masks
 
     def _call(self, path: str, body: bytes | None, *, size: int) -> bytes:
         """The answer, which must have `size` bytes."""

@@ -87,7 +87,7 @@ class Follower:
                     yield Event.model_validate_json(line)
         if progress.waiting and progress.waiting != self.waiting:
             self.waiting = progress.waiting
-            yield progress.waiting
+            yield progress.waiting.model_copy(update={"facts": progress.waiting_now().model_dump()})
 
     def _show_actions(self, progress: Progress | None) -> None:
         """Print what is new to do for this run. The display has a line for each refusal already."""

@@ -14,6 +14,7 @@ from quorate.infra import logs, settings
 from quorate.infra.libraries import loading_torch
 from quorate.infra.runtime import connect_state
 from quorate.infra.terminal.formatting import one_line
+from quorate.orchestrator.monitoring.time_left import versions_after
 from quorate.orchestrator.service.spool import Ending, Job, Progress, Submission
 from quorate.orchestrator.service.supervisor import OUTAGE
 from quorate.schemas.base import canonical
@@ -50,7 +51,9 @@ class Feed:
         """Take in the next event."""
         if event.event != "waiting":
             self.file.write(canonical(event) + b"\n")
-        self.progress = self.progress.model_copy(update=self._scores(event) | self._changes(event))
+        versions = versions_after(event, self.progress.experiment.rounds.versions) or self.progress.versions
+        changes = self._scores(event) | self._changes(event) | {"versions": versions}
+        self.progress = self.progress.model_copy(update=changes)
         if self.progress != self.written and event.event != "away":  # the store may yet refuse the experiment
             self.job.set_progress(self.progress)
             self.written = self.progress
@@ -59,11 +62,12 @@ class Feed:
         if event.event == "waiting":
             return {"waiting": event, "troubles": first([event], WaitingEvent).troubles}
         if event.event in ("loaded", "committed"):
-            return {"version": event.version, "last": event.wall, "waiting": None, "is_delivered": False}
+            cleared = {"waiting": None} if event.event == "loaded" else {}
+            return {"version": event.version, "last": event.wall, "is_delivered": False, **cleared}
         if event.event == "delivered":
             facts = first([event], DeliveredEvent)
             scores = facts.model_dump(exclude={"expected"}) | {"scored_version": event.version}
-            return {"is_delivered": True, **(scores if facts.mean is not None else {})}
+            return {"is_delivered": not facts.expected, **(scores if facts.mean is not None else {})}
         return {}
 
     def _scores(self, event: Event) -> dict[str, object]:

@@ -36,13 +36,14 @@ class Incidents:
 
     owing: the group of each owner that was asked and has not counted since. tasks: the site of each training task.
     restarts: the versions from which a loop went on. outages: by store, the seconds at each version.
+    news: the lines about a start without some sites.
     """
 
     def __init__(self, evaluations: Evaluations) -> None:
         self.evaluations, self.sites = evaluations, defaultdict[str, _Site](_Site)
         self.owing, self.tasks = dict[str, str](), dict[str, str]()
         self.restarts, self.outages = set[int](), defaultdict[str, dict[int, float]](dict)
-        self.version = 0
+        self.version, self.news = 0, list[str]()
 
     def add(self, event: Event, facts: kinds.Facts) -> None:
         """Take in the next event."""
@@ -56,6 +57,11 @@ class Incidents:
                 self.sites[facts.site].is_offline, self.sites[facts.site].back = True, None
             case kinds.OnlineEvent():
                 self.sites[facts.site].is_offline = False
+            case kinds.DeferredEvent():
+                self.news.append(f"At first, {facts.line}")
+            case kinds.ClosedEvent(starts_anew=True):
+                self.news.append(f"In version {event.version}, {kinds.STARTS_ANEW}")
+                self.version, self.owing = event.version, {}
             case kinds.ClosedEvent():
                 self._close(event.version, facts)
             case kinds.LoadedEvent() if event.version:
@@ -68,6 +74,7 @@ class Incidents:
 
     def lines(self, paces: Sequence[Pace]) -> Iterator[str]:
         """Return the lines: first those about the coordinator, then the sites that have not come back."""
+        yield from self.news
         for store, seconds in self.outages.items():
             away = f"{_STORES.get(store, store)} did not answer for about {duration(max(1, sum(seconds.values())))}"
             yield f"{away}; the run went on from {versions(seconds)}"
@@ -83,7 +90,7 @@ class Incidents:
                 yield f"{name} {pace.holdup(held)}{which}{pace.explanation(held, paces)}"
 
     def _lose(self, site: _Site, event: Event, facts: kinds.Problem) -> None:
-        is_routine = facts.reason in ("too stale", "moved")
+        is_routine = facts.reason in ("too stale", "moved", "the run is on hold", "started anew")
         if not (site.is_offline or is_routine):
             site.lost.setdefault(self.version + 1, facts.reason)
             site.back = None

@@ -335,6 +335,7 @@ def _by_reason(word: str, items: Iterable[tuple[str, str]], width: int) -> Itera
 
 
 def _counts(round_: TimelineRound) -> Iterator[str]:
+    yield from filter(None, [round_.news])
     if round_.left_out:
         yield f"mean of fewer owners{not_counting(round_.left_out)}"
     if round_.group != ALL:

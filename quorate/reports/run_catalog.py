@@ -96,6 +96,7 @@ class RunCatalog:
         commit, builder = self._committed(Commits(name, self.blobs))
         owner = self._owner(name)
         opened = self._open_round(name, commit) if commit and not builder.finished else None
+        versions += builder.first_version
         return self._with_state(_timeline(name, builder, owner=owner, open=opened, versions=versions))
 
     def summary(self, name: str) -> RunTimeline:
@@ -106,6 +107,7 @@ class RunCatalog:
         versions, commits = self._last_version(name), Commits(name, self.blobs)
         last, final = commits.last(), commits.final()
         events = commits.beginning() if last else []
+        versions += last.restart.version if last and last.restart else 0
         for journal in (stored.journal for stored in (last, final) if stored):
             events = [*events, *commits.events(journal)[-1:]]
         timeline = _timeline(name, TimelineBuilder(events), owner=self._owner(name), versions=versions)
@@ -257,12 +259,13 @@ def _timeline(
 ) -> RunTimeline:
     experiment, end, known = builder.start.experiment, report or builder.end, builder.evaluations
     try:
-        rounds, opened = builder.rounds(), open or builder.failed_round()
+        rounds, opened = builder.rounds(), builder.with_news(open) if open else builder.failed_round()
         paces, scores = builder.pacing.paces(), [scores_of(known, version) for version in sorted(known.accuracies)]
     except ValidationError as e:
         message = f"the journal of {name} is inconsistent: {error_text(e, TimelineRound)}"
         raise ConfigError(message, hint=f"quorate audit {name}") from None
     version = report.version if report else rounds[-1].version if rounds else 0
+    versions = builder.versions or experiment.get("rounds", {}).get("versions")
     return RunTimeline(
         run=name,
         status=end.status if end else "running" if more.get("owner") else "unfinished",
@@ -283,5 +286,5 @@ def _timeline(
         scores=tuple(filter(None, scores)),
         pace=paces,
         incidents=tuple(builder.incidents.lines(paces)),
-        **{"versions": builder.versions or experiment.get("rounds", {}).get("versions", version), **more},
+        **{"versions": version if versions is None else builder.first_version + versions, **more},
     )

@@ -16,7 +16,7 @@ from quorate.infra.state_store.stream import Entry
 from quorate.orchestrator.outcome.pace import Pacing
 from quorate.reports.incidents import Incidents
 from quorate.schemas import events as kinds
-from quorate.schemas.decisions import Asked, Decision, Expired, Postponed, Resent, Retried, Started, read_entry
+from quorate.schemas.decisions import ON_HOLD, Asked, Decision, Expired, Postponed, Resent, Retried, Started, read_entry
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.evaluations import Evaluations, mean
 from quorate.schemas.from_events.measure import measured
@@ -32,7 +32,7 @@ class TimelineBuilder:
     """Sorts events into rounds. started, last, finished: these events. start, end: the facts of two of them.
 
     versions: how many the run has, if it got more. closed: facts by version; open: since then.
-    asked: the clients of each training task.
+    asked: the clients of each training task. first_version: from which the training has started anew.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
@@ -40,6 +40,7 @@ class TimelineBuilder:
         self.start = kinds.StartedEvent()
         self.end: kinds.FinishedEvent | None = None
         self.versions: int | None = None
+        self.first_version = 0
         self.last: Event | None = None
         self.finished: Event | None = None
         self.evaluations = Evaluations()
@@ -72,6 +73,10 @@ class TimelineBuilder:
                 accuracies |= {"auc": shown.known_at(version), "mean_auc": mean(shown.at(version).clients.values())}
             rounds.append(TimelineRound.model_validate(facts | accuracies))
         return tuple(rounds)
+
+    def with_news(self, opened: TimelineRound) -> TimelineRound:
+        """The open round with what the journal says about it."""
+        return opened.model_copy(update={"news": self.open.get("news", "")})
 
     def failed_round(self) -> TimelineRound | None:
         """The round that was open when the run failed or was cancelled, if anything happened in it."""
@@ -128,6 +133,10 @@ class TimelineBuilder:
             case kinds.ResentEvent():
                 again = facts.model_dump(include={"task", "attempt", "reason"})
                 self._append("resent", Resending(**again, clients=self.asked.get(facts.task, ())))
+            case kinds.DeferredEvent():
+                self.open["news"] = facts.line
+            case kinds.StoppedEvent() if facts.reason == ON_HOLD:
+                self.open["follows_hold"] = True
             case kinds.RetriedEvent():
                 self.open["retries"] = self.open.get("retries", 0) + 1
             case kinds.IgnoredEvent():
@@ -142,7 +151,7 @@ class TimelineBuilder:
         """Updates that were rejected or lost after the last version are shown in the round of that version."""
         self.finished, self.end = event, end
         last_version = self.versions or self.start.experiment.get("rounds", {}).get("versions", inf)
-        if self.closed and (end.status == "finished" or event.version >= last_version):
+        if self.closed and (end.status == "finished" or event.version >= self.first_version + last_version):
             facts = self.closed[max(self.closed)]
             for name in ("rejected", "lost"):
                 facts[name] = [*facts.get(name, []), *self.open.get(name, [])]
@@ -150,6 +159,9 @@ class TimelineBuilder:
 
     def _close(self, event: Event, facts: kinds.ClosedEvent) -> None:
         updates = [(client, self.lags.pop((client, base), 0)) for client, base in facts.updates]
+        if facts.starts_anew:
+            self.first_version, self.lags = event.version, {}
+            self.open |= {"starts_anew": True, "news": kinds.STARTS_ANEW}
         self.closed[event.version] = {
             **self.open, "version": event.version, "at": event.at - (self.started.at if self.started else 0.0),
             **facts.model_dump(include={"seconds", "quorum_s", "grace_s", "group", "without"}), "wall": event.wall,

@@ -96,7 +96,8 @@ def _notes(run: RunTimeline) -> dict[str, str]:
     notes = {owner: percent(score) for r in run.rounds for owner, score in (r.auc or r.accuracy).items()}
     troubles = run.waiting.troubles if run.waiting else {}
     for site in run.silent:
-        notes[site] = _NOT_JOINED.get(troubles[site].kind if site in troubles else "", "has not joined the run")
+        usual = (run.waiting and run.waiting.doing.get(site)) or "has not joined the run"
+        notes[site] = _NOT_JOINED.get(troubles[site].kind if site in troubles else "", usual)
     return notes
 
 

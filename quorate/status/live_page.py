@@ -78,8 +78,7 @@ def render(snapshot: Snapshot, now: float) -> str:
     return _TEMPLATE.render(
         snapshot=snapshot,
         is_stale=snapshot.at is not None and now - snapshot.at > STALE_S,
-        waits={d.run.run: d.run.waiting for d in snapshot.details if d.run.waiting and d.run.waiting.who},
-        waiting_for=short_report.waiting_for,
+        waits={d.run.run: d.run.waiting for d in snapshot.details if d.run.waiting and d.run.waiting.line()},
         scored_version=short_report.scored_version,
         not_counting=not_counting,
         time_left=partial(time_left_of, now=now),
@@ -87,7 +86,7 @@ def render(snapshot: Snapshot, now: float) -> str:
         curve_of=curve_of,
         run_head=run_rows.HEAD,
         run_cells=run_rows.cells,
-        footnotes=list(run_rows.footnotes(snapshot.rows)),
+        footnotes=list(run_rows.score_notes(snapshot.rows)),
         site_head=site_rows.HEAD,
         sites=[site_rows.cells(site) for site in sites],
         site_remarks=list(remarks(snapshot.terms)),

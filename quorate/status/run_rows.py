@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from quorate.infra.terminal import formatting
 from quorate.orchestrator.monitoring.actions import COORDINATOR, Action, actions
@@ -14,7 +14,7 @@ from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.reports.run_catalog import RunCatalog
 from quorate.reports.short_report import scored_version
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.events import WaitingEvent, first
+from quorate.schemas.events import WaitingEvent
 from quorate.schemas.from_events.measure import Measure, measure_of
 from quorate.schemas.from_events.protection import protection_label
 from quorate.schemas.from_events.short_names import shortened
@@ -28,6 +28,7 @@ class Row:
     """A run, with the mean and the worst of its clients' newest scores.
 
     scored_version: the version of these scores, unless they are those of a report. left_out: whom they lack.
+    doing: for whom it waits, and what its sites do.
     """
 
     run: RunTimeline
@@ -36,6 +37,7 @@ class Row:
     measure: Measure = "accuracy"
     left_out: tuple[str, ...] = ()
     scored_version: int | None = None
+    doing: str = ""
 
     @property
     def is_partial(self) -> bool:
@@ -54,7 +56,8 @@ def row_of(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *,
     if summary.status == "unfinished" and catalog.problem:
         remark = "it may be running: a store does not answer"
     if summary.report is None:
-        return _with_newest_scores(Row(summary, (None, None), remark), catalog)
+        doing = summary.waiting.line() if summary.waiting else ""
+        return _with_newest_scores(Row(summary, (None, None), remark, doing=doing), catalog)
     mean, worst, measure = catalog.scores(summary)
     row = Row(summary, (mean, worst), remark, measure, tuple(summary.report.left_out))
     if mean is None and summary.status != "finished":  # it has ended between two evaluations
@@ -65,7 +68,8 @@ def row_of(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *,
 
 def _with_newest_scores(row: Row, catalog: RunCatalog) -> Row:
     if found := catalog.latest_scores(row.run):
-        return Row(row.run, (found.mean, found.worst), row.remark, found.measure, found.left_out, found.version)
+        scores = found.mean, found.worst
+        return replace(row, scores=scores, measure=found.measure, left_out=found.left_out, scored_version=found.version)
     return row
 
 
@@ -95,6 +99,12 @@ def actions_of(rows: Iterable[Row]) -> list[Action]:
 
 def footnotes(rows: list[Row]) -> Iterator[str]:
     """The lines below the table."""
+    yield from score_notes(rows)
+    yield from (f"{row.run.run}: {formatting.one_line(row.doing, 600)}" for row in rows if row.doing)
+
+
+def score_notes(rows: list[Row]) -> Iterator[str]:
+    """The lines that explain the scores."""
     if any(row.is_partial for row in rows):
         yield "* of fewer owners"
     if any(row.measure == "AUC" for row in rows):
@@ -118,6 +128,7 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
     progress, ending = job.progress(), job.ending()
     known = progress.model_dump(include={"version", "versions", "last"}) if progress else {}
     reason, remark = ending.error if ending else "", f"quorate watch {job.name}"
+    doing = ""
     if ending:
         status, remark = "failed" if reason else "finished", reason or "its result was removed"
     elif job.is_cancelled():
@@ -129,9 +140,12 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
         status, remark = "unfinished", f"waits for {waits_for}"
     else:
         status = "running"
-        waiting = first([progress.waiting] if progress and progress.waiting else [], WaitingEvent)
+        waiting = progress.waiting_now() if progress else WaitingEvent()
+        doing = waiting.meanwhile if waiting.paused else waiting.line()
         if waiting.paused:
             reason = remark = f"paused: waiting for {', '.join(waiting.who)}"
+        elif waiting.on_hold:
+            remark = "the early model is ready"
         elif progress and progress.is_delivered:
             remark = "ready to use; the verdict follows"
         elif without := [action.who for action in to_do if action.run == job.name]:
@@ -142,7 +156,7 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
     if progress is None:
         return Row(run, (None, None), remark)
     scores = progress.mean, progress.worst
-    return Row(run, scores, remark, progress.measure, progress.left_out, progress.scored_version)
+    return Row(run, scores, remark, progress.measure, progress.left_out, progress.scored_version, doing)
 
 
 def _remark(s: RunTimeline) -> str:

@@ -70,6 +70,9 @@ class TimelineRound(Frozen):
     retries: NonNegativeInt = 0
     ignored: dict[str, int] = Field(default={}, description="number of messages that belonged to no task, by reason")
     taken_up: NonNegativeInt = 0
+    starts_anew: bool = Field(default=False, exclude=True, description="it has the model of version 0")
+    follows_hold: bool = Field(default=False, exclude=True, description="the run was on hold at the version before")
+    news: str = Field(default="", exclude=True, description="that it begins without some sites, or starts anew")
     fold_s: float | None = Field(default=None, description="real seconds of fold and merge")
     commit_s: float | None = Field(default=None, description="real seconds of storing the version")
     accuracy: dict[Name, float] = Field(default={}, description="per owner and held-out domain, 0 to 1")

@@ -4,16 +4,14 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from rich.console import Console
 
 import quorate
 from quorate.compat.functions import encode_images
 from quorate.infra.clock import VirtualClock
 from quorate.learning.method import Method
 from quorate.orchestrator.engine.encoding import MOST_PUBLIC, TASKS
-from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
 from quorate.schemas.messages import Description, Manifest, Split
-from quorate.schemas.run_records import Event, OpenTask
+from quorate.schemas.run_records import OpenTask
 from tests.support.toys import experiment, paint
 from tests.support.worker_bench import Bench
 
@@ -32,14 +30,6 @@ def test_a_site_is_asked_while_it_makes_progress_that_its_images_explain() -> No
     sites = [Description.model_construct(site=site, clients={site: Split(train=20)}, held_out={}) for site in left]
     encode_images(sites, ask, VirtualClock())
     assert asked == {"working": 3, "endless": 20, "old": 1, "silent": 1}
-
-
-def test_the_display_counts_the_images_of_all_workers(capsys: pytest.CaptureFixture[str]) -> None:
-    display = ProgressDisplay(experiment(), "run", Console(), 1)
-    for task in ("v0-encode-pool-0", "v0-encode-pool-1"):
-        display.watch(Event(event="answered", at=0, wall=0, version=0, facts={"task": task, "encodes": 32}))
-    display.remind()
-    assert "encoding images: 64 of 64" in capsys.readouterr().out
 
 
 def test_in_one_process_no_deadline_ends_the_encoding(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -15,46 +15,33 @@ from quorate.data.splitting.owners import read_owners
 from quorate.infra import activity
 from quorate.orchestrator.monitoring.encoding_line import EncodingLine
 from quorate.schemas.activity import Activity
-from quorate.schemas.events import AnsweredEvent, DescribedEvent
+from quorate.schemas.events import DescribedEvent
 from quorate.workers.execution.cache_filler import CacheFiller
 from quorate.workers.execution.needed_features import Need
 from tests.support.toys import TOY, ToyBackbone, experiment, paint
 
 
-def expecting(sites: list[str] | None, clients: dict[str, int]) -> EncodingLine:
-    line = EncodingLine(sites)
+def expecting(clients: dict[str, int]) -> EncodingLine:
+    line = EncodingLine()
     line.expect(DescribedEvent(clients={name: {"train": n - 10, "val": 0, "test": 10} for name, n in clients.items()}))
     return line
 
 
 def test_cached_images_count_as_done_but_not_for_the_speed() -> None:
-    line = expecting(None, {"a": 600, "b": 1000})
+    line = expecting({"a": 600, "b": 1000})
     # 1,200 images are left, and 10 take 5 s.
     assert line.after_step(Step(10, 5.0, left=200, cached=390)) == "encoding images: 400 of 1,600, up to 10 min left"
     assert line.after_step(Step(1200, 600.0, left=0)) == "encoding images: 1,600 of 1,600"
 
 
 def test_each_image_counts_again_for_its_captions() -> None:
-    line = EncodingLine(None, has_captions=True)
+    line = EncodingLine(has_captions=True)
     line.expect(DescribedEvent(clients={"a": {"train": 10, "val": 0, "test": 0}}))
     assert line.after_step(Step(10, 5.0, left=0)) == "encoding images and captions: 10 of 20, up to 5 s left"
 
 
 def test_images_that_were_not_announced_raise_the_total() -> None:
-    assert EncodingLine(None).after_step(Step(4, 2.0, left=20)) == "encoding images: 4 of 24, up to 10 s left"
-
-
-def test_the_slowest_site_decides_and_its_processes_work_at_the_same_time() -> None:
-    line = expecting(["st-anne", "west"], {"st-anne.a": 100, "st-anne.b": 124, "west": 1000})
-
-    def answers(at: float, **encodes: int) -> str:
-        for worker, site in {"a": "west", "b": "st-anne", "c": "st-anne"}.items():
-            answer = AnsweredEvent(task=f"v0-encode-{site}-0", worker=worker, encodes=encodes[worker], seconds=30)
-            text = line.after_task(answer, at)
-        return text
-
-    assert answers(100, a=100, b=2, c=2) == "encoding images: 104 of 1,224"  # these tasks also loaded the model
-    assert answers(130, a=400, b=10, c=10) == "encoding images: 524 of 1,224, up to 5 min left at st-anne"  # 20 in 30 s
+    assert EncodingLine().after_step(Step(4, 2.0, left=20)) == "encoding images: 4 of 24, up to 10 s left"
 
 
 def test_loading_the_model_does_not_count_as_encoding(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
