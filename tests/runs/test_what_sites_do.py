@@ -128,6 +128,14 @@ def test_a_round_names_a_site_that_encodes_although_it_does_not_wait_for_it(disp
         assert "waiting for west (uploading, 7 %)" in shown and f"also at work: late {IN_WORDS}" in shown
 
 
+def test_a_site_that_has_not_begun_to_join_has_images_to_encode_unless_it_says_otherwise():
+    state = beside_late_site()
+    state.open["describe-late-0"] = task("describe", "late", started_at=None)
+    assert "encode" in waiting(awaited_clients.in_round(state, 2.0)).doing["late"]
+    state.excuses["describe-late-0"] = "the owner has not approved it yet"
+    assert "late" not in waiting(awaited_clients.in_round(state, 2.0)).doing
+
+
 def test_a_run_on_hold_says_for_whom_it_waits(displays):
     state = beside_late_site()
     state.stopped, state.expected, state.offline = ON_HOLD, frozenset({"late", "west"}), frozenset({"west"})
