@@ -149,13 +149,13 @@ def _in_words(activity: Activity | None) -> str:
 def _work_by_site(tasks: TaskState) -> dict[str, str]:
     """What the sites that are online do.
 
-    A site that the rounds begin without first ends the chunk of its last task. One that has asked for more time to
-    encode is between two attempts.
+    A site that the rounds begin without first ends the chunk of its last task, and so looks busy. One that has asked
+    for more time to encode is between two attempts.
     """
     unanswered = [(task.site, task) for task in tasks.unanswered() if task.site and task.site not in tasks.offline]
     excuses = {site: tasks.excuses[task.task_id] for site, task in unanswered if task.task_id in tasks.excuses}
     joining = {site for site, task in unanswered if task.kind == "describe"}
-    work = dict.fromkeys(joining - excuses.keys() - tasks.busy, "images still to encode")
+    work = dict.fromkeys(joining - excuses.keys(), "images still to encode")
     work |= {site: USUAL_WORK[task.kind] for site, task in unanswered if task.started_at is not None}
     work |= {site: "encoding images" for site, excuse in excuses.items() if excuse.startswith(STILL_ENCODING)}
     return work | {site: said for site, task in unanswered if (said := _in_words(tasks.activity_of(task)))}

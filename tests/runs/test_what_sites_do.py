@@ -130,7 +130,7 @@ def test_a_round_names_a_site_that_encodes_although_it_does_not_wait_for_it(disp
 
 def test_a_site_that_has_not_begun_to_join_has_images_to_encode_unless_it_says_otherwise():
     state = beside_late_site()
-    state.open["describe-late-0"] = task("describe", "late", started_at=None)
+    state.open["describe-late-0"], state.busy = task("describe", "late", started_at=None), frozenset({"late"})
     assert "encode" in waiting(awaited_clients.in_round(state, 2.0)).doing["late"]
     state.excuses["describe-late-0"] = "the owner has not approved it yet"
     assert "late" not in waiting(awaited_clients.in_round(state, 2.0)).doing
