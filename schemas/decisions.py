@@ -114,6 +114,7 @@ class Closed(DecisionHeader):
     """The round of a group is closed. These updates make `version + 1`; others that arrive count in a later version.
 
     starts_anew: it counts none, and the next version has the model of version 0 (see `engine.early_start`).
+    on_request: `quorate finish` has caused that.
     """
 
     kind: Literal["closed"] = "closed"
@@ -121,6 +122,7 @@ class Closed(DecisionHeader):
     counted: tuple[tuple[str, Name], ...]
     without: tuple[Name, ...]
     starts_anew: bool = Field(default=False, exclude_if=operator.not_)
+    on_request: bool = Field(default=False, exclude_if=operator.not_)
 
 
 class Refined(DecisionHeader):

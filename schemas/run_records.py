@@ -172,6 +172,8 @@ class Restart(Frozen):
     uses_half: as in the setting, until then. server: the server's tensors of version 0, until then.
     waits_until: if the sites cannot join afterwards, until when the run waits even for offline ones, by its clock.
     version: the one that has the model of version 0 again; 0 until then. updates: of each client before that version.
+    first_sum: the clients whose halves were in the early model's sum of constants. The next such sum needs them all.
+    on_request: `quorate finish` has caused the restart, so it only ends further waits.
     """
 
     sites: tuple[Name, ...] = ()
@@ -180,6 +182,8 @@ class Restart(Frozen):
     server: BlobRef | None = None
     version: NonNegativeInt = 0
     updates: dict[Name, int] = {}
+    first_sum: tuple[Name, ...] = ()
+    on_request: bool = False
 
 
 class Event(Frozen):

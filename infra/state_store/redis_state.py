@@ -203,11 +203,6 @@ class RedisState:
         with store_errors("flag"):
             self._redis.sadd(key(run, "flags"), name)
 
-    def unflag(self, run: str, name: str) -> None:
-        """As StateStore."""
-        with store_errors("flag"):
-            self._redis.srem(key(run, "flags"), name)
-
     def flagged(self, run: str, name: str) -> bool:
         """As StateStore."""
         with store_errors("flag"):

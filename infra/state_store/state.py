@@ -56,9 +56,6 @@ class StateStore(Protocol):
     def flag(self, run: str, name: str) -> None:
         """Set a flag for the owner of the run, e.g. `cancel`."""
 
-    def unflag(self, run: str, name: str) -> None:
-        """Take a flag back."""
-
     def flagged(self, run: str, name: str) -> bool:
         """Whether the flag is set."""
 
@@ -132,11 +129,6 @@ class FileState:
     def flag(self, run: str, name: str) -> None:
         """As StateStore."""
         self._write(f"{run}@{name}", "")  # no run has an @ in its name
-
-    def unflag(self, run: str, name: str) -> None:
-        """As StateStore."""
-        with store_errors(self.root):
-            self._path(f"{run}@{name}").unlink(missing_ok=True)
 
     def flagged(self, run: str, name: str) -> bool:
         """As StateStore."""

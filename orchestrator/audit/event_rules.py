@@ -285,7 +285,7 @@ class History:
         if self.sums and self.sums.has_constants and not early.uses_half:
             self.report("the training started anew, although the first sum of constants held all images")
         self.first_version = event.version
-        self.sums = self.sums and MaskedSums(self.sums.floor, self.sums.is_running, first_version=event.version)
+        self.sums = self.sums and self.sums.anew(event.version)
 
     def _count(self, event: Event, group: str) -> None:
         lags, weights, number = Counter[int](), defaultdict[str, float](float), event.version

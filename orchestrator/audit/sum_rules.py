@@ -14,7 +14,7 @@ from quorate.schemas.events import ClosedEvent
 class MaskedSums:
     """shares: the base of each owner's update in the running sum. has_constants: an earlier sum held them.
 
-    first_version: the base of the updates that hold constants.
+    first_version: the base of the updates that hold constants. with_constants: their owners, or those before a restart.
     """
 
     floor: int
@@ -22,6 +22,11 @@ class MaskedSums:
     shares: dict[str, int] = field(default_factory=dict)
     has_constants: bool = False
     first_version: int = 0
+    with_constants: frozenset[str] = frozenset()
+
+    def anew(self, version: int) -> "MaskedSums":
+        """Return the sums of a training that starts anew from this version."""
+        return MaskedSums(self.floor, self.is_running, first_version=version, with_constants=self.with_constants)
 
     def add(self, closed: ClosedEvent, replacing: set[str]) -> Iterator[str]:
         """Apply the next sum, and yield what is wrong with it. replacing: the owners who have replaced their share."""
@@ -30,7 +35,9 @@ class MaskedSums:
             yield f"a masked sum has {len(closed.updates)} updates of {len(bases)} owners; the floor is {self.floor}"
         if self.has_constants and (closed.constants or self.first_version in bases.values()):
             yield "the constants of an owner are in a second sum"
-        self.has_constants |= closed.constants
+        if closed.constants:
+            yield from (f"{owner} is only in the earlier sum of constants" for owner in self.with_constants - {*bases})
+            self.has_constants, self.with_constants = True, frozenset(bases)
         if self.is_running:
             yield from self._check_shares(closed, replacing)
             self.shares = {} if closed.restarts else self.shares | bases

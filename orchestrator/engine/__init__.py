@@ -5,8 +5,9 @@ sends the tasks; `dispatch` takes in the answer, `admission` checks and accepts 
 `aggregation` merges the updates, `versions` commits the result. With masks or privacy, `protected_rounds` admits and
 merges them, and `running_sum` keeps a slow client's part.
 
-The start: `startup` asks the sites what data they have and makes version 0; `registration` lets other sites join
-later. After a crash, or with `--resume`, `Loop.replay` continues from the last commit (`replay`).
+The start: `startup` asks the sites what data they have and makes version 0, and `encoding` lets them fill their caches.
+`early_start` says whether the rounds may begin without a slow site, and `registration` lets that site join later. After
+a crash, or with `--resume`, `Loop.replay` continues from the last commit (`replay`).
 
 What goes wrong: `liveness` notices dead workers. `dispatch` gives up clients that are silent until their deadline.
 `decision_log` decides whether a task is sent again, `round_rule` whether a round is retried. `attendance`

@@ -17,7 +17,14 @@ from quorate.orchestrator.engine.lost_tasks import NOT_BEGUN
 from quorate.orchestrator.engine.registration import postponed
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.site_monitor import SiteMonitor, silence_s
-from quorate.orchestrator.engine.stragglers import invited_tasks, joining_tasks, may_keep_encoding, needs_sites
+from quorate.orchestrator.engine.stragglers import (
+    invited_tasks,
+    joining_sites,
+    joining_tasks,
+    may_keep_encoding,
+    needs_sites,
+    next_given_up,
+)
 from quorate.orchestrator.engine.task_state import ATTEMPTS
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.decisions import ON_REQUEST, Invited, Offline, Paused
@@ -45,9 +52,13 @@ class Attendance:
             self.decisions.decide(Invited(version=state.version, sites=invited))
 
     def require_floor(self) -> None:
-        """Raise QuorumError if the clients that have not refused are too few."""
+        """Raise QuorumError if the clients that have not refused are too few, and no more are about to join."""
         state = self.state
-        for group in state.groups_in_turn() if state.refused else ():
+        sites = (state.roster.sites[client] for client in sorted(state.lacks_first_sum()))
+        if site := next((site for site in sites if site in state.refused), None):
+            cause = f"{site} has trained the early model, and masks would not hide that in a new start without it"
+            raise QuorumError(f"run {state.commit.run}: {cause}; it cannot take part: {state.refused[site]}")
+        for group in state.groups_in_turn() if state.refused and not joining_sites(state) else ():
             willing, floor = state.willing_clients(group), state.round_numbers(group).floor
             if len({*willing, *state.accepted_clients()}) < floor:
                 site, reason = list(state.refused.items())[-1]
@@ -123,6 +134,8 @@ class Attendance:
         """Until when the round of a group waits for a site in place of a retry; None if it does not."""
         if self.state.pause and self.state.is_training_at(self.state.awaited_sites(now), group):
             return min(self.state.pause.until, self.state.open.next_due())
+        if joining_sites(self.state) and len(self.state.willing_clients(group)) < self.spec.floor:
+            return min(next_given_up(self.state, now), self.state.open.next_due())
         return None
 
     def _pause_if_needed(self, now: float, unready: Mapping[str, str]) -> None:

@@ -118,9 +118,9 @@ class DecisionLog:
         if refining := state.closing.get(group):
             self.send([state.open[refining.task_id]])
 
-    def start_anew(self) -> None:
+    def start_anew(self, *, on_request: bool = False) -> None:
         """Give up the open round of the early model, and commit the version from which all sites train."""
-        self.decide(Closed(version=self.state.version, counted=(), without=(), starts_anew=True))
+        self.decide(Closed(version=self.state.version, counted=(), without=(), starts_anew=True, on_request=on_request))
 
     def _publish(self, task: OpenTask) -> bool:
         model = None if task.kind == "describe" else self.state.model_blobs[task.base][task.group]
@@ -220,6 +220,7 @@ class DecisionLog:
             return
         state.add_site(decision.description)
         self.versions.introduce_clients()
+        self.versions.store_last_setting()
         named = adapters(self.plan.method, decision.description.clients)
         facts = site_facts(decision.site, decision.description) | named
         self.state.journal.record("joined", at, state.version, **facts)

@@ -4,7 +4,8 @@ Most methods simply take a late owner in. Others need every owner in round 1, be
 `rounds.restart`, their ready sites train an early model, and the training starts anew when the others have joined.
 
 With masks, two sums of moments must not differ in one owner alone. So the early model learns from a secret half of
-each owner's images, and the second sum adds new images of all its owners (docs/masked-rounds.md).
+each owner's images, and the second sum adds new images of all its owners (docs/masked-rounds.md). It must also have
+every owner of the first sum. The first would otherwise have rows outside its span, which belong to that owner alone.
 """
 
 from collections.abc import Collection, Sequence
@@ -55,7 +56,7 @@ class EarlyStart:
         plan, rounds, ready = self.plan, self.plan.experiment.rounds, self.ready(encoding)
         owners = sum(split.train > 0 for site in ready for split in site.clients.values())
         has_quorum = owners >= max(rounds.floor, plan.least, rounds.quorum - len(self.absent))
-        if None in encoding or not (has_quorum and plan.straggler_policy.goes_on_at_once):
+        if None in encoding or not has_quorum or plan.straggler_policy.why_start_waits:
             return False
         if plan.straggler_policy.opening and not can_restart(plan, ready):
             return False

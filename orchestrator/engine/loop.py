@@ -39,7 +39,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
 from quorate.schemas.decisions import ON_HOLD, ON_REQUEST, SETTLED, Started, Stopped
-from quorate.schemas.errors import BlobExists, BlobMissing
+from quorate.schemas.errors import BlobExists, BlobMissing, QuorumError
 from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import Commit, Event
 
@@ -99,7 +99,8 @@ class Loop:
 
     def run_to_end(self) -> None:
         """Run until the last version. Raises QuorumError, LeaseLost, Cancelled, and what stores and bus raise."""
-        with early_scores_to(self._hear_early) if isinstance(self.runtime.bus, LocalBus) else nullcontext():
+        early_scores = early_scores_to(self._hear_early) if isinstance(self.runtime.bus, LocalBus) else nullcontext()
+        with early_scores, awaited_clients.showing_key_holder(self.state, self.clock, self.run):
             while self.step():
                 pass
 
@@ -140,9 +141,11 @@ class Loop:
             self._take(entry, replaying=True)
             if self.lease.renewal_due():
                 self.liveness.renew(self.state, self.lease)
+        self.state.resumed_at = self.clock.now()
         self.dispatcher.settle(self.clock.now())
         self.dispatcher.decide_replayed()
         self.attendance.invite(again=self.invite_again)
+        self.attendance.check(self.clock.now())  # the run now expects the invited sites
         self.decisions.send(self.state.unsent(self.clock.now()))
         self.replayed = True
 
@@ -169,6 +172,8 @@ class Loop:
         """
         if decision := self.refinement.decision():
             return self.decisions.decide(decision)
+        if stragglers.must_start_anew(self.state):  # a site has just joined, and the next step does that
+            return
         if reason := self._why_stop():
             return self._stop(reason)
         self.attendance.require_floor()
@@ -188,7 +193,7 @@ class Loop:
         state = self.state
         if state.pause or state.expected:
             self._check_finish_flag()
-        if self.must_finish and state.stopped != ON_REQUEST:
+        if self._finishes_now():
             return self._finish()
         if state.stopped == ON_HOLD and not self._must_hold():
             self._stop("")
@@ -204,13 +209,22 @@ class Loop:
         elif not state.has_last_version() and stragglers.has_settled(state, self.scheduler.away(), self.clock.now()):
             self._stop(SETTLED)
 
+    def _finishes_now(self) -> bool:
+        """Whether to follow `quorate finish`. A new start first makes a version; all of them, if `finish` caused it."""
+        state, restart = self.state, self.state.restart
+        has_to_train = restart and restart.version and (restart.on_request or state.is_first_round)
+        is_waiting = state.pause or state.stopped == ON_HOLD
+        return self.must_finish and state.stopped != ON_REQUEST and bool(is_waiting or not has_to_train)
+
     def _finish(self) -> None:
-        """Stop waiting for sites. A run that holds a model of half the images first trains on all of them."""
+        """Stop waiting for sites. A run that trains on half of the images first trains on all. Raises QuorumError."""
         state, restart = self.state, self.state.pending_restart
-        if state.stopped == ON_HOLD and restart and restart.uses_half:
-            self.runtime.state.unflag(self.run, "finish")  # first, or a crash could end the run with an untrained model
+        if restart and restart.uses_half and not state.pause:
             self._stop("")
-            return self.decisions.start_anew()
+            return self.decisions.start_anew(on_request=True)
+        if state.first_version and state.is_first_round:
+            early = f"its early model is {self.run}@{state.first_version - 1}"
+            raise QuorumError(f"run {self.run}: it was ended before its new start had made a version; {early}")
         for site in state.awaited_sites(self.clock.now()):
             self.attendance.monitor.suspect(site)
         self._stop(ON_REQUEST)
@@ -334,8 +348,9 @@ class Loop:
         self.shown_troubles = dict(self.state.troubles), dict(self.state.refused)
         if not self.virtual:
             self.state.busy = self.attendance.monitor.busy(self.state, self.clock.now())
-            waiting = awaited_clients.in_round(self.state, self.clock.now(), self.attendance.awaited_until)
-            if waiting and self.plan.experiment.simulate:
+            until, delivered = self.attendance.awaited_until, self.delivery.delivered
+            waiting = awaited_clients.in_round(self.state, self.clock.now(), until, delivered)
+            if self.plan.experiment.simulate:
                 waiting.facts["simulated"] = self.state.training_clients()
             self.journal.announce(awaited_clients.with_troubles(waiting, self.state, self.run))
 

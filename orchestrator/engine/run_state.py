@@ -38,6 +38,7 @@ class RunState(TaskState):
     begins_with_moments: the method `probes`, so version 1 waits for all live clients, and later ones take no moments.
     expected: the sites that are about to join, or are offline and may return in time. Only a living loop knows them.
     restart: as in a commit. After it, "version 1" means the version after `first_version`.
+    resumed_at: when this loop has replayed the stream. The time before that is not held against a site that joins.
     commit: the last one; its descriptions also name the sites that have joined since.
     model: the tensors of the open version. model_blobs: where the models lie that tasks may start from, by version and
     group. latest: the last counted update of each client, for aggregators and methods that need it.
@@ -63,6 +64,7 @@ class RunState(TaskState):
     begins_with_moments: bool = field(default=False, kw_only=True)
     expected: frozenset[str] = field(default=frozenset(), compare=False, kw_only=True)
     restart: Restart | None = field(default=None, kw_only=True)
+    resumed_at: float = field(default=-inf, compare=False, kw_only=True)
     commit: Commit = field(init=False, repr=False, compare=False)
     model: State = field(default_factory=lambda: State({}), repr=False, compare=False)
     model_blobs: dict[int, dict[str, BlobRef]] = field(default_factory=dict, compare=False)
@@ -181,7 +183,13 @@ class RunState(TaskState):
             least = max(self.least, sum(self.roster.sites[c] not in given_up for c in self.willing_clients(group)))
         else:
             least = max(self.least, self.round_numbers(group).floor) if self.refused else self.least
-        return max(least, len(self.accepted_clients()) + 1) if self._would_expose_labels() else least
+        would_expose = self._would_expose_labels() or self.lacks_first_sum()
+        return max(least, len(self.accepted_clients()) + 1) if would_expose else least
+
+    def lacks_first_sum(self) -> set[str]:
+        """The clients whose halves a new sum of constants would reveal, because they are only in the earlier one."""
+        first_sum = self.restart.first_sum if self.restart and self.is_first_round else ()
+        return set(first_sum) - self.accepted_clients() if first_sum else set()
 
     def _would_expose_labels(self) -> bool:
         """Whether too few of the accepted clients record some label that the run learns (see `label_rules`)."""
@@ -385,13 +393,13 @@ class RunState(TaskState):
                 del self.private[a.client]
         return revoked
 
-    def start_anew(self, setting: BlobRef) -> None:
+    def start_anew(self, setting: BlobRef, first_sum: tuple[str, ...], *, on_request: bool) -> None:
         """Forget the training so far, because the version that has just opened has the model of version 0.
 
         Its tasks must have been given up. Answers to them are ignored from now on.
         """
         updates = {client: self.ledger.participations(client) for client in self.ledger.entries}
-        self.restart = Restart(version=self.version, updates=updates)
+        self.restart = Restart(version=self.version, updates=updates, first_sum=first_sum, on_request=on_request)
         self.commit = self.commit.model_copy(update={"setting": setting})
         self.private, self.latest, self.changes, self.ledger.failures = {}, {}, {}, {}
         self.expired = {name: task for name, task in self.expired.items() if task.kind != "train"}

@@ -6,7 +6,6 @@ A run that has a version already continues with a replay instead (engine.replay)
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import partial
 
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
@@ -291,8 +290,14 @@ class Startup:
         return (lacking > 0 or self._needs_all(present)) and not self._is_doomed(descriptions, absent)
 
     def _needs_all(self, present: Collection[Description]) -> bool:
-        """Whether a site that is not among these could never train."""
-        return needs_all_sites(self.plan) and not can_restart(self.plan, present)
+        """Whether a site that is not among these might never train."""
+        return needs_all_sites(self.plan) and not (can_restart(self.plan, present) and self._knows_classes(present))
+
+    def _knows_classes(self, descriptions: Collection[Description]) -> bool:
+        """A late site brings no new class. So the experiment must name them, or several sites must have the same."""
+        experiment = self.plan.experiment
+        agree = len(descriptions) > 1 and len({classes_of([d]) for d in descriptions}) == 1
+        return agree or experiment.model.classes is not None or not FEWEST_CLASSES[experiment.objective]
 
     def _is_doomed(self, descriptions: Collection[Description], absent: Collection[str]) -> bool:
         """Whether sites have dropped out, and the floor is out of reach even if each absent one brings a client."""
@@ -310,15 +315,10 @@ class Startup:
         return [d for d in descriptions if d.site not in absent and d.site not in self.tasks.refused]
 
     def _has_quorum(self, descriptions: Collection[Description]) -> bool:
-        """Whether the run has its quorum, and nothing suggests that an absent site could not join later.
-
-        A late site brings no new class. So the experiment must name the classes, or several sites must have the same.
-        """
-        experiment = self.plan.experiment
-        agree = len(descriptions) > 1 and len({classes_of([d]) for d in descriptions}) == 1
-        knows_classes = agree or experiment.model.classes is not None or not FEWEST_CLASSES[experiment.objective]
-        has_quorum = self._active_clients(descriptions) >= experiment.rounds.quorum
-        return has_quorum and knows_classes and not self._needs_all(descriptions) and not self._awaits_approval()
+        """Whether the run has its quorum, and nothing suggests that an absent site could not join later."""
+        has_quorum = self._active_clients(descriptions) >= self.plan.experiment.rounds.quorum
+        can_join = self._knows_classes(descriptions) and not self._needs_all(descriptions)
+        return has_quorum and can_join and not self._awaits_approval()
 
     def _awaits_approval(self) -> bool:
         """Whether an owner gets all of `start_s` to approve, because the run may be over soon after its start."""
@@ -404,7 +404,12 @@ class Startup:
             return set()
         has_captions, has_public = experiment.objective == "captions", self.plan.method.traits.needs_public
         batches = Batches(start.descriptions, has_captions=has_captions, has_public=has_public)
-        needs = partial(self._needs, start.descriptions)
+
+        def needs(absent: Collection[str]) -> bool:
+            would_be_lost = needs_all_sites(self.plan) and not start.may_defer(absent)
+            is_doomed = self._is_doomed(start.descriptions, absent)
+            return self._needs(start.descriptions, absent) or (would_be_lost and not is_doomed)
+
         return Encoding(self.tasks, batches, began, start.may_defer, needs).wait(setting)
 
     def start_from(self, state: State, agreed: Setting) -> State:

@@ -15,8 +15,8 @@ from math import inf
 from statistics import median_low
 
 from quorate.old_paths import keep_released_names
-from quorate.orchestrator.engine.liveness import WORKER_GONE
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.task_state import WORKER_GONE
 from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.schemas.experiment import START_S
 from quorate.schemas.messages import STILL_ENCODING
@@ -68,6 +68,8 @@ def _why_too_few(state: RunState, group: str) -> Reason | None:
     progress, floor = state.progress(group), state.round_numbers(group).floor
     if progress.reaches(min(floor, progress.asked)):
         return None
+    if state.lacks_first_sum():
+        return Reason.FIRST_SUM
     if state.joint_start and state.is_first_round:
         return Reason.JOINT_START
     return Reason.FLOOR if progress.accepted < floor else Reason.TOO_FEW_OWNERS
@@ -141,7 +143,7 @@ def must_hold(state: RunState, away: Collection[str], now: float) -> bool:
     if not state.expected or must_start_anew(state):
         return False
     if not _versions_left(state):
-        return bool(state.pending_restart and _joining_sites(state))
+        return bool(state.pending_restart and joining_sites(state))
     is_idle = all(task.site in state.offline for task in state.training_tasks())
     return (is_idle and needs_other_versions(state)) or has_settled(state, away, now)
 
@@ -149,12 +151,13 @@ def must_hold(state: RunState, away: Collection[str], now: float) -> bool:
 def must_start_anew(state: RunState) -> bool:
     """Whether no more sites will join a run that trains its early model, and it can make a better one."""
     restart = state.pending_restart
-    if restart is None or _joining_sites(state):
+    if restart is None or joining_sites(state):
         return False
     return restart.uses_half or any(found.site in restart.sites for found in state.commit.descriptions)
 
 
-def _joining_sites(state: RunState) -> frozenset[str]:
+def joining_sites(state: RunState) -> frozenset[str]:
+    """The expected sites that have not joined yet."""
     return state.expected.difference(found.site for found in state.commit.descriptions)
 
 
@@ -164,7 +167,7 @@ def needs_other_versions(state: RunState) -> bool:
     A restart brings its own versions.
     """
     reserve = min(state.spec.min_updates, state.spec.versions // 2)
-    restarts = state.pending_restart and _joining_sites(state)
+    restarts = state.pending_restart and joining_sites(state)
     return bool(state.expected) and not restarts and _versions_left(state) <= reserve
 
 
@@ -243,19 +246,25 @@ def _last_chance(state: RunState) -> float:
 
 
 def given_up_at(state: RunState, task: OpenTask) -> float:
-    """Until when the run waits for a task. It does not wait for a late site that fails.
+    """Until when the run waits for a task.
 
-    Nor does it wait for an approval, unless the site could not join afterwards.
+    It does not wait for a late site that fails or awaits an approval, unless that site could not join afterwards.
     """
     if task.kind != "describe":
         return state.expires_at(task)
-    excuse = state.excuses.get(task.task_id, WORKER_GONE)  # a site whose worker is gone counts as offline
-    if excuse != WORKER_GONE and not may_keep_encoding(state, task, excuse):
-        trouble = state.troubles.get(task.site or "")
-        return _last_chance(state) if trouble and trouble.kind == "approval" else -inf
-    began = task.started_at or task.asked_at
+    if _is_stuck(state, task):
+        return _last_chance(state)
+    began = max(task.started_at or task.asked_at, state.resumed_at)
     since = min(max(began, state.advanced_at(task)), began + LONGEST_TASK_S)
     return max(since + max(state.spec.unattended_s, START_S), _last_chance(state))
+
+
+def _is_stuck(state: RunState, task: OpenTask) -> bool:
+    """Whether a late site cannot do its task. One whose worker is gone counts as offline instead."""
+    excuse = state.excuses.get(task.task_id, WORKER_GONE)
+    if excuse.startswith(STILL_ENCODING):
+        return not may_keep_encoding(state, task, excuse)
+    return excuse != WORKER_GONE and state.spare_attempts.get(task.task_id, 0) <= 0
 
 
 def _live_tasks(state: RunState, now: float) -> list[OpenTask]:

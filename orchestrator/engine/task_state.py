@@ -20,7 +20,16 @@ from quorate.schemas.activity import Activity
 from quorate.schemas.decisions import Postponed, Resent
 from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import Rounds
-from quorate.schemas.messages import ALL, DISK_FULL, QUOTA_USED, VISITORS, Manifest, TaskFailure, overdue
+from quorate.schemas.messages import (
+    ALL,
+    DISK_FULL,
+    QUOTA_USED,
+    STILL_ENCODING,
+    VISITORS,
+    Manifest,
+    TaskFailure,
+    overdue,
+)
 from quorate.schemas.run_records import Accepted, Held, OpenTask, Refining, Round, home
 
 ATTEMPTS = 3
@@ -47,6 +56,7 @@ class TaskState:
     closing: the groups whose rounds are closed and whose merged models workers refine, the first closed first. Their
     updates are held meanwhile.
     excuses: why open tasks were postponed. refused: why sites do not take part. offline: see `site_monitor`.
+    spare_attempts: by task, how often it may still fail. Asking for more time to encode uses up an attempt too.
     busy: sites that are online, but have not begun their tasks. They are only displayed.
     troubles: by site, what its last answer has shown that its owner must do. They are only displayed.
     has_newcomers: a site has just joined, and is asked in the open round.
@@ -71,6 +81,7 @@ class TaskState:
     pause: Pause | None = None
     excuses: dict[str, str] = field(default_factory=dict, compare=False)
     refused: dict[str, str] = field(default_factory=dict)
+    spare_attempts: dict[str, int] = field(default_factory=dict, compare=False, kw_only=True)
     troubles: dict[str, Trouble] = field(default_factory=dict, compare=False)
     offline: frozenset[str] = field(default=frozenset(), kw_only=True)
     busy: frozenset[str] = field(default=frozenset(), compare=False, kw_only=True)
@@ -252,6 +263,9 @@ class TaskState:
         )
         self.excuses = {name: why for name, why in self.excuses.items() if name in self.open}
         self.excuses[decision.task_id] = decision.reason
+        is_encoding, spare = decision.reason.startswith(STILL_ENCODING), self.spare_attempts.get(decision.task_id, 0)
+        self.spare_attempts = {name: left for name, left in self.spare_attempts.items() if name in self.open}
+        self.spare_attempts[decision.task_id] = ATTEMPTS if is_encoding else spare - 1
 
     def refuse(self, site: str, reason: str, journal: Journal, at: float) -> None:
         """Note and record, once, that a site does not take part."""

@@ -3,8 +3,10 @@
 Decides neither when a round closes nor what it counts (engine.round_rule, engine.loop).
 """
 
+import json
 import time
 from collections import Counter
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from quorate.learning.method import State
@@ -19,9 +21,10 @@ from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import temporary
-from quorate.orchestrator.storage.commits import KEEP_EVERY, Commits
+from quorate.orchestrator.storage.commits import KEEP_EVERY, LARGEST, Commits
 from quorate.schemas.base import canonical
 from quorate.schemas.decisions import ON_HOLD, Closed
+from quorate.schemas.errors import BlobMissing
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import Accepted, Commit
@@ -56,7 +59,8 @@ class Versions:
         self.state.journal.events.clear()
         asked = {client: task.task_id for task in commit.open if task.kind == "train" for client in task.clients}
         accepted = [(a.client, a.task_id, a.base) for a in commit.accepted]
-        self.state.journal.record("loaded", commit.at, commit.version, open=asked, accepted=accepted)
+        anew = {"first_version": first} if (first := self.state.first_version) else {}
+        self.state.journal.record("loaded", commit.at, commit.version, open=asked, accepted=accepted, **anew)
 
     def introduce_clients(self) -> None:
         """Tell the selector and the aggregator who trains, and with how many images."""
@@ -101,7 +105,7 @@ class Versions:
         state, before, restart = self.state, self.state.model, self.state.pending_restart
         assert restart is not None, "only a run that has started early starts anew"
         facts = {"changed": [closed.group], "seconds": at - state.rounds[closed.group].since, "starts_anew": True}
-        counted = state.take_counted(closed)
+        counted, first_sum = state.take_counted(closed), self._first_sum() if restart.uses_half else ()
         first = self.commits.read(keys.version(self.commits.run, 0))
         state.model = self._read_model(first.models[0], restart.server, first.assignment)
         stored = self._store_models(before, closed)
@@ -110,10 +114,19 @@ class Versions:
         increments.void_updates(state, state.roster.sites, increments.STARTED_ANEW, at)
         for task in state.expired.values():
             state.garbage.mark(keys.task_uploads(self.commits.run, task))
-        state.start_anew(self._put_setting(uses_half=False, first_version=state.version))
+        setting = self._put_setting(uses_half=False, first_version=state.version)
+        state.start_anew(setting, first_sum, on_request=closed.on_request)
         self._keep_models(stored)
         state.adopt(self.commits.write(self._snapshot(counted, closed, at)))
         state.journal.record("committed", at, state.version)
+
+    def _first_sum(self) -> tuple[str, ...]:
+        """The clients of the first masked sum. One may have been unmasked just before a crash."""
+        if self.state.version:
+            return tuple(a.client for a in self.commits.read(keys.version(self.commits.run, 1)).counted)
+        with suppress(BlobMissing):
+            return tuple(json.loads(self.commits.blobs.read(keys.sum_members(self.commits.run, 1), limit=LARGEST)))
+        return ()
 
     def stop(self, reason: str, at: float) -> None:
         """Make the current version the last one, and store a setting that tells workers of any release so.
@@ -121,14 +134,20 @@ class Versions:
         An empty reason takes that back.
         """
         state = self.state
-        state.stopped, self.last_setting = reason, None
-        if not reason:
+        state.stopped = reason
+        if reason:
+            state.end_pause()
+            state.journal.record("stopped", at, state.version, reason=reason)
+        self.store_last_setting()
+
+    def store_last_setting(self) -> None:
+        """Store the setting for the last evaluation of a run that has stopped, as its present sites can read it."""
+        state, self.last_setting = self.state, None
+        if not state.stopped:
             return
-        state.end_pause()
-        state.journal.record("stopped", at, state.version, reason=reason)
         experiment = self._setting().experiment
         rounds = experiment.rounds.model_copy(update={"versions": state.version - state.first_version})
-        lacks = self._lacking_sites() if reason == ON_HOLD else ()
+        lacks = self._lacking_sites() if state.stopped == ON_HOLD else ()
         self.last_setting = self._put_setting(experiment=experiment.model_copy(update={"rounds": rounds}), lacks=lacks)
 
     def _lacking_sites(self) -> tuple[str, ...]:

@@ -25,6 +25,8 @@ class Reason(Enum):
     FLOOR = "rounds.floor is {floor}"
     TOO_FEW_OWNERS = "the version needs updates of more owners"
     JOINT_START = "masks admit no owner after round 1"
+    FIRST_SUM = "masks would not hide an owner of the early model in a new start without it"
+    EXPOSED = "masks would hardly hide the first update of a late owner"
     MOMENTS = "only round 1 takes the moments of the features"
     NEW_SUM = "the running sum starts with a share of every owner"
     TURNS = "owners take turns"
@@ -46,8 +48,9 @@ class StragglerPolicy:
     against_reuse: why an owner's latest model cannot replace its update; empty if it can.
     reuses_shares: the latest models are kept in a masked running sum, from which no single one can be taken.
     goes_on_at_once: a silent site is offline within seconds, and its place is kept for one deadline. Otherwise the
-    rounds wait that deadline for it. Only such a run begins without a site that is still encoding.
+    rounds wait that deadline for it.
     opening: why round 1 needs every owner, so that the run can only begin without one if it starts anew later.
+    why_start_waits: why the rounds do not begin without a site that is still encoding; None if they do.
     """
 
     rounds: Rounds
@@ -55,6 +58,7 @@ class StragglerPolicy:
     reuses_shares: bool = False
     goes_on_at_once: bool = False
     opening: Reason | None = None
+    why_start_waits: Reason | None = Reason.NEW_SITE
 
     @classmethod
     def of(
@@ -70,6 +74,7 @@ class StragglerPolicy:
             reuses_shares=experiment.has_running_sum and rounds.keep_latest,
             goes_on_at_once=_goes_on_at_once(experiment, method),
             opening=_opening(experiment, method),
+            why_start_waits=_why_start_waits(experiment, method),
         )
 
     @property
@@ -113,6 +118,16 @@ def _opening(experiment: Experiment, method: Method) -> Reason | None:
     return Reason.MOMENTS if method.traits.probes else None
 
 
+def _why_start_waits(experiment: Experiment, method: Method) -> Reason | None:
+    """In a running sum, only the changes of the others' shares hide a late one. Those of `fedavg` are tiny."""
+    if opening := _opening(experiment, method):
+        return None if experiment.rounds.restart else opening
+    if not _goes_on_at_once(experiment, method):
+        return Reason.NEW_SITE
+    is_measured = experiment.method.name == "fedclip" and experiment.has_defaults_of("0.36")
+    return Reason.EXPOSED if experiment.secure_aggregation and not is_measured else None
+
+
 def _goes_on_at_once(experiment: Experiment, method: Method) -> bool:
     rounds, traits = experiment.rounds, method.traits
     if not (experiment.sites and traits.trains and rounds.versions > 1 and experiment.has_defaults_of("0.31")):
@@ -148,16 +163,21 @@ def about_slow_sites(
 
 
 def _about_the_start(experiment: Experiment, policy: StragglerPolicy) -> str:
-    """What a site that is still encoding does to a method whose first round needs every owner."""
+    """What a site that is still encoding does to the run; empty if the sentence about the rounds covers it."""
     if experiment.rounds.restart:
         share = " from half of their images" if experiment.secure_aggregation else ""
         return f"If a site is late, the others get an early model{share}. The training starts anew when it is ready."
-    if not (policy.opening and experiment.sites) or experiment.privacy or policy.needs_all(len(experiment.sites)):
+    rounds, reason = experiment.rounds, policy.why_start_waits
+    rounds_wait = experiment.privacy or policy.why_rounds_wait(rounds.in_flight) or rounds.quorum >= rounds.in_flight
+    if reason in (None, Reason.NEW_SITE) or rounds_wait or not experiment.sites:
         return ""
-    key = "rounds.restart: true" if experiment.has_defaults_of("0.31") else f'defaults: "{NEWEST_DEFAULTS}"'
-    cure = f"; with {key} or method fedclip, the ready sites get a model sooner"
-    is_spared = experiment.rounds.quorum < experiment.rounds.in_flight
-    return f"The start waits for every site, because {policy.explain(policy.opening)}{cure if is_spared else ''}."
+    cures = {
+        f'defaults: "{NEWEST_DEFAULTS}"': not experiment.has_defaults_of("0.36"),
+        "rounds.restart: true": experiment.has_defaults_of("0.36") and policy.opening,
+    }
+    keys = [key for key, helps in cures.items() if helps and (policy.opening or experiment.method.name == "fedclip")]
+    cure = " or ".join([*keys, *(["method fedclip"] if experiment.method.name != "fedclip" else [])])
+    return f"The start waits for every site to encode, because {policy.explain(reason)}; with {cure}, it does not."
 
 
 def _about_rounds(experiment: Experiment, method: Method, policy: StragglerPolicy) -> str:

@@ -18,14 +18,14 @@ def finish(name: str) -> None:
 
     Use it for a run that has paused for a site. Unlike `quorate cancel`, it gives a finished result.
 
-    If the run waits with an early model that has learned from only half of the images, it stops waiting, and first
+    If the run has an early model that learns from only half of the images, it stops waiting, and first
     trains anew on all images of the sites that are ready.
     """
     job = Spool().job(name)
     if job.is_open():
         progress = job.progress()
         _require_model(name, progress.version if progress else 0)
-        trains_anew = bool(progress and progress.is_delivered) and _holds_half(name)
+        trains_anew = _holds_half(name)
         job.finish()
         when = "" if job.has_loop() else " when the service runs it"
     else:
@@ -39,10 +39,10 @@ def finish(name: str) -> None:
 
 
 def _holds_half(name: str) -> bool:
-    """Whether the run waits with an early model of half the images; False if the store does not say."""
+    """Whether the run has an early model of half the images; False if the store does not say."""
     with suppress(BlobError, SettingsError):
         if (stored := StoredRun.find(name)) and (last := stored.commits.last()) and (restart := last.restart):
-            return restart.uses_half and not restart.version and bool(stored.commits.early_events(last.version))
+            return restart.uses_half and not restart.version
     return False
 
 

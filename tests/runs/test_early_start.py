@@ -11,11 +11,12 @@ from quorate.orchestrator.engine.encoding import SOON_S
 from quorate.orchestrator.engine.startup_tasks import ABSENT_S, StartupTasks
 from quorate.schemas.activity import Activity
 from quorate.schemas.decisions import ON_HOLD
+from quorate.schemas.messages import STILL_ENCODING
 from quorate.workers.execution import halves
 from tests.support.embedded import Killed
 from tests.support.four_sites import FOUR
-from tests.support.hospitals import NIGHT_S, PENDING, Trouble, assert_sites_survive_crashes
-from tests.support.slow_encoder import ENCODING_S, METHODS, as_written, images, with_slow_south
+from tests.support.hospitals import NIGHT_S, PENDING, REFUSES, Trouble, assert_sites_survive_crashes
+from tests.support.slow_encoder import ENCODING_S, as_written, images, with_slow_south
 from tests.support.small_runs import events
 
 __all__ = ["images"]
@@ -34,6 +35,11 @@ def watched(sites, experiment, act=lambda _: None):
     """The outcome, and all events, including those that the journal does not keep."""
     seen = []
     return sites.run(experiment, watch=lambda event: (seen.append(event), act(event))), seen
+
+
+def finishing(root, name):
+    """Types `quorate finish` at each event of this name."""
+    return lambda event: event.event == name and FileState(root / "state").flag("r", "finish")
 
 
 def owners(closed):
@@ -73,7 +79,7 @@ def test_a_run_that_starts_anew_ends_with_the_model_of_one_that_waits(method, ma
 
 @slow
 def test_the_early_training_is_given_up_as_soon_as_the_site_is_ready(images, tmp_path):
-    sites = with_slow_south(tmp_path, images, 420.0)
+    sites = with_slow_south(tmp_path, images, 100.0)
     sites.seconds |= dict.fromkeys(READY, 17.0)
     outcome, seen = watched(sites, as_written("logistic", masks=True))
     (joined,), lost = events(seen, "joined"), events(seen, "lost")
@@ -107,17 +113,19 @@ def test_a_site_that_needs_minutes_is_not_awaited_at_all(images, tmp_path, monke
 
 @slow
 @pytest.mark.parametrize(
-    ("method", "changes"),
+    ("like", "changes"),
     [
         ("fedclip", {"sites": ("east", "north", "south")}),  # masks need all three
         ("fedclip", {"rounds": {"quorum": 4}}),
+        ("fedclip", {"defaults": "0.32"}),
+        ("fedclip", {"method": "fedavg"}),
         ("logistic", {"defaults": "0.32"}),
         ("logistic", {"privacy": {"epsilon": 8, "unit": "image"}}),
     ],
 )
-def test_some_runs_wait_for_every_site(method, changes, images, tmp_path):
+def test_some_runs_wait_for_every_site(like, changes, images, tmp_path):
     rounds = {"versions": 2} | changes.get("rounds", {})
-    outcome = with_slow_south(tmp_path, images).run(as_written(method, masks=True, **changes | {"rounds": rounds}))
+    outcome = with_slow_south(tmp_path, images).run(as_written(like, masks=True, **changes | {"rounds": rounds}))
     assert not events(outcome.events, "deferred") and "south" in owners(events(outcome.events, "closed")[0])
 
 
@@ -145,20 +153,87 @@ def test_masked_logistic_gives_a_model_and_still_takes_a_site_that_comes_next_mo
 
 
 @slow
-@pytest.mark.parametrize("is_finished", [False, True])
-def test_a_model_of_half_the_images_is_never_the_final_one(is_finished, images, tmp_path):
-    def finish(event):
-        if is_finished and event.event == "delivered" and event.facts.get("expected"):
-            FileState(tmp_path / "state").flag("r", "finish")
-
+@pytest.mark.parametrize("finished_at", ["never", "committed", "delivered"])
+def test_a_model_of_half_the_images_is_not_the_final_one(finished_at, images, tmp_path):
     sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", seconds=1e9)])
     sites.seconds.clear()
     made = as_written("logistic", masks=True, pause_s=3600)
-    outcome, _ = watched(sites, made, finish)
+    outcome, _ = watched(sites, made, finishing(tmp_path, finished_at))
     restart = next(closed for closed in events(outcome.events, "closed") if closed.facts.get("starts_anew"))
-    assert (restart.at > made.pause_s) != is_finished
+    assert (restart.at > made.pause_s) == (finished_at == "never")
     expected = with_slow_south(tmp_path / "three", images).run(as_written("logistic", masks=True, sites=sorted(READY)))
     assert outcome.report.adapter_sha256 == expected.report.adapter_sha256
+
+
+@slow
+@pytest.mark.parametrize("method", ["logistic", "lora"])
+def test_a_new_start_waits_for_every_owner_of_the_first_masked_sum(method, images, tmp_path):
+    """Otherwise the first sum would have rows outside the span of the second, which are those of west alone."""
+    sites, made = with_slow_south(tmp_path, images), as_written(method, masks=True, rounds={"versions": 2})
+    sites.troubles.append(Trouble("west", "train", base=3))
+    outcome = sites.run(made)
+    second = with_south(outcome)[0]
+    assert second.facts["constants"] and owners(second) == set(FOUR) and second.at > NIGHT_S
+    assert events(outcome.events, "paused")[0].facts["sites"] == ["west"]
+    history = History()
+    for event in outcome.events:
+        without_west = [update for update in event.facts.get("updates", ()) if update[0] != "west"]
+        history.add(
+            event.model_copy(update={"facts": event.facts | {"updates": without_west}}) if event is second else event
+        )
+    assert any("west is only in the earlier sum" in violation for violation in history.violations)
+
+
+@slow
+@pytest.mark.parametrize(("failure", "cause"), [(None, "r@2"), (REFUSES, "west")])
+def test_a_new_start_that_lacks_such_an_owner_does_not_end_with_an_untrained_model(failure, cause, images, tmp_path):
+    sites, made = with_slow_south(tmp_path, images), as_written("logistic", masks=True, rounds={"versions": 2})
+    sites.troubles.append(Trouble("west", "train", base=3, failure=failure))
+    outcome, _ = watched(sites, made, finishing(tmp_path, "paused"))
+    assert outcome.report.status == "failed" and cause in outcome.report.reason and not with_south(outcome)
+
+
+@slow
+def test_a_refusal_does_not_end_a_run_that_reaches_its_floor_with_the_straggler(images, tmp_path):
+    sites = with_slow_south(tmp_path, images)
+    sites.troubles.append(Trouble("west", "train", failure=REFUSES))
+    outcome = sites.run(as_written("logistic", masks=True, rounds={"versions": 2}))
+    assert outcome.report.status == "finished" and owners(with_south(outcome)[0]) == {"east", "north", "south"}
+
+
+@slow
+def test_a_run_that_is_resumed_much_later_still_expects_its_straggler(images, tmp_path):
+    sites, made = with_slow_south(tmp_path, images, 4000.0), as_written("fedclip", masks=True, rounds={"versions": 2})
+
+    def crash(event):
+        if event.event == "delivered":
+            raise Killed
+
+    with contextlib.suppress(Killed):
+        sites.run(made, watch=crash)
+    runtime = sites.runtime
+    sites.runtime = lambda fuse: (found := runtime(fuse), found.bus.clock.catch_up(3900.0))[0]
+    assert with_south(sites.run(made))
+
+
+@slow
+def test_one_failure_does_not_cost_a_site_its_place_after_it_has_asked_for_more_time(images, tmp_path):
+    sites = with_slow_south(tmp_path, images)
+
+    def begin(event):
+        if event.event == "deferred":
+            sites.troubles[:] = [
+                Trouble(
+                    "south",
+                    "describe",
+                    until=200.0,
+                    failure={"code": "infra", "pending": True, "message": STILL_ENCODING},
+                ),
+                Trouble("south", "describe", until=230.0, failure={"code": "infra", "message": "the store is away"}),
+            ]
+
+    outcome, _ = watched(sites, as_written("fedclip", masks=False, rounds={"versions": 2}), begin)
+    assert with_south(outcome)[0].at >= 230.0
 
 
 @slow

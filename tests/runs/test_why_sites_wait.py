@@ -36,12 +36,13 @@ def test_the_reason_and_the_cure_fit_the_run(sites, changes, ending):
     ("changes", "facts"),
     [
         ({"defaults": "0.36"}, ("early model", "half")),
-        ({}, ("start waits", "rounds.restart", "fedclip")),
-        ({"defaults": "0.29"}, ("start waits", '"0.36"', "fedclip")),
+        ({"defaults": "0.36", "rounds": {"restart": False}}, ("start waits", "rounds.restart", "fedclip")),
+        ({}, ("start waits", '"0.36"', "fedclip")),
+        ({"method": "fedavg", "defaults": "0.36"}, ("start waits", "hardly hide", "with method fedclip")),
         ({"rounds": {"max_staleness": 0}}, ("Each round waits", "higher rounds.max_staleness")),
     ],
 )
-def test_masked_logistic_says_what_a_late_site_does_to_it(changes, facts):
+def test_a_masked_run_says_what_a_late_site_does_to_it(changes, facts):
     masked = {"defaults": "0.32", "model": BACKBONE, "method": "logistic", "secure_aggregation": True}
     made = plan(read(masked | {"sites": list("abcd")} | changes, "r", {}))
     said = about_slow_sites(made.experiment, made.method, made.aggregator, made.transforms)

@@ -196,9 +196,6 @@ class MemoryState:
     def flag(self, run: str, name: str) -> None:
         self.flags.add(name)
 
-    def unflag(self, run: str, name: str) -> None:
-        self.flags.discard(name)
-
     def flagged(self, run: str, name: str) -> bool:
         return name in self.flags
 
