@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Literal
 
-Trouble = Literal["healthy", "slow", "dies-in-training", "dies-at-scoring", "off", "slow-lines"]
+Trouble = Literal["healthy", "slow", "dies-in-training", "dies-at-scoring", "off", "slow-lines", "encodes", "left-out"]
 
 DEATHS: tuple[Trouble, ...] = ("dies-in-training", "dies-at-scoring", "off")
 """`off` comes last, because the site is dead by then and needs no restart."""
@@ -73,6 +73,10 @@ CASES = {
         Case("slow", masked_sites=4, is_synchronous=True),
         Case("dies-in-training", masked_sites=4),
         Case("dies-in-training", masked_sites=4, is_synchronous=True),
+        Case("left-out", "fedclip", masked_sites=4),
+        Case("encodes", "fedclip", masked_sites=4),
+        Case("left-out", masked_sites=4),
+        Case("encodes", masked_sites=4),
         Case("slow-lines", time_share=0.5),  # last, because its lines stay too
     )
 }

@@ -58,6 +58,7 @@ class Federation:
         self._warm_methods: set[str] = set()
         self._numbers = count(1)
         self.folder.mkdir(parents=True)
+        self._own_images = Path(shutil.copytree(images / self.troubled, root / "images" / self.troubled))
         self.version, self.commit = self._identify(checkout)
 
     def command(self, *words: str) -> str:
@@ -96,12 +97,19 @@ class Federation:
             self._warm_up(case.method)
         if case.trouble == "off":
             self.kill(self.troubled)
+        if case.trouble == "encodes":
+            self._change_files()
         for line in self._lines.values():
             line.bits_per_s = LINE_BITS_PER_S
         self._wait_until_idle()
         yield
         self._wait_until_idle()
         self._send(signal.SIGSTOP)
+
+    def _change_files(self) -> None:
+        """Append random bytes to the troubled site's images, so that no cache knows them. Decoders ignore these."""
+        for file in filter(Path.is_file, self._own_images.rglob("*")):
+            file.write_bytes(file.read_bytes() + os.urandom(8))
 
     def _identify(self, checkout: Path) -> tuple[str, str]:
         """The version and the commit of what a child process imports. Raises ClickException if it is other code."""
@@ -160,7 +168,9 @@ class Federation:
         if not folder.exists():
             folder.mkdir(parents=True)
             words.append(str(shutil.copy(self.folder / ".quorate/up/sites" / f"{name}.invitation", folder)))
-            words += [] if name == KEY_HOLDER else [str(self.images / name)]
+            words += (
+                [] if name == KEY_HOLDER else [str(self._own_images if name == self.troubled else self.images / name)]
+            )
         line = self._lines.get(name)
         env = self.env | {"QUORATE_PROXY": f"http://127.0.0.1:{line.port}" if line else ""}
         return start(f"{name}-{next(self._numbers)}", [*QUORATE, *words], self.root / "logs", env=env, cwd=folder)

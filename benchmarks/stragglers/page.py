@@ -1,6 +1,7 @@
 """The results as a Markdown table, with their goals."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from statistics import fmean
 
 from benchmarks.markdown import by_commit, place, table, verdict
@@ -65,7 +66,34 @@ The column *report after* decides which run is the median, and the row has all f
   updates from every site, and these methods need only a few rounds more than that. All sites also shared two cores.
   Asynchrony paid off in a [simulation with many owners](#stragglers).
 - The report waits one `rounds.deadline_s` for a dead site. The model is ready before that.
+{_encoding(results)}"""
+
+
+def _encoding(results: Mapping[str, Measured]) -> str:
+    """The section on a site with an empty cache; empty if that was not measured."""
+    cases = [case for case in CASES.values() if case.trouble == "encodes" and case.name in results]
+    if not cases:
+        return ""
+    heads = ["method", "without that site", "early model", "ratio", "final model"]
+    rows = [_encoding_row(case, results) for case in cases]
+    origins = dict.fromkeys(_origin(results[case.name]) for case in cases)
+    return f"""
+### A site that still encodes
+
+Here the slow site also has an empty cache, and the others get an [early model](rounds.md#a-site-that-is-not-ready).
+The first column is the time to the model in a run of the three other sites alone.
+
+{table(heads, rows)}
+Each time is {" or ".join(origins)}.
 """
+
+
+def _encoding_row(case: Case, results: Mapping[str, Measured]) -> list[str]:
+    trial, alone = (results[c.name].releases[0].typical for c in (case, replace(case, trouble="left-out")))
+    alone_s, early_s = alone.model_seconds or alone.seconds, trial.model_seconds or trial.seconds
+    final_s = trial.final_seconds if trial.final_seconds and trial.final_seconds > early_s else trial.seconds
+    name = f"`{case.method or 'logistic'}`" + "".join(f" (not valid: {flaw})" for flaw in (*trial.flaws, *alone.flaws))
+    return [name, f"{alone_s:.0f} s", f"{early_s:.0f} s", f"{early_s / alone_s:.2f}", f"{final_s:.0f} s"]
 
 
 def summary(results: Mapping[str, Measured]) -> str:
@@ -89,7 +117,9 @@ def _summary_row(case: Case, measured: Measured) -> list[str]:
 
 
 def _shown(results: Mapping[str, Measured]) -> list[Case]:
-    return [case for case in CASES.values() if case.name in results and case.masked_sites == 4]
+    return [
+        case for case in CASES.values() if case.name in results and case.masked_sites == 4 and case.trouble in IN_WORDS
+    ]
 
 
 def _origin(measured: Measured) -> str:

@@ -17,6 +17,7 @@ class Trial(Frozen):
     load: over its last minute. naming: the lines of its summary about the troubled site. flaws: why it does not show
     what its case says. bytes: up and down. counted: updates by owner. training_s: the median task of each site.
     model_seconds: from submission until the model could be used, if that was before the result.
+    final_seconds: the same for the last model of a run that has delivered several.
     """
 
     run: str
@@ -28,6 +29,7 @@ class Trial(Frozen):
     status: str = "cancelled"
     report_seconds: float | None = None
     model_seconds: float | None = None
+    final_seconds: float | None = None
     version: int = 0
     bytes: int = 0
     accuracy: float | None = None

@@ -4,6 +4,7 @@ import json
 import os
 import re
 import time
+from collections.abc import Sequence
 from contextlib import nullcontext
 from pathlib import Path
 from statistics import median
@@ -27,9 +28,12 @@ def measure(federation: Federation, case: Case, limit_s: float | None) -> Trial:
     limit_s, site = limit_s or HANGS_S, federation.troubled
     with federation.ready_for(case):
         logs = {child.log: child.log.stat().st_size for child in federation.members.values()}
-        with signals.slowed(federation.members[site], SLOWER_BY) if case.trouble == "slow" else nullcontext():
+        others = [name for name in federation.sites if name != site]
+        without = [f"sites={json.dumps(others)}"] if case.trouble == "left-out" else []
+        is_slow = case.trouble in ("slow", "encodes")
+        with signals.slowed(federation.members[site], SLOWER_BY) if is_slow else nullcontext():
             began, began_wall = time.monotonic(), time.time()
-            run = federation.submit(case.name, case.method, *case.overrides)
+            run = federation.submit(case.name, case.method, *case.overrides, *without)
             watch = federation.watch(run)
             has_ended = _follow(federation, case, run, watch, began + limit_s)
             seconds, load = time.monotonic() - began if has_ended else limit_s, os.getloadavg()[0]
@@ -40,10 +44,11 @@ def measure(federation: Federation, case: Case, limit_s: float | None) -> Trial:
         if has_ended and not facts:
             raise click.ClickException(watch.ended())
         summary = federation.command("watch", run) if facts.get("status") == "finished" else ""
+        delivered = _delivered_after(federation, run, began_wall) or [None]
         return Trial(
             run=run, seconds=round(seconds, 1), is_over=not has_ended, load=round(load, 1),
             naming=lines_naming(site, summary), flaws=_flaws(federation, case, run, logs),
-            model_seconds=_delivered_after(federation, run, began_wall), **facts,
+            model_seconds=delivered[0], final_seconds=delivered[-1], **facts,
         )  # fmt: skip
 
 
@@ -73,11 +78,11 @@ def _follow(federation: Federation, case: Case, run: str, watch: Child, until: f
     return True
 
 
-def _delivered_after(federation: Federation, run: str, began_wall: float) -> float | None:
-    """The seconds until the loop announced the model. It does so only if the verdict is still missing."""
+def _delivered_after(federation: Federation, run: str, began_wall: float) -> Sequence[float | None]:
+    """The seconds until the loop announced each model. It does so only if the verdict is still missing."""
     lines = spool.Spool(federation.folder / spool.FOLDER).job(run).events.read_bytes().splitlines()
     walls = [event["wall"] for event in map(json.loads, filter(None, lines)) if event["event"] == "delivered"]
-    return round(walls[0] - began_wall, 1) if walls else None
+    return [round(wall - began_wall, 1) for wall in walls]
 
 
 def _has_yet_to_die(federation: Federation, case: Case) -> bool:
@@ -114,7 +119,7 @@ def _flaws(federation: Federation, case: Case, run: str, logs: dict[Path, int]) 
     found = {
         "the site was never killed": _has_yet_to_die(federation, case),
         "the site was scored before it died": case.trouble == "dies-at-scoring" and is_scored,
-        "images were encoded": report.get("encodes"),
+        "images were encoded": report.get("encodes") and case.trouble != "encodes",
         "a site did a task of another run": any(b'"task done"' in x and f'"{run}"'.encode() not in x for x in lines),
     }
     return [flaw for flaw, is_so in found.items() if is_so]
