@@ -35,7 +35,7 @@ class Activity(Frozen):
 
     def to_heartbeat(self, sender: str | None = None) -> str:
         """The note for a loop of this version (see `to_loop`). An older one cannot read a note with anything new."""
-        if _is_since(sender, 35):
+        if _is_since(sender, 36):
             return self.model_dump_json()
         return "" if self.work == "uploading" else self.model_dump_json(exclude={"left_s"})
 

@@ -29,7 +29,7 @@ from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import Accepted, Commit
 
-KNOWS_LACKS = 35
+KNOWS_LACKS = 36
 """The first release whose workers can read `Setting.lacks`."""
 
 

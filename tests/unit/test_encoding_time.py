@@ -116,7 +116,7 @@ def test_the_time_left_expects_as_many_cached_files_as_since_the_first_new_one()
 
 def test_an_older_loop_gets_only_what_it_can_read() -> None:
     encoding = Activity(work="encoding images", percent=5, left_s=60)
-    assert Activity.in_heartbeat(encoding.to_heartbeat("0.35.0")) == encoding
+    assert Activity.in_heartbeat(encoding.to_heartbeat("0.36.0")) == encoding
     assert encoding.to_heartbeat("0.34.0") == '{"work":"encoding images","percent":5}'
     assert Activity(work="uploading").to_heartbeat("0.34.0") == ""
 
