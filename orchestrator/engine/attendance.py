@@ -27,8 +27,10 @@ from quorate.orchestrator.engine.stragglers import (
 )
 from quorate.orchestrator.engine.task_state import ATTEMPTS
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.schemas.base import digest
 from quorate.schemas.decisions import ON_REQUEST, Invited, Offline, Paused
 from quorate.schemas.errors import QuorumError
+from quorate.schemas.messages import STARTING, Manifest
 from quorate.schemas.run_records import OpenTask
 
 
@@ -80,6 +82,16 @@ class Attendance:
             self.decisions.expire(task, reason)
         else:
             self.decisions.resend(task.task_id, task.attempt, reason)
+
+    def share_encoding(self, answer: Manifest, now: float) -> None:
+        """Ask for more encoding if one process of a site has done some, while another works on its invitation."""
+        state, done = self.state, self.state.open.get(answer.task_id)
+        if done is None or done.kind != "encode" or not answer.encodes or done.task_id in state.held:
+            return
+        if done.site in state.working_sites(joining_tasks(state, now), inf):
+            name = f"v{state.version}-encode-{done.site}-{digest(done.task_id.encode())[:8]}"
+            task = OpenTask(task_id=name, kind="encode", base=state.version, clients=(), site=done.site, asked_at=now)
+            self.decisions.ask((task,))
 
     def send_postponed(self, now: float) -> float:
         """Send the postponed tasks that are due; when the next one is."""
@@ -151,7 +163,7 @@ class Attendance:
 
     def _absent_sites(self, now: float) -> set[str]:
         """Sites that work on nothing, although a task has waited for them until a deadline."""
-        tasks = [task for task in self.state.open.values() if task.kind != "describe"]
+        tasks = [task for task in self.state.open.values() if task.kind not in STARTING]
         working = self.state.working_sites(tasks, now)
         late = (task for task in tasks if now >= self._waits_since(task) + self.spec.deadline_s)
         return {task.site for task in late if task.site and task.site not in working}

@@ -149,8 +149,7 @@ def _in_words(activity: Activity | None) -> str:
 def _work_by_site(tasks: TaskState) -> dict[str, str]:
     """What the sites that are online do.
 
-    A site that the rounds begin without first ends the chunk of its last task, and so looks busy. One that has asked
-    for more time to encode is between two attempts.
+    A site that joins may be between two tasks, or between two attempts if it has asked for more time to encode.
     """
     unanswered = [(task.site, task) for task in tasks.unanswered() if task.site and task.site not in tasks.offline]
     excuses = {site: tasks.excuses[task.task_id] for site, task in unanswered if task.task_id in tasks.excuses}

@@ -62,6 +62,8 @@ class Dispatcher:
         elif replaying and self._needs_decision(content):
             self.undecided.append((content, at))
         elif isinstance(content, Manifest):
+            if not replaying:
+                self.attendance.share_encoding(content, at)
             self._take_manifest(content, at)
         else:
             self._take_failure(content, at)

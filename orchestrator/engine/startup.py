@@ -113,7 +113,7 @@ class Startup:
         return descriptions
 
     def _first_commit(self, state: State, start: EarlyStart, deferred: set[str]) -> Commit:
-        """Store what version 0 refers to, and return it. The deferred sites are invited as if they had come late."""
+        """Store what version 0 refers to, and return it. The deferred sites end their tasks, and are invited."""
         models = {group: self.commits.put_model(0, tensors) for group, tensors in state.tensors.items()}
         server = self.commits.put_model(0, state.server) if state.server else None
         restart = start.restart(deferred, self.clock.now())
@@ -122,7 +122,8 @@ class Startup:
         if deferred or restart:
             facts = {"sites": sorted({*deferred, *start.absent}), "restarts": bool(restart), "uses_half": uses_half}
             self.journal.record("deferred", self.clock.now(), 0, **facts)
-        invited = (self._task("describe", site, "invite") for site in sorted(deferred))
+        begun = [task for task in self.tasks.open.values() if task.site in deferred and task.started_at is not None]
+        invited = [*begun, *(self._task("describe", site, "invite") for site in sorted(deferred))]
         self.lease.renew(0)  # so that a store without this value is one that was emptied
         offline = self.tasks.record_offline(deferred)
         return Commit(

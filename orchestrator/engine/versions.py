@@ -138,6 +138,8 @@ class Versions:
         if reason:
             state.end_pause()
             state.journal.record("stopped", at, state.version, reason=reason)
+        else:  # the hold is no part of the next round
+            state.rounds = {group: r.model_copy(update={"since": at}) for group, r in state.rounds.items()}
         self.store_last_setting()
 
     def store_last_setting(self) -> None:

@@ -130,6 +130,8 @@ def so_far(
         said.append(f"The latest {measure} is {percent(mean)}{whose}, and {percent(worst)} at the weakest owner.")
     if run.waiting and run.waiting.who:
         said.append(f"It is {waiting_for(run.waiting)}.")
+    if run.waiting and run.waiting.meanwhile:
+        said.append(_sentence(run.waiting.meanwhile))
     return said + ([f"Its last event was {ago(run.last)}."] if run.last else [])
 
 

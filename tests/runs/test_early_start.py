@@ -8,15 +8,19 @@ from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.audit.event_rules import History
 from quorate.orchestrator.engine import encoding
 from quorate.orchestrator.engine.encoding import SOON_S
+from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.engine.startup_tasks import ABSENT_S, StartupTasks
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.activity import Activity
 from quorate.schemas.decisions import ON_HOLD
-from quorate.schemas.messages import STILL_ENCODING
+from quorate.schemas.messages import STILL_ENCODING, Manifest
+from quorate.schemas.run_records import OpenTask
 from quorate.workers.execution import halves
 from tests.support.embedded import Killed
 from tests.support.four_sites import FOUR
 from tests.support.hospitals import NIGHT_S, PENDING, REFUSES, Trouble, assert_sites_survive_crashes
-from tests.support.slow_encoder import ENCODING_S, as_written, images, with_slow_south
+from tests.support.slow_encoder import ENCODING_S, as_written, commits_of, images, with_slow_south
 from tests.support.small_runs import events
 
 __all__ = ["images"]
@@ -109,6 +113,25 @@ def test_a_site_that_needs_minutes_is_not_awaited_at_all(images, tmp_path, monke
     with contextlib.suppress(Killed):
         sites.run(as_written("fedclip", masks=False), watch=watch)
     assert seen == [0.0]
+
+
+def test_all_processes_of_a_deferred_site_go_on_encoding(images, tmp_path):
+    """One process works on the invitation. Another gets a new task for each that it has used."""
+    sites, made = with_slow_south(tmp_path, images), as_written("fedclip", masks=False)
+    sites.stop_at(made, 1)
+    runtime = sites.runtime()
+    loop = Loop(plan(made), runtime, commits_of(sites), Lease("r", "test", runtime.state), lambda _: None)
+    loop.load(commits_of(sites).last())
+    loop.state.open["begun"] = OpenTask(task_id="begun", kind="encode", base=0, clients=(), site="south", asked_at=0)
+
+    def tasks_after(encodes):
+        answer = Manifest(run="r", task_id="begun", attempt=1, worker="w", seconds=1, encodes=encodes)
+        loop.attendance.share_encoding(answer, 11.0)
+        return sum(task.kind == "encode" for task in loop.state.open.values())
+
+    assert tasks_after(32) == 1  # a single process takes the invitation next
+    loop.state.mark_started("v0-invite-south", 10.0)
+    assert [tasks_after(0), tasks_after(32)] == [1, 2]
 
 
 @slow
