@@ -120,6 +120,9 @@ RENAMED = {
         "MOST_MASKED_CLASSES": "orchestrator.experiment.fold_rules.MOST_MASKED_CLASSES",
         "WITHOUT_ALL_LABELS": "orchestrator.experiment.fold_rules.WITHOUT_ALL_LABELS",
     },
+    "quorate.orchestrator.monitoring.encoding_line": {
+        name: f"compat.encoding_line.{name}" for name in ("EncodingLine", "TASK", "POOL")
+    },
     "quorate.orchestrator.engine.encoding": {
         "Ask": "compat.functions.Ask",
         "encode_images": "compat.functions.encode_images",

@@ -387,14 +387,15 @@ class WaitingEvent(Facts):
     sites: all at which it waits for somebody.
     simulated: in a simulation with delays, the clients that still train by its clock, although a worker may be done.
     reasons: why the round cannot do without them; none if it only waits for its quorum or its grace period.
-    left_s: None if no limit is known. doing: by site, what its worker does, whether the run waits for it or not.
+    has_limit: `left_s` is known. doing: by site, what its worker does, whether the run waits for it or not.
     joining: the sites that are not in the rounds yet. on_hold: the run has delivered an early model.
     blocked: the loop cannot repeat the event until this wait is over. Otherwise it does so about once a second.
     """
 
     who: tuple[str, ...] = ()
     more: int = 0
-    left_s: float | None = None
+    left_s: float = 0.0
+    has_limit: bool = True
     paused: bool = False
     troubles: dict[str, Trouble] = {}
     sites: tuple[str, ...] = ()

@@ -16,6 +16,7 @@ from quorate.orchestrator.engine.liveness import WORKER_GONE
 from quorate.orchestrator.engine.lost_tasks import NOT_BEGUN
 from quorate.orchestrator.engine.registration import postponed
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.scheduler import failed_new_start
 from quorate.orchestrator.engine.site_monitor import SiteMonitor, silence_s
 from quorate.orchestrator.engine.stragglers import (
     invited_tasks,
@@ -58,8 +59,7 @@ class Attendance:
         state = self.state
         sites = (state.roster.sites[client] for client in sorted(state.lacks_first_sum()))
         if site := next((site for site in sites if site in state.refused), None):
-            cause = f"{site} has trained the early model, and masks would not hide that in a new start without it"
-            raise QuorumError(f"run {state.commit.run}: {cause}; it cannot take part: {state.refused[site]}")
+            raise failed_new_start(state, f"{site} cannot take part ({state.refused[site]})")
         for group in state.groups_in_turn() if state.refused and not joining_sites(state) else ():
             willing, floor = state.willing_clients(group), state.round_numbers(group).floor
             if len({*willing, *state.accepted_clients()}) < floor:
@@ -109,7 +109,8 @@ class Attendance:
             self.monitor.restart(offline, now)
             offline = frozenset()
         self._set_offline(offline)
-        state.expected = self._expected(now) if state.stopped != ON_REQUEST else frozenset()
+        is_finishing = state.stopped == ON_REQUEST or (state.restart and state.restart.on_request)
+        state.expected = frozenset() if is_finishing else self._expected(now)
         self._pause_if_needed(now, {})
         if state.has_last_version() and not (state.awaited_sites(now) and needs_sites(state, offline)):
             for task in state.unanswered():

@@ -1,7 +1,6 @@
 """Says which clients a run waits for, how long at most, and what the sites do.
 
-The displays show it; the journal does not keep it. If the run waits for nobody, the event says that too, so that it
-replaces the one before it.
+The displays show it; the journal does not keep it.
 """
 
 import time
@@ -46,8 +45,8 @@ def at_start(
     activity_of: Callable[[OpenTask], Activity | None] = lambda _: None,
     *,
     busy: Collection[str] = (),
-) -> Event:
-    """The sites that describe themselves or encode, or the worker that makes version 0.
+) -> Event | None:
+    """The sites that describe themselves or encode, or the worker that makes version 0; None if there are none.
 
     excuses: why tasks were postponed. busy: as in `TaskState`.
     """
@@ -64,7 +63,8 @@ def at_start(
         else:
             doing = _in_words(activity_of(task)) or USUAL_WORK[task.kind]
         who.append(_doing(f"site {site}" if site else "the pool", doing))
-    return _waiting(who, by_site, now, 0, inf if is_encoding else until)  # more tasks that encode may follow
+    until = inf if is_encoding else until  # more tasks that encode may follow
+    return _waiting(who, by_site, now, 0, until) if who else None
 
 
 def in_round(
@@ -72,8 +72,8 @@ def in_round(
     now: float,
     offline_at: Callable[[str | None], float] = lambda _: inf,
     delivered: int | None = None,
-) -> Event:
-    """For whom the run waits, and what each site does.
+) -> Event | None:
+    """For whom the run waits, and what each site does; None if there is nothing to say.
 
     offline_at: when a silent site will be given up. delivered: the latest version that was delivered.
     """
@@ -81,7 +81,13 @@ def in_round(
         return _with_work(paused, state)
     if state.stopped == ON_HOLD and state.expected and delivered == state.version:
         return _with_work(_on_hold(state, now, offline_at), state)
-    return _with_work(_for_answers(state, now, offline_at), state)
+    waiting = _with_work(_for_answers(state, now, offline_at), state)
+    return waiting if waiting.facts["who"] or waiting.facts["doing"] else None
+
+
+def for_nobody(now: float, version: int) -> Event:
+    """The event that replaces the one before it when the run no longer waits."""
+    return _waiting((), (), now, version, now)
 
 
 def _on_hold(state: RunState, now: float, offline_at: Callable[[str | None], float]) -> Event:
@@ -185,8 +191,10 @@ def in_pause(tasks: TaskState, now: float) -> Event | None:
     return _waiting(who, sites, now, tasks.version, tasks.pause.until, paused=True) if tasks.pause and who else None
 
 
-def with_troubles(waiting: Event, tasks: TaskState, run: str = "NAME") -> Event:
+def with_troubles(waiting: Event | None, tasks: TaskState, run: str = "NAME") -> Event | None:
     """The event with all sites that cannot work until a person acts, whether the run waits for them or not."""
+    if waiting is None:
+        return None
     started = ((task.site, task.started_at) for task in tasks.open.values())
     working = {site for site, at in started if at is not None and waiting.at - at >= WORKING_S}
     found = {site: trouble for site, trouble in tasks.troubles.items() if site not in working}
@@ -213,6 +221,6 @@ def _waiting(
     who: Sequence[str], sites: Iterable[str | None], now: float, version: int, until: float, **more: object
 ) -> Event:
     facts = {"who": who[:NAMED], "more": max(0, len(who) - NAMED), **more}
-    facts |= {"left_s": max(0.0, until - now)} if until < inf else {}
+    facts |= {"left_s": max(0.0, until - now)} if until < inf else {"left_s": 0.0, "has_limit": False}
     facts["sites"] = sorted(set(filter(None, sites)))
     return Event(event="waiting", at=now, wall=time.time(), version=version, facts=facts)

@@ -30,7 +30,7 @@ from quorate.orchestrator.engine.refinement import Refinement
 from quorate.orchestrator.engine.registration import Registration
 from quorate.orchestrator.engine.replay import has_end, in_order_of_decisions
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.scheduler import Scheduler
+from quorate.orchestrator.engine.scheduler import Scheduler, failed_new_start
 from quorate.orchestrator.engine.versions import Versions
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import needs_all_sites
@@ -39,7 +39,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
 from quorate.schemas.decisions import ON_HOLD, ON_REQUEST, SETTLED, Started, Stopped
-from quorate.schemas.errors import BlobExists, BlobMissing, QuorumError
+from quorate.schemas.errors import BlobExists, BlobMissing
 from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import Commit, Event
 
@@ -217,14 +217,14 @@ class Loop:
         return self.must_finish and state.stopped != ON_REQUEST and bool(is_waiting or not has_to_train)
 
     def _finish(self) -> None:
-        """Stop waiting for sites. A run that trains on half of the images first trains on all. Raises QuorumError."""
+        """Stop waiting for sites. A run on half of the images first trains on all, if it can. Raises QuorumError."""
         state, restart = self.state, self.state.pending_restart
-        if restart and restart.uses_half and not state.pause:
+        is_below_floor = not state.offline.isdisjoint(state.awaited_sites(self.clock.now()))
+        if restart and restart.uses_half and not is_below_floor:
             self._stop("")
             return self.decisions.start_anew(on_request=True)
         if state.first_version and state.is_first_round:
-            early = f"its early model is {self.run}@{state.first_version - 1}"
-            raise QuorumError(f"run {self.run}: it was ended before its new start had made a version; {early}")
+            raise failed_new_start(state, "it was ended")
         for site in state.awaited_sites(self.clock.now()):
             self.attendance.monitor.suspect(site)
         self._stop(ON_REQUEST)
@@ -350,6 +350,7 @@ class Loop:
             self.state.busy = self.attendance.monitor.busy(self.state, self.clock.now())
             until, delivered = self.attendance.awaited_until, self.delivery.delivered
             waiting = awaited_clients.in_round(self.state, self.clock.now(), until, delivered)
+            waiting = waiting or awaited_clients.for_nobody(self.clock.now(), self.state.version)
             if self.plan.experiment.simulate:
                 waiting.facts["simulated"] = self.state.training_clients()
             self.journal.announce(awaited_clients.with_troubles(waiting, self.state, self.run))

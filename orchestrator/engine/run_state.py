@@ -118,6 +118,11 @@ class RunState(TaskState):
     # --- questions
 
     @property
+    def goes_on_at_once(self) -> bool:
+        """As in the policy."""
+        return self.policy.goes_on_at_once
+
+    @property
     def first_version(self) -> int:
         """The version from which the training has started: 0, unless it has started anew."""
         return self.restart.version if self.restart else 0

@@ -17,6 +17,7 @@ from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.stacks import may_stack
 from quorate.orchestrator.engine.stragglers import slow_sites
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
@@ -47,7 +48,8 @@ class Scheduler:
         there = [client for client in free if client not in away]
         if not there and (self.spec.refill == "at_arrival" or self.next_return(group) < inf):
             return False
-        picked = self._pick_online_first(there, budget, group)
+        needed = sorted(self.state.lacks_first_sum().intersection(there))
+        picked = list(dict.fromkeys([*needed, *self._pick_online_first(there, budget, group)]))[:budget]
         if not picked and self.spec.refill == "at_arrival":
             return False
         stack = self.spec.clients_per_task > 1 and may_stack(self.plan, self.state, group)
@@ -109,6 +111,8 @@ class Scheduler:
 
     def failed(self, group: str) -> QuorumError:
         """The error for a round with too few updates: what was needed, who was asked, and what became of it."""
+        if lacking := sorted(self.state.lacks_first_sum()):
+            return failed_new_start(self.state, f"{', '.join(lacking[:NAMED])} did not answer")
         spec, version, run = self.state.round_numbers(group), self.state.version + 1, self.state.commit.run
         ledger = {c: entry for c, entry in sorted(self.state.ledger.entries.items()) if self.state.group_of(c) == group}
         asked = [f"{client} ({_outcomes(entry)})" for client, entry in ledger.items()]
@@ -154,6 +158,14 @@ class Scheduler:
         random = Random(derive(self.plan.experiment.seed, current.base, "select", current.batches, *more))
         there = set(free)
         return [c for c in dict.fromkeys(self.plan.selector.pick(free, budget, random)) if c in there][:budget]
+
+
+def failed_new_start(state: RunState, cause: str) -> QuorumError:
+    """The error for a run that has started anew, and cannot make a version."""
+    run, early = state.commit.run, state.first_version - 1
+    why = f", and {state.policy.explain(Reason.FIRST_SUM)}" if state.lacks_first_sum() else ""
+    hint = f"its early model is {run}@{early}" if early else ""
+    return QuorumError(f"run {run}: its new start has made no version, because {cause}{why}", hint=hint)
 
 
 def _outcomes(entry: LedgerEntry) -> str:

@@ -148,6 +148,7 @@ class StartupTasks(TaskState):
             waiting = awaited_clients.in_pause(self, now) or awaited_clients.at_start(
                 self.open.values(), now, until, self.excuses, self.activity_of, busy=self.busy
             )
+            waiting = waiting or awaited_clients.for_nobody(now, 0)
             self.journal.announce(awaited_clients.with_troubles(waiting, self, self.run))
         due = self.unsent(now)
         self.mark_sent([t.task_id for t in due if self.publisher.send(t, self.setting, None, self._protection)])

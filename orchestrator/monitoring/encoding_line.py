@@ -2,20 +2,18 @@
 
 from quorate.data.encoding.encoding_progress import EncodingRate, Step
 from quorate.infra.terminal.formatting import duration
+from quorate.old_paths import keep_released_names
 from quorate.schemas.events import DescribedEvent
 from quorate.schemas.messages import Split
 
-TASK, POOL = "v0-encode-", "pool"
-"""How the ids of tasks that encode begin, and what follows in those without a site."""
 
-
-class EncodingLine:
+class EncodingCount:
     """A cache may hold some of the remaining images, so the time left is an upper estimate.
 
     has_captions: each image counts again for its captions.
     """
 
-    def __init__(self, _sites: object = None, *, has_captions: bool = False) -> None:
+    def __init__(self, *, has_captions: bool = False) -> None:
         self._what, self._passes = ("images and captions", 2) if has_captions else ("images", 1)
         self._total, self._done, self._rate = 0, 0, EncodingRate()
 
@@ -31,3 +29,6 @@ class EncodingLine:
         line, left = f"encoding {self._what}: {self._done:,} of {self._total:,}", self._total - self._done
         per_second = self._rate.per_second
         return f"{line}, up to {duration(left / per_second)} left" if left and per_second else line
+
+
+keep_released_names(__name__)

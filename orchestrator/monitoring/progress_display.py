@@ -18,7 +18,7 @@ from quorate.data.encoding.encoding_progress import EncodingRate, Step
 from quorate.infra import activity
 from quorate.infra.terminal.formatting import counted, duration, plain, print_lines
 from quorate.infra.terminal.status_line import LiveDisplay
-from quorate.orchestrator.monitoring.encoding_line import EncodingLine
+from quorate.orchestrator.monitoring.encoding_line import EncodingCount
 from quorate.orchestrator.monitoring.score_lines import ScoreLines, early_model_line
 from quorate.orchestrator.monitoring.time_left import TimeLeft, versions_after
 from quorate.schemas import events
@@ -79,7 +79,7 @@ class ProgressDisplay(LiveDisplay):
         self.at, self.is_store_away = 0.0, False
         self.last_event = self.printed_at = time.monotonic()
         self.rate, self.encoding = EncodingRate(), ""
-        self.encoding_line = EncodingLine(has_captions=experiment.objective == "captions")
+        self.encoding_line = EncodingCount(has_captions=experiment.objective == "captions")
         self.waiting, self.waiting_since = events.WaitingEvent(), float("-inf")
         self.told, self.told_at, self.is_on_hold = "", self.last_event, False
         self.lock = threading.RLock()  # the panel and the reminder run in threads of their own
@@ -226,7 +226,7 @@ class ProgressDisplay(LiveDisplay):
         more = facts.more + len(facts.who) - len(names)
         self.waiting = facts.model_copy(update={"who": names, "more": more})
         self.waiting_since = time.monotonic()
-        is_long = facts.joining or (facts.left_s is None and not facts.blocked)
+        is_long = facts.joining or (not facts.has_limit and not facts.blocked)
         is_due = self.waiting_since >= self.told_at + SITES_EVERY_S and self.waiting.line() not in ("", self.told)
         if is_long and is_due and not self.live:
             self.remind()
@@ -403,7 +403,7 @@ class ProgressDisplay(LiveDisplay):
 
     def _limit(self, waiting: events.WaitingEvent, age_s: float) -> str:
         """How much longer the run waits at most. With `task_s` that is hours, which say nothing about the wait."""
-        if waiting.left_s is None or waiting.paused or self.experiment.rounds.task_s:
+        if not waiting.has_limit or waiting.paused or self.experiment.rounds.task_s:
             return ""
         return f", at most {max(0.0, waiting.left_s - age_s):.0f} s more{',' if waiting.reasons else ''}"
 

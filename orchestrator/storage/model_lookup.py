@@ -21,10 +21,11 @@ from quorate.infra import settings
 from quorate.infra.disk.file_status import is_file
 from quorate.infra.formats.safetensors_header import read_metadata
 from quorate.orchestrator.storage import kept_versions, keys, run_folder, snapshots
-from quorate.orchestrator.storage.journal import read_ends
+from quorate.orchestrator.storage.journal import read_ends, read_journal
 from quorate.orchestrator.storage.run_folder import ADAPTER, BEST, FOLDER, adapter_in, is_of_run_folder
 from quorate.orchestrator.storage.snapshots import Snapshot, StoredRun
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, SettingsError
+from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.governance.kept_results import KeptResults
@@ -172,10 +173,19 @@ def _of_run(wanted: Wanted, places: Sequence[Place]) -> Path | Snapshot | None:
     if os.path.isabs(wanted.run) or ".." in Path(wanted.run).parts:
         return None
     if file := adapter_in(FOLDER / wanted.run):
-        return _version_at(file, wanted)
+        is_plain = wanted.version is None and not wanted.best
+        return _version_at(file, replace(wanted, version=_early_version(file.parent)) if is_plain else wanted)
     for place in places:
         if found := place(wanted):
             return found
+    return None
+
+
+def _early_version(folder: Path) -> int | None:
+    """The early model of a run that has started anew and not finished. Its last version may be untrained."""
+    with suppress(ConfigError):
+        if run_folder.read_report(folder / run_folder.REPORT).status != "finished":
+            return max(0, EarlyStart(read_journal(folder)).first_version - 1) or None
     return None
 
 

@@ -176,13 +176,18 @@ class StoredRun:
         return Snapshot(commits.run, events, tensors, groups, more, split)
 
     def _current(self) -> int:
-        """The last version. But after a restart it is the early model, until the final one is delivered."""
+        """The last version. But after a restart it is the early model, until the final one is delivered.
+
+        If the early model was never delivered, the first version that is trained anew replaces it.
+        """
         commits, last = self.commits, self._committed()[-1]
         restart = commits.read(keys.version(commits.run, last)).restart
-        if restart and restart.version and not commits.early_events(last) and commits.early_events(restart.version - 1):
-            final = commits.final()
-            return last if final and final.status == "finished" else restart.version - 1
-        return last
+        if restart is None or restart.version < 2 or commits.early_events(last):
+            return last
+        early = restart.version - 1
+        if final := commits.final():
+            return last if final.status == "finished" else early
+        return early if last == restart.version or commits.early_events(early) else last
 
     def _early_scores(self, events: list[Event], version: int) -> list[Event]:
         """The scores with which a version was delivered, of the owners whose answers the journal lacks."""

@@ -19,7 +19,7 @@ def finish(name: str) -> None:
     Use it for a run that has paused for a site. Unlike `quorate cancel`, it gives a finished result.
 
     If the run has an early model that learns from only half of the images, it stops waiting, and first
-    trains anew on all images of the sites that are ready.
+    trains anew on all images of the sites that are ready. If too few of them are online, it ends with that model.
     """
     job = Spool().job(name)
     if job.is_open():
@@ -34,7 +34,11 @@ def finish(name: str) -> None:
         trains_anew = _holds_half(name)
         runtime.state.flag(name, "finish")
         when = "" if runtime.state.owner(name) else f" when it is resumed: quorate run --resume {name}"
-    what = "stop waiting, train anew on all images of the ready sites," if trains_anew else "score its last version"
+    what = (
+        "stop waiting, train anew on all images if enough sites are online,"
+        if trains_anew
+        else "score its last version"
+    )
     click.echo(f"run {name} will {what} and finish{when}", err=True)
 
 

@@ -9,9 +9,12 @@ from quorate.orchestrator.audit.event_rules import History
 from quorate.orchestrator.engine import encoding
 from quorate.orchestrator.engine.encoding import SOON_S
 from quorate.orchestrator.engine.loop import Loop
+from quorate.orchestrator.engine.scheduler import Scheduler
 from quorate.orchestrator.engine.startup_tasks import ABSENT_S, StartupTasks
 from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.lease import Lease
+from quorate.orchestrator.storage.model_lookup import Wanted, find_model
 from quorate.schemas.activity import Activity
 from quorate.schemas.decisions import ON_HOLD
 from quorate.schemas.messages import STILL_ENCODING, Manifest
@@ -208,12 +211,36 @@ def test_a_new_start_waits_for_every_owner_of_the_first_masked_sum(method, image
 
 
 @slow
-@pytest.mark.parametrize(("failure", "cause"), [(None, "r@2"), (REFUSES, "west")])
-def test_a_new_start_that_lacks_such_an_owner_does_not_end_with_an_untrained_model(failure, cause, images, tmp_path):
-    sites, made = with_slow_south(tmp_path, images), as_written("logistic", masks=True, rounds={"versions": 2})
+@pytest.mark.parametrize(("failure", "finished_at"), [(None, "paused"), (None, "never"), (REFUSES, "never")])
+def test_a_new_start_that_lacks_such_an_owner_leaves_the_early_model(
+    failure, finished_at, images, tmp_path, monkeypatch
+):
+    made = as_written("logistic", masks=True, rounds={"versions": 2}, pause_s=100)
+    sites = with_slow_south(tmp_path, images)
     sites.troubles.append(Trouble("west", "train", base=3, failure=failure))
-    outcome, _ = watched(sites, made, finishing(tmp_path, "paused"))
-    assert outcome.report.status == "failed" and cause in outcome.report.reason and not with_south(outcome)
+    outcome, _ = watched(sites, made, finishing(tmp_path, finished_at))
+    assert outcome.report.status == "failed" and "r@2" in outcome.report.reason and not with_south(outcome)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'blobs'}")
+    assert find_model(Wanted("r")).version == 2
+    run_folder.save(outcome, made, tmp_path / "runs")
+    assert find_model(Wanted("r")).early.uses_half
+
+
+@slow
+def test_a_new_start_asks_the_owners_of_the_first_sum_first(images, tmp_path, monkeypatch):
+    picks = iter([["east", "north", "west"]])
+    monkeypatch.setattr(Scheduler, "_pick_online_first", lambda _, free, *__: next(picks, sorted(free))[:3])
+    made = as_written("lora", masks=True, rounds={"versions": 2, "retries": 0})
+    made = made.model_copy(update={"rounds": made.rounds.model_copy(update={"in_flight": 3})})
+    assert with_slow_south(tmp_path, images).run(made).report.status == "finished"
+
+
+@slow
+def test_a_new_start_that_finish_has_caused_makes_all_its_versions(images, tmp_path):
+    sites, made = with_slow_south(tmp_path, images), as_written("lora", masks=True, rounds={"versions": 4})
+    outcome, _ = watched(sites, made, finishing(tmp_path, "delivered"))
+    assert (outcome.report.status, outcome.report.version) == ("finished", 4 + 1 + 4)
 
 
 @slow

@@ -117,7 +117,7 @@ def test_before_version_0_a_site_that_encodes_replaces_the_earlier_message(displ
     event = awaited_clients.at_start(batch, 2.0, 600.0, activity_of=lambda task: task.started_at and ENCODING)
     for shown in displays(event):
         assert f"waiting for site south {IN_WORDS}" in shown and "site east" not in shown and "at most" not in shown
-    for shown in displays(awaited_clients.at_start([], 3.0, 600.0)):
+    for shown in displays(awaited_clients.for_nobody(3.0, 0)):
         assert "waiting for site" not in shown
 
 

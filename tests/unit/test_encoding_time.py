@@ -13,7 +13,7 @@ from quorate.data.encoding.encoding_progress import Progress, Step
 from quorate.data.encoding.features import Features
 from quorate.data.splitting.owners import read_owners
 from quorate.infra import activity
-from quorate.orchestrator.monitoring.encoding_line import EncodingLine
+from quorate.orchestrator.monitoring.encoding_line import EncodingCount
 from quorate.schemas.activity import Activity
 from quorate.schemas.events import DescribedEvent
 from quorate.workers.execution.cache_filler import CacheFiller
@@ -21,8 +21,8 @@ from quorate.workers.execution.needed_features import Need
 from tests.support.toys import TOY, ToyBackbone, experiment, paint
 
 
-def expecting(clients: dict[str, int]) -> EncodingLine:
-    line = EncodingLine()
+def expecting(clients: dict[str, int]) -> EncodingCount:
+    line = EncodingCount()
     line.expect(DescribedEvent(clients={name: {"train": n - 10, "val": 0, "test": 10} for name, n in clients.items()}))
     return line
 
@@ -35,13 +35,13 @@ def test_cached_images_count_as_done_but_not_for_the_speed() -> None:
 
 
 def test_each_image_counts_again_for_its_captions() -> None:
-    line = EncodingLine(has_captions=True)
+    line = EncodingCount(has_captions=True)
     line.expect(DescribedEvent(clients={"a": {"train": 10, "val": 0, "test": 0}}))
     assert line.after_step(Step(10, 5.0, left=0)) == "encoding images and captions: 10 of 20, up to 5 s left"
 
 
 def test_images_that_were_not_announced_raise_the_total() -> None:
-    assert EncodingLine().after_step(Step(4, 2.0, left=20)) == "encoding images: 4 of 24, up to 10 s left"
+    assert EncodingCount().after_step(Step(4, 2.0, left=20)) == "encoding images: 4 of 24, up to 10 s left"
 
 
 def test_loading_the_model_does_not_count_as_encoding(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
