@@ -1,7 +1,8 @@
 """Says whether the rounds may begin without some sites, which then join later (docs/rounds.md).
 
-Most methods simply take a late owner in. Others need every owner in round 1, because they sum moments only there. With
-`rounds.restart`, their ready sites train an early model, and the training starts anew when the others have joined.
+Most methods simply take a late owner in. Some need every owner in round 1, because they sum moments only there, and
+FedCLIP ends better that way. With `rounds.restart`, their ready sites train an early model, and the training starts
+anew when the others have joined.
 
 With masks, two sums of moments must not differ in one owner alone. So the early model learns from a secret half of
 each owner's images, and the second sum adds new images of all its owners (docs/masked-rounds.md). It must also have
@@ -33,7 +34,7 @@ def why_no_restart(plan: Plan, sites: Collection[Description]) -> str:
     small = ", ".join(str(found.site) for found in sites if not found.can_halve)
     return (
         f"no early model can learn from {small}, whose patients are too few for two secret halves, so the start may "
-        "wait for every site (method fedclip does not)"
+        "wait for every site"
     )
 
 
@@ -58,7 +59,7 @@ class EarlyStart:
         has_quorum = owners >= max(rounds.floor, plan.least, rounds.quorum - len(self.absent))
         if None in encoding or not has_quorum or plan.straggler_policy.why_start_waits:
             return False
-        if plan.straggler_policy.opening and not can_restart(plan, ready):
+        if rounds.restart and not can_restart(plan, ready):
             return False
         late = (found for found in self.descriptions if found.site in encoding)
         return self._hides_labels(ready) and not any(self._against(found, ready) for found in late)

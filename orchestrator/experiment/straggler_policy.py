@@ -118,14 +118,20 @@ def _opening(experiment: Experiment, method: Method) -> Reason | None:
     return Reason.MOMENTS if method.traits.probes else None
 
 
+def gains_by_restart(experiment: Experiment, policy: StragglerPolicy) -> bool:
+    """Whether `rounds.restart` is for this method. FedCLIP lost about a point if it went on from its early model."""
+    return bool(policy.opening) or experiment.method.name == "fedclip"
+
+
 def _why_start_waits(experiment: Experiment, method: Method) -> Reason | None:
-    """In a running sum, only the changes of the others' shares hide a late one. Those of `fedavg` are tiny."""
+    """In a running sum, only the changes of the others' shares hide a late one. They are tiny after an early model."""
+    if experiment.rounds.restart:
+        return None
     if opening := _opening(experiment, method):
-        return None if experiment.rounds.restart else opening
+        return opening
     if not _goes_on_at_once(experiment, method):
         return Reason.NEW_SITE
-    is_measured = experiment.method.name == "fedclip" and experiment.has_defaults_of("0.36")
-    return Reason.EXPOSED if experiment.secure_aggregation and not is_measured else None
+    return Reason.EXPOSED if experiment.secure_aggregation else None
 
 
 def _goes_on_at_once(experiment: Experiment, method: Method) -> bool:
@@ -171,12 +177,8 @@ def _about_the_start(experiment: Experiment, policy: StragglerPolicy) -> str:
     rounds_wait = experiment.privacy or policy.why_rounds_wait(rounds.in_flight) or rounds.quorum >= rounds.in_flight
     if reason in (None, Reason.NEW_SITE) or rounds_wait or not experiment.sites:
         return ""
-    cures = {
-        f'defaults: "{NEWEST_DEFAULTS}"': not experiment.has_defaults_of("0.36"),
-        "rounds.restart: true": experiment.has_defaults_of("0.36") and policy.opening,
-    }
-    keys = [key for key, helps in cures.items() if helps and (policy.opening or experiment.method.name == "fedclip")]
-    cure = " or ".join([*keys, *(["method fedclip"] if experiment.method.name != "fedclip" else [])])
+    key = "rounds.restart: true" if experiment.has_defaults_of("0.36") else f'defaults: "{NEWEST_DEFAULTS}"'
+    cure = key if gains_by_restart(experiment, policy) else "method fedclip or logistic"
     return f"The start waits for every site to encode, because {policy.explain(reason)}; with {cure}, it does not."
 
 

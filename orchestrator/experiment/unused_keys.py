@@ -14,7 +14,7 @@ from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Draft, leav
 from quorate.orchestrator.experiment.plan import load_plugin
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.presets import is_narrow, lacking
-from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy
+from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy, gains_by_restart
 from quorate.schemas.experiment import Experiment
 
 _PLAIN = Experiment.model_validate({"name": "x", "sites": ["x"], "method": {"name": "x"}, "secure_aggregation": True})
@@ -63,7 +63,7 @@ def _against_restart(draft: Draft) -> str:
     reasons = {
         "a simulation has no sites to wait for": not e.sites,
         "a private run cannot spend its budget twice": e.privacy,
-        f"method {e.method.name} needs no new start for a late site": not policy.opening,
+        f"method {e.method.name} needs no new start for a late site": not gains_by_restart(e, policy),
         f"rounds.floor is {rounds.floor}, so no site can be spared": len(e.sites or ()) <= rounds.floor,
         "rounds.quorum needs every owner that is asked": rounds.quorum >= rounds.in_flight,
         'defaults before "0.31" let the start wait for every site': not e.has_defaults_of("0.31"),

@@ -25,11 +25,12 @@ from tests.support.four_sites import FOUR
 from tests.support.hospitals import NIGHT_S, PENDING, REFUSES, Trouble, assert_sites_survive_crashes
 from tests.support.slow_encoder import ENCODING_S, as_written, commits_of, images, with_slow_south
 from tests.support.small_runs import events
+from tests.support.toys import COLOURS
 
 __all__ = ["images"]
 
 READY = {"east", "north", "west"}
-STARTS_ANEW = [("logistic", True), ("lora", False), ("lora", True)]
+STARTS_ANEW = [("logistic", True), ("fedclip", False), ("fedclip", True), ("lora", False), ("lora", True)]
 slow = pytest.mark.slow
 
 
@@ -47,6 +48,11 @@ def watched(sites, experiment, act=lambda _: None):
 def finishing(root, name):
     """Types `quorate finish` at each event of this name."""
     return lambda event: event.event == name and FileState(root / "state").flag("r", "finish")
+
+
+def with_classes(made):
+    """So that a site that is off at the start may bring its own."""
+    return made.model_copy(update={"model": made.model.model_copy(update={"classes": tuple(COLOURS)})})
 
 
 def owners(closed):
@@ -80,7 +86,7 @@ def test_a_run_that_starts_anew_ends_with_the_model_of_one_that_waits(method, ma
     outcome = with_slow_south(tmp_path / "goes-on", images).run(as_written(method, masks=masks))
     (restart,) = (closed for closed in events(outcome.events, "closed") if closed.facts.get("starts_anew"))
     assert outcome.report.version == restart.version + expected.report.version
-    for name, tensor in expected.tensors["all"].items():  # masks round the shares of lora by the first sum's unit
+    for name, tensor in expected.tensors["all"].items():  # masks round the shares by the first sum's unit
         assert outcome.tensors["all"][name].allclose(tensor, atol=1e-4), name
 
 
@@ -143,7 +149,7 @@ def test_all_processes_of_a_deferred_site_go_on_encoding(images, tmp_path):
     [
         ("fedclip", {"sites": ("east", "north", "south")}),  # masks need all three
         ("fedclip", {"rounds": {"quorum": 4}}),
-        ("fedclip", {"defaults": "0.32"}),
+        ("fedclip", {"rounds": {"restart": False}}),
         ("fedclip", {"method": "fedavg"}),
         ("logistic", {"defaults": "0.32"}),
         ("logistic", {"privacy": {"epsilon": 8, "unit": "image"}}),
@@ -171,8 +177,7 @@ def test_masked_logistic_gives_a_model_and_still_takes_a_site_that_comes_next_mo
     night_s = 1500.0 if failure else NIGHT_S  # a pending site is asked twice a minute
     sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", 0, night_s, failure)])
     sites.seconds.clear()
-    made = as_written("logistic", masks=True)
-    made = made.model_copy(update={"model": made.model.model_copy(update={"classes": ("amber", "blue", "green")})})
+    made = with_classes(as_written("logistic", masks=True))
     outcome, seen = watched(sites, made)
     assert events(seen, "delivered")[0].at <= (made.start_s if failure else ABSENT_S) + 1
     assert with_south(outcome)[0].at >= night_s and with_south(outcome)[0].facts["constants"]
@@ -308,8 +313,7 @@ def test_switching_a_site_on_does_not_stop_the_rounds(images, tmp_path):
     """South is off at the start. Each of its tasks then takes 100 s, and those of the others take 10."""
     sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", seconds=250.0)])
     sites.seconds = dict.fromkeys(READY, 10.0) | {"south": 100.0}
-    made = as_written("fedclip", masks=True, rounds={"versions": 30, "tolerance": 0, "min_updates": 2})
-    made = made.model_copy(update={"model": made.model.model_copy(update={"classes": ("amber", "blue", "green")})})
+    made = with_classes(as_written("fedclip", masks=True, rounds={"versions": 30, "tolerance": 0, "min_updates": 2}))
     outcome = sites.run(made)
     (joined,) = events(outcome.events, "joined")
     assert len([closed for closed in events(outcome.events, "closed") if joined.at - 100 < closed.at < joined.at]) >= 8
@@ -319,9 +323,9 @@ def test_switching_a_site_on_does_not_stop_the_rounds(images, tmp_path):
 @slow
 def test_the_first_share_of_a_new_site_waits_for_a_floor_of_others(images, tmp_path):
     """After south has joined, west is slow. The other three are a quorum, but two would not hide south well."""
-    sites = with_slow_south(tmp_path, images)
-    made = as_written("fedclip", masks=True, rounds={"tolerance": 0, "versions": 40, "min_updates": 2})
-    sites.seconds |= dict.fromkeys(READY, 4.0)
+    sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", seconds=70.0)])
+    made = with_classes(as_written("fedclip", masks=True, rounds={"tolerance": 0, "versions": 14, "min_updates": 2}))
+    sites.seconds = dict.fromkeys(READY, 4.0)
     outcome, _ = watched(
         sites, made, lambda event: sites.seconds.update({"west": 40.0} if event.event == "joined" else {})
     )
@@ -330,7 +334,7 @@ def test_the_first_share_of_a_new_site_waits_for_a_floor_of_others(images, tmp_p
 
 
 @slow
-@pytest.mark.parametrize(("method", "masks"), [("fedclip", True), ("logistic", True)])
+@pytest.mark.parametrize(("method", "masks"), [("logistic", False), ("logistic", True), ("fedclip", True)])
 def test_a_run_survives_crashes_while_it_waits_for_a_straggler(method, masks, images, tmp_path, sweep):
     made = as_written(method, masks=masks, rounds={"versions": 3, "min_updates": 1})
     assert_sites_survive_crashes(lambda root: with_slow_south(root, images), made, tmp_path, sweep)

@@ -235,7 +235,7 @@ def run_with_late_south(images, folder, method, kind):
 @pytest.mark.parametrize("kind", ["encode", "describe"])
 @pytest.mark.parametrize("method", MOMENTS)
 def test_a_site_that_encodes_or_is_off_at_the_start_stays_hidden(method, kind, site_images, tmp_path, monkeypatch):
-    starts_anew = method == "logistic" or (method, kind) == ("lora", "encode")
+    starts_anew = method == "logistic" or kind == "encode"
     observer = Observer(monkeypatch)
     floor = run_with_late_south(site_images, tmp_path, method, kind)
     assert {owner for owner, _ in observer.sums[0]} == READY and floor == len(READY)
@@ -245,7 +245,7 @@ def test_a_site_that_encodes_or_is_off_at_the_start_stays_hidden(method, kind, s
     assert len([owner for owner in READY if bases.get(owner) == bases["south"]]) >= floor
     for name in MOMENTS[method]:
         assert len(observer.sums_with(name)) == 1 + starts_anew
-        if starts_anew:
+        if starts_anew and method != "fedclip":  # which sends no second moments
             folds = range(FOLDS) if method == "logistic" else [NO_FOLD]
             assert observer.owners_with_new_images(name) == {fold: set(FOUR) for fold in folds}
 

@@ -36,8 +36,8 @@ def test_the_reason_and_the_cure_fit_the_run(sites, changes, ending):
     ("changes", "facts"),
     [
         ({"defaults": "0.36"}, ("early model", "half")),
-        ({"defaults": "0.36", "rounds": {"restart": False}}, ("start waits", "rounds.restart", "fedclip")),
-        ({}, ("start waits", '"0.36"', "fedclip")),
+        ({"defaults": "0.36", "rounds": {"restart": False}}, ("start waits", "rounds.restart")),
+        ({}, ("start waits", '"0.36"')),
         ({"method": "fedavg", "defaults": "0.36"}, ("start waits", "hardly hide", "with method fedclip")),
         ({"rounds": {"max_staleness": 0}}, ("Each round waits", "higher rounds.max_staleness")),
     ],

@@ -16,10 +16,10 @@ from tests.support.hospitals import BACKBONE
 FOUR = ["a", "b", "c", "d"]
 MASKED = {"name": "r", "sites": FOUR, "model": BACKBONE, "method": "logistic", "secure_aggregation": True}
 LORA = {"method": "lora", "secure_aggregation": False}
-NEEDING = [{}, LORA, {"method": "lora"}, LORA | {"sites": FOUR[:2]}]
+NEEDING = [{}, {"method": "fedclip"}, LORA, {"method": "lora"}, LORA | {"sites": FOUR[:2]}]
 OTHERS = {
     "no new start": {"secure_aggregation": False},
-    "method fedclip": {"method": "fedclip"},
+    "method fedavg": {"method": "fedavg"},
     "private": {"privacy": {"epsilon": 3, "unit": "image"}},
     "floor is 3": {"sites": FOUR[:3]},
     "floor is 1": LORA | {"sites": FOUR[:1]},

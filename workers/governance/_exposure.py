@@ -64,7 +64,7 @@ def of_folds(policy: Policy) -> Iterator[str]:
 
 def of_restart(experiment: Experiment) -> Iterator[str]:
     """What masks show in a run that starts anew. Like all of `rounds`, the key needs no approval of its own."""
-    if experiment.secure_aggregation and experiment.method.name in ("logistic", "lora"):
+    if experiment.secure_aggregation and experiment.method.name in ("fedclip", "logistic", "lora"):
         state = "is on" if experiment.rounds.restart else "the coordinator may turn on without a new approval"
         yield (
             f"with rounds.restart, which {state}, the coordinator may get one sum over a secret half of each ready "
