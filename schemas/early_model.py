@@ -5,6 +5,8 @@ from pydantic import Field
 from quorate.schemas.base import Frozen, Name
 
 MOST_NAMED = 5
+OPENING, GOES_ON = "this early model ", "; a final model will follow"
+"""How the note on an early model begins, and how it ends while the run goes on."""
 
 
 class EarlyModel(Frozen):
@@ -19,4 +21,4 @@ class EarlyModel(Frozen):
         names = ", ".join(self.lacks[:MOST_NAMED]) + (f" and {more:,} more" if more > 0 else "")
         gaps = [f"lacks {names}"] if names else []
         gaps += ["has learned from only half of the ready sites' images"] if self.uses_half else []
-        return f"this early model {' and '.join(gaps)}{'; a final model will follow' if self.run_goes_on else ''}"
+        return f"{OPENING}{' and '.join(gaps)}{GOES_ON if self.run_goes_on else ''}"

@@ -191,6 +191,9 @@ class Report(Frozen):
     wasted_share: float = Field(ge=0, le=1, description="updates asked for and not counted, or replaced / asked for")
     mean_staleness: float = Field(ge=0, description="versions that a counted update lagged, mean over updates")
     ledger: dict[Name, LedgerEntry] = Field(description="numbers of updates per owner; weight without unit")
+    weights_anew: dict[Name, float] = Field(
+        {}, exclude_if=operator.not_, description="if the training started anew: each owner's weight since then"
+    )
     closed_without: dict[int, tuple[Name, ...]] = Field(description="per version, owners asked and not waited for")
     encodes: NonNegativeInt = Field(description="images passed through the backbone; 0 if all features were cached")
     queries: NonNegativeInt = Field(

@@ -34,6 +34,7 @@ class _Turnout:
     """Counts versions: by group all that closed, and by owner those that it counted in, or missed.
 
     An owner misses the versions before it joins, and those that close while it owes an update. owing: its group.
+    early: the versions up to the last hold. A deferred site has not missed them, because the run has waited for it.
     """
 
     def __init__(self, evaluations: Evaluations) -> None:
@@ -41,6 +42,7 @@ class _Turnout:
         self.closed, self.counted, self.missed = Counter[str](), Counter[str](), Counter[str]()
         self.groups, self.owing, self.refused = defaultdict[str, set[str]](set), dict[str, str](), set[str]()
         self.joined: set[str] = set()
+        self.early = 0
         self.takes_turns = evaluations.experiment.get("rounds", {}).get("refill") == "at_arrival"
         presence = (evaluations.experiment.get("simulate") or {}).get("presence") or {}
         self.owners_come_and_go = presence.get("name", "always") != "always"
@@ -56,6 +58,9 @@ class _Turnout:
                 self.owing[owner] = min(self.groups[owner], default=facts.group)
             case kinds.ClosedEvent(starts_anew=True):  # the model keeps nothing of the versions before
                 self.closed, self.counted, self.missed, self.owing = Counter(), Counter(), Counter(), {}
+                self.early = 0
+            case kinds.StoppedEvent() if event.version in self.evaluations.early_start.held:
+                self.early = self.closed.total()
             case kinds.ClosedEvent():
                 owners = {name for name, _ in facts.updates} | facts.weights.keys()
                 self.closed[facts.group] += 1
@@ -63,7 +68,8 @@ class _Turnout:
                 self.owing = {name: group for name, group in self.owing.items() if name not in owners}
                 self.missed.update(name for name, group in self.owing.items() if group == facts.group)
             case kinds.JoinedEvent():
-                self.missed.update(dict.fromkeys(facts.clients, self.closed.total()))
+                excused = self.early if facts.site in self.evaluations.early_start.deferred.sites else 0
+                self.missed.update(dict.fromkeys(facts.clients, self.closed.total() - excused))
                 self.joined.update(facts.clients)
                 self.refused.discard(facts.site)
             case kinds.RefusedEvent():

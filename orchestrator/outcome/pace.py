@@ -4,14 +4,14 @@ A site holds a round up if the round stays open for it well after the others hav
 least twice as long as they, or is given up. So the last of equally fast sites holds nothing up, and neither does one
 that the round does not wait for. A simulated owner counts as a site of its own.
 
-The start is judged like a round: a site has answered when it has encoded its images. With a fast backbone it does that
-during its first task, and sites have unequal numbers of images. So the wait for a first task is no warning.
+The start is judged like two rounds: the sites describe their images, and then encode them. With a fast backbone a site
+encodes during its first task, and sites have unequal numbers of images. So the wait for a first task is no warning.
 """
 
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from math import inf
 from statistics import median, median_low
@@ -51,8 +51,8 @@ class Pacing:
     asked: when, by group and then by (owner, task), for the updates that are due. waits: of the open round, by group
     and site. held: by site and version, the seconds that it has cost.
     first_task_s: by site, what it had cost when it first answered.
-    starting: by site, its wait before version 0; None after that.
-    start_s: the cost of those that encoded or were deferred.
+    starting: by site, its wait in the step of the start that `began` last; None after version 0.
+    describing_s: the cost of the first step. start_s: of both steps, for those that encoded or were deferred.
     is_disturbed: the loop was away in the open round, so its times say nothing about the sites.
     resumed_at: when the rounds went on after the last hold, whose time belongs to no round.
     """
@@ -67,7 +67,7 @@ class Pacing:
         self.offline: set[str] = set()
         self.starting: dict[str, _Wait] | None = {}
         self.began, self.start_s, self.was_on_hold = 0.0, dict[str, float](), False
-        self.resumed_at = 0.0
+        self.resumed_at, self.describing_s = 0.0, dict[str, float]()
         self.rounds, self.seconds, self.is_disturbed = 0, 0.0, False
 
     def add(self, event: Event, facts: kinds.Facts) -> None:
@@ -118,11 +118,20 @@ class Pacing:
                 site = task["describing"] or task["encoding"]
                 if site in self.evaluations.sites and (task["describing"] or facts.encodes):
                     waits[site] = _Wait(site, event.at, seconds, has_answered=True, has_encoded=facts.encodes > 0)
+            case kinds.DescribedEvent():
+                silent = [_Wait(site, event.at, seconds, is_given_up=True) for site in facts.missing]
+                self.describing_s, self.began = _holders([*waits.values(), *silent], self.began), event.at
+                waits |= {site: replace(wait, end=event.at, seconds=0.0) for site, wait in waits.items()}
             case kinds.DeferredEvent():
                 waits |= {site: _Wait(site, event.at, seconds, is_given_up=True) for site in facts.sites}
             case kinds.LoadedEvent() | kinds.AskedEvent():
                 slow, self.starting = _holders(waits.values(), self.began), None
-                self.start_s = {s: cost_s for s, cost_s in slow.items() if waits[s].has_encoded or waits[s].is_given_up}
+                self.start_s = {
+                    site: cost_s
+                    for site, wait in waits.items()
+                    if (wait.has_encoded or wait.is_given_up)
+                    and (cost_s := self.describing_s.get(site, 0.0) + slow.get(site, 0.0))
+                }
 
     def _cost_s(self, site: str) -> float:
         return sum(self.held.get(site, {}).values())

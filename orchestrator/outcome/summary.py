@@ -170,6 +170,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         wasted_share=totals.wasted_share,
         mean_staleness=sum(lag * n for lag, n in lagged.items()) / lagged.total() if lagged else 0.0,
         ledger=ledger(events, totals),
+        weights_anew=dict(sorted(totals.weights_anew.items())),
         closed_without={e.version: facts.without for e, facts in of_type(events, ClosedEvent) if facts.without},
         encodes=totals.encodes,
         queries=totals.queries,

@@ -8,6 +8,7 @@ from rich.console import Console
 from quorate.infra.terminal import formatting
 from quorate.infra.terminal.formatting import counted, listed, percent, plain
 from quorate.orchestrator.outcome import reviews
+from quorate.schemas import early_model
 from quorate.schemas.scores._scored import Estimate, Evaluation, EvaluationAtSites, Gain, Scores, ScoresOfClass
 from quorate.schemas.scores.review import Review
 
@@ -134,10 +135,8 @@ def result(evaluation: Evaluation) -> str:
 
 def next_step(evaluation: Evaluation, images: str = "IMAGES", model: str | None = "MODEL") -> list[str]:
     """A sentence, and then its commands. images, model: as a command names them; None if it cannot be adapted."""
-    if _is_all_seen(evaluation):
-        return ["Next: score it on labelled images that it has not seen."]
-    if evaluation.objective == "single_label" and sum(c.images > 0 for c in evaluation.scores.classes) < 2:
-        return ["Next: score it on images of the other classes too."]
+    if step := _score_again(evaluation):
+        return [step]
     if evaluation.model.endswith(" (adapted)"):
         return ["Next: if these scores are good enough, serve the model.", f"quorate serve {model or 'MODEL'}"]
     if not evaluation.mistakes:
@@ -203,6 +202,19 @@ def _is_version_0(evaluation: Evaluation) -> bool:
     return "@0 " in f"{evaluation.model} " and not evaluation.model.endswith(" (adapted)")
 
 
+def _score_again(evaluation: Evaluation) -> str:
+    """The next step if other images or another model must be scored first; else empty."""
+    early = next((note for note in evaluation.notes if note.startswith(early_model.OPENING)), "")
+    if early and not evaluation.model.endswith(" (adapted)"):
+        step = "wait for the final one" if early.endswith(early_model.GOES_ON) else "look for a final one"
+        return f"Next: this is an early model, so {step}. This one may miss classes that only the late sites have."
+    if _is_all_seen(evaluation):
+        return "Next: score it on labelled images that it has not seen."
+    if evaluation.objective == "single_label" and sum(c.images > 0 for c in evaluation.scores.classes) < 2:
+        return "Next: score it on images of the other classes too."
+    return ""
+
+
 def _is_all_seen(evaluation: Evaluation) -> bool:
     seen = evaluation.seen
     return bool(seen and (seen.images or seen.same_group) and not evaluation.unseen)
@@ -250,7 +262,10 @@ def _caveats(evaluation: Evaluation, subject: str) -> Iterator[str]:
     subject += " or a later version" if _is_version_0(evaluation) else ""
     seen = evaluation.seen
     if seen is None:
-        yield f"{subject} may have been trained on some of these images: the record of its run is not here."
+        yield (
+            f"{subject} may have been trained on some of these images: the list of its training images is not here. "
+            "In a run at sites, only the sites know their images."
+        )
         return
     count, related = len(seen.images), len(seen.same_group)
     said = f"{subject} was trained or validated on {f'{count:,}' if count else 'none'} of these images"

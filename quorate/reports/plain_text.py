@@ -368,13 +368,14 @@ def _seconds(value: float | None) -> str:
 
 
 def _client_table(report: Report) -> Table:
-    accuracy, weight = owner_scores(report), sum(s.weight for s in report.ledger.values())
+    weights = report.weights_anew or {client: entry.weight for client, entry in report.ledger.items()}
+    accuracy, weight = owner_scores(report), sum(weights.values())
     rows: list[tuple[str, ...]] = []
     for client, final in accuracy.final.items():
         entry = report.ledger.get(client, LedgerEntry())
         counts = (entry.asked, entry.accepted, entry.late, entry.rejected, entry.lost)
         rows.append((client, *_percents(accuracy.zero_shot[client], final), *map(str, counts),
-                     *_percents(entry.weight / weight if weight else None),
+                     *_percents(weights.get(client, 0.0) / weight if weight else None),
                      *([report.adapters.get(client, "")] if report.adapters else [])))  # fmt: skip
     rows += [(), ("mean", *_percents(*accuracy.change())), ("worst", *_percents(*accuracy.change(min)))]
     rows += [("rare classes", *_percents(accuracy.zero_shot_tail, accuracy.tail))] if accuracy.tail is not None else []
@@ -382,7 +383,8 @@ def _client_table(report: Report) -> Table:
     rows += [(f"{domain} *", *_percents(held.zero_shot, held.final)) for domain, held in accuracy.held_out.items()]
     head = ["owner", "zero-shot", "final", "asked", "accepted", "late", "rejected", "lost", "weight"]
     head += ["adapter"] if report.adapters else []
-    return table(head, rows, title=f"run {report.run}: {measure_of(report)} in %, updates, share of the weight in %")
+    share = "share of the weight since the new start" if report.weights_anew else "share of the weight"
+    return table(head, rows, title=f"run {report.run}: {measure_of(report)} in %, updates, {share} in %")
 
 
 def _percents(*values: float | None) -> Iterator[str]:

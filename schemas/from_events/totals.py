@@ -25,7 +25,8 @@ class Totals:
     """The sums of all events so far.
 
     counts: events by name. used: updates that counted and were not replaced. lags: counted updates by their lag.
-    weights: by client. version: the last one closed or loaded. evaluation: the one that the last event completed.
+    weights: by client. weights_anew: the same since the training started anew; empty if it has not.
+    version: the last one closed or loaded. evaluation: the one that the last event completed.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
@@ -34,6 +35,7 @@ class Totals:
         self.started_at = 0.0
         self.version = self.bytes_up = self.bytes_down = self.encodes = self.queries = self.used = 0
         self.counts, self.lags, self.weights = Counter[str](), Counter[int](), defaultdict[str, float](float)
+        self.weights_anew = defaultdict[str, float](float)
         self.adapters: dict[str, str] = {}
         self.evaluations = Evaluations()
         self.evaluation: Evaluation | None = None
@@ -60,6 +62,8 @@ class Totals:
                 self.lags.update(facts.lags)
                 for client, weight in facts.weights.items():
                     self.weights[client] += weight
+                    if self.evaluations.early_start.first_version:
+                        self.weights_anew[client] += weight
             case kinds.StartedEvent():
                 self.started, self.started_at = facts, event.at
             case kinds.DescribedEvent():

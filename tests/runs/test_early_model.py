@@ -7,6 +7,7 @@ import pytest
 import yaml
 
 from quorate.orchestrator.experiment.starting_model import lasting_file
+from quorate.orchestrator.outcome import pace as paces
 from quorate.orchestrator.outcome.summary import build_report
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
@@ -17,6 +18,7 @@ from quorate.reports.html.data import page_data
 from quorate.reports.run_catalog import saved_timeline
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.withdrawals import state_line
 from quorate.use.export import model_card
 from quorate.use.result_lookup import find_result
@@ -90,10 +92,61 @@ def test_the_name_of_the_run_stands_for_the_early_model_which_says_what_it_lacks
     predicted = said("predict", "r", str(image), "--plugin", SLOW_BACKBONE)
     assert predicted.count(str(HALF)) == said("report", "r").count(str(HALF)) == 1
     assert "new logistic run" not in predicted
+    assert ("calibrated on this site's images alone" in predicted) == bool(site)
     card = model_card.write(model_card.CardData(facts, report, read_journal(found.file.parent), None, 1))
     assert card.count("lacks south") == 1
     assert f"images of 3 {'sites' if site else 'owners'}" in card
     assert not has_seen_end(Path(), "r")
+
+
+def test_a_site_calibrates_its_copy_on_its_own_images(go_to):
+    copies = []
+    for moment, site in (("hold", ""), ("after", "east")):
+        go_to(moment, site)
+        copies.append(run_folder.checked_adapter(find_result(Wanted("r")).file).facts)
+    assert copies[0].sha256 == copies[1].sha256
+    assert copies[0].doubt.calibrating > copies[1].doubt.calibrating
+
+
+def test_evaluate_advises_to_wait_for_the_final_model(go_to, images):
+    go_to("hold")
+    text = said("evaluate", "r", str(images / "south"), "--plugin", SLOW_BACKBONE)
+    assert "wait for the final one" in text
+    assert "only the sites know their images" in text
+    assert "check the labels" not in text
+
+
+def test_the_shares_of_the_weight_are_those_of_the_final_training(moments, go_to):
+    folder, report = go_to("end"), moments[1].report
+    assert report.ledger["east"].weight > report.weights_anew["east"]
+    assert report.ledger["south"].weight == report.weights_anew["south"]
+    share = report.weights_anew["south"] / sum(report.weights_anew.values())
+    page = page_data(saved_timeline(folder / "runs" / "r"), moments[1].events)
+    assert {client.name: client.weight for client in page.clients}["south"] == pytest.approx(share)
+    assert f" {100 * share:.1f} west" in said("report", "r", "--verbose")
+
+
+def test_a_site_that_the_run_has_waited_for_is_not_missing_without_a_new_start_either(images, tmp_path):
+    report = with_slow_south(tmp_path, images).run(as_written("logistic", masks=False)).report
+    assert report.hold.came == ("south",)
+    assert not (report.missing or report.weights_anew)
+
+
+@pytest.mark.parametrize("encoding_s", [0.0, 20.0])
+def test_the_wait_at_the_start_includes_that_for_the_description(moments, encoding_s):
+    def moved(event):
+        """South describes its images in 30 s, the others encode in `encoding_s`, and wait for 10 s more."""
+        task = event.facts.get("task", "")
+        if event.event == "started" or (task.startswith("v0-describe") and "south" not in task):
+            return event.model_copy(update={"at": 0.0})
+        if task.startswith("v0-encode"):
+            facts = event.facts | {"encodes": int(encoding_s)}
+            return event.model_copy(update={"at": 30 + encoding_s, "facts": facts})
+        return event.model_copy(update={"at": 40 + encoding_s if event.event in ("deferred", "asked") else 30.0})
+
+    events = moments[1].events
+    events = list(map(moved, events[: [event.event for event in events].index("asked") + 1]))
+    assert [(pace.name, pace.start_s) for pace in paces.find(events, Evaluations(events))] == [("south", 40.0)]
 
 
 def test_a_new_run_does_not_take_the_early_model_for_the_result(go_to):

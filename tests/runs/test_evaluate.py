@@ -96,7 +96,7 @@ def test_a_run_an_export_and_an_adapter_get_the_same_scores(model):
     assert len(found[0]["seen"]["images"]) == 48
     assert found[0] == found[1] == found[2]
     shutil.rmtree("runs")
-    assert "record of its run is not here" in " ".join(said("exported", "first").stdout.split())
+    assert "list of its training images is not here" in " ".join(said("exported", "first").stdout.split())
 
 
 def test_a_split_an_experiment_and_a_site_file_do_not_hide_images(model):

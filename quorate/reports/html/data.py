@@ -197,7 +197,8 @@ def _clients(
 ) -> Iterator[Client]:
     ledger, evaluations = summary.ledger(events, totals), totals.evaluations
     images = {client: split.get("train", 0) for client, split in evaluations.clients.items()}
-    all_images, all_weight = sum(images.values()), sum(s.weight for s in ledger.values())
+    weights = totals.weights_anew or {client: entry.weight for client, entry in ledger.items()}
+    all_images, all_weight = sum(images.values()), sum(weights.values())
     groups = {event.client: facts.group for event, facts in of_type(events, AskedEvent)}
     without = Counter(client for _, facts in of_type(events, ClosedEvent) for client in facts.without)
     for name in sorted(evaluations.clients):
@@ -208,7 +209,7 @@ def _clients(
             group=totals.adapters.get(name) or (groups.get(name, "") if set(groups.values()) != {ALL} else ""),
             images=images[name],
             data=images[name] / all_images if all_images else None,
-            weight=share.weight / all_weight if all_weight else None,
+            weight=weights.get(name, 0.0) / all_weight if all_weight else None,
             share=share,
             without=without[name],
             zero_shot=accuracy.zero_shot[name],
