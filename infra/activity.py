@@ -79,10 +79,12 @@ def meanwhile(work: Work) -> Iterator[None]:
 
 
 def counting(work: Work, items: Iterable[T], total: int) -> Iterator[T]:
-    """The items, with a report before each."""
+    """The items, with a report before each. After the last, the work before them goes on, without a count."""
+    before = _LATEST.report
     for done, item in enumerate(items):
         report(work, done, total)
         yield item
+    _LATEST.report = before[0] if before else work, 0, 0, None
 
 
 def current() -> Activity | None:

@@ -11,6 +11,7 @@ Work = Literal[
     "listing files",
     "hashing files",
     "searching for copies",
+    "loading the backbone",
     "reading features",
     "encoding images",
     "training",
@@ -37,7 +38,8 @@ class Activity(Frozen):
         """The note for a loop of this version (see `to_loop`). An older one cannot read a note with anything new."""
         if _is_since(sender, 36):
             return self.model_dump_json()
-        return "" if self.work == "uploading" else self.model_dump_json(exclude={"left_s"})
+        is_new = self.work in ("loading the backbone", "uploading")
+        return "" if is_new else self.model_dump_json(exclude={"left_s"})
 
     @classmethod
     def in_heartbeat(cls, note: str) -> Self | None:

@@ -58,7 +58,9 @@ def at_start(
         task = max(own, key=lambda task: (activity_of(task) is not None, task.started_at is not None))
         is_encoding |= task.kind == "encode"
         if task.started_at is None:
-            idle = "no worker is encoding" if task.kind == "encode" else "no worker has taken the task yet"
+            idle = "no worker has taken the task yet"
+            if task.kind == "encode":  # the loop learns only with the next heartbeat that a site has begun
+                idle = "images still to encode" if site else "no worker is encoding"
             doing = (excuses or {}).get(task.task_id, BUSY if site in busy else idle)
         else:
             doing = _in_words(activity_of(task)) or USUAL_WORK[task.kind]
@@ -100,10 +102,13 @@ def _on_hold(state: RunState, now: float, offline_at: Callable[[str | None], flo
 
 
 def _for_answers(state: RunState, now: float, offline_at: Callable[[str | None], float]) -> Event:
-    """The clients that train for the open round, or who evaluates."""
+    """The clients that train for the open round, or who evaluates. A site that is online has its task's limit."""
+
+    def limit_of(task: OpenTask) -> float:
+        return min(stragglers.given_up_at(state, task), offline_at(task.site) if task.site in state.offline else inf)
 
     def end_of(tasks: Iterable[OpenTask]) -> float:
-        return max((min(stragglers.given_up_at(state, task), offline_at(task.site)) for task in tasks), default=now)
+        return max(map(limit_of, tasks), default=now)
 
     groups = () if state.has_last_version() else state.rounds
     if required := [found for group in groups for found in stragglers.required_owners(state, group, now)]:
@@ -160,7 +165,7 @@ def _work_by_site(tasks: TaskState) -> dict[str, str]:
     unanswered = [(task.site, task) for task in tasks.unanswered() if task.site and task.site not in tasks.offline]
     excuses = {site: tasks.excuses[task.task_id] for site, task in unanswered if task.task_id in tasks.excuses}
     joining = {site for site, task in unanswered if task.kind == "describe"}
-    work = dict.fromkeys(joining - excuses.keys(), "images still to encode")
+    work = dict.fromkeys(joining - excuses.keys(), "encoding or about to encode")
     work |= {site: USUAL_WORK[task.kind] for site, task in unanswered if task.started_at is not None}
     work |= {site: "encoding images" for site, excuse in excuses.items() if excuse.startswith(STILL_ENCODING)}
     return work | {site: said for site, task in unanswered if (said := _in_words(tasks.activity_of(task)))}

@@ -19,7 +19,7 @@ from quorate.infra import activity
 from quorate.infra.terminal.formatting import counted, duration, plain, print_lines
 from quorate.infra.terminal.status_line import LiveDisplay
 from quorate.orchestrator.monitoring.encoding_line import EncodingCount
-from quorate.orchestrator.monitoring.score_lines import ScoreLines, early_model_line
+from quorate.orchestrator.monitoring.score_lines import ScoreLines, early_model_line, ready_to_use
 from quorate.orchestrator.monitoring.time_left import TimeLeft, versions_after
 from quorate.schemas import events
 from quorate.schemas._site_classes import overview
@@ -134,6 +134,8 @@ class ProgressDisplay(LiveDisplay):
         """Print whom the run waits for, or what it works on."""
         with self.lock:
             working = f"still working on version {min(self.version + 1, self.versions)}"
+            if self.is_on_hold:
+                working = f"still at version {self.version}, where the run went on hold"
             self.told, self.told_at = self.waiting.line(), time.monotonic()
             print_lines(self.console, self._shown(self._activity() or working))
 
@@ -197,7 +199,9 @@ class ProgressDisplay(LiveDisplay):
             case events.InvitedEvent():
                 self._tell(f"{version} asking {self._names(facts.sites, 'sites')} to join")
             case events.JoinedEvent():
-                self._tell(f"{version} {facts.site} joined: {self._names([*facts.clients, *facts.held_out])}")
+                owners = [*facts.clients, *facts.held_out]
+                named = "" if owners == [facts.site] else f": {self._names(owners)}"
+                self._tell(f"{version} {facts.site} joined{named}")
             case events.RefusedEvent(site=site, reason=reason) | events.PostponedEvent(site=site, reason=reason):
                 line = f"{site} {'does not take part' if event.event == 'refused' else 'is not ready'}: {reason}"
                 self._print_once("site", line, f"{version} {line}")
@@ -308,7 +312,10 @@ class ProgressDisplay(LiveDisplay):
     def _stopped(self, version: int, reason: str) -> None:
         self.is_on_hold = reason == ON_HOLD
         if self.is_on_hold:
-            self._tell(f"{self._label(version)} scoring this version as the early model, while a site is missing")
+            start = self.totals.evaluations.early_start
+            late = [site for site in start.deferred.sites if site not in start.joined]
+            who = f"{self._names(late, 'sites') or 'a site'} {'are' if len(late) > 1 else 'is'}"
+            self._tell(f"{self._label(version)} scoring this version as the early model, while {who} not ready")
         else:
             self._tell(f"{self._label(version)} this is the last version, because {reason}")
             self.versions = version
@@ -323,7 +330,7 @@ class ProgressDisplay(LiveDisplay):
         if facts.expected:
             self._tell(f"{label} {early_model_line(self.run, model, facts.expected)}")
         else:
-            ready = f"ready to use as {self.run}@{version}"
+            ready = ready_to_use(f"{self.run}@{version}")
             self._tell(f"{label} {ready}, while the owners fit their own models to compare")
 
     def _problem(self, event: Event, facts: events.Problem) -> None:
@@ -364,10 +371,12 @@ class ProgressDisplay(LiveDisplay):
             (self._print if stays else self._tell)(text)
 
     def _print_progress(self) -> None:
+        first = self.totals.evaluations.early_start.first_version
+        of = f"of {self.versions}" + (f" ({self.versions - first} from the new start at {first})" if first else "")
         if self.verbose:
-            self._tell(f"v{self.version:<3} of {self.versions}  {self._counts()}{self._used()}")
+            self._tell(f"v{self.version:<3} {of}  {self._counts()}{self._used()}")
         else:
-            self._tell(f"version {self.version} of {self.versions}  {(self._counts() + self._used()).strip()}".strip())
+            self._tell(f"version {self.version} {of}  {(self._counts() + self._used()).strip()}".strip())
 
     def _label(self, version: int) -> str:
         """How a line about a version begins."""

@@ -61,12 +61,17 @@ class ScoreLines:
             yield f"{found.measure} {_figures(found.mean, found.worst, found.left_out)}"
 
 
+def ready_to_use(model: str) -> str:
+    """Return the words for a delivered model. model: the run, with or without a version."""
+    return f"ready to use, as in `quorate predict {model} NEW_IMAGES`"
+
+
 def early_model_line(run: str, model: EarlyModel | None, expected: Sequence[str]) -> str:
     """Return the line for a model that is delivered while the run waits for the expected sites.
 
     model: None if all of them have been in the rounds. The command has no version, which the store may not keep.
     """
-    said = [f"ready to use, as in `quorate predict {run} NEW_IMAGES`", str(model or "")]
+    said = [ready_to_use(run), str(model or "")]
     if away := [site for site in expected if not model or site not in model.lacks]:
         said.append(f"it lacks the latest updates of {listed(away)}, for which the run waits")
     return "; ".join(filter(None, said))

@@ -1,5 +1,6 @@
 """Keeps a loop running for each submitted run, each in a process of its own. Never imports torch."""
 
+import signal
 import subprocess
 import sys
 import time
@@ -139,7 +140,8 @@ class Supervisor:
         restarts = self.restarts[loop.submission]
         restarts.crashes += loop.child.process.returncode != OUTAGE
         restarts.not_before, restarts.wait_s = now + restarts.wait_s, min(2 * restarts.wait_s, LONGEST_S)
-        problem = loop.child.ended()
+        is_killed = loop.child.process.returncode == -signal.SIGKILL  # then the last line of its log is no cause
+        problem = f"{loop.child.name} ended with SIGKILL" if is_killed else loop.child.ended()
         log.warning("loop failed", run=job.name, error=problem)
         if restarts.crashes < MAX_CRASHES:
             job.set_problem(problem)

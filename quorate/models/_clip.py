@@ -16,6 +16,7 @@ from torch import nn
 
 from quorate.compute import device as devices
 from quorate.compute.gpu_errors import require_finite
+from quorate.infra import activity
 from quorate.models import _block_statistics, _int8, _prompt_embeddings, _siglip
 from quorate.models._any_batch import is_known, with_fixed_layout
 from quorate.models._base import Backbone
@@ -60,6 +61,7 @@ class Clip(Backbone):
         """The checkpoint, whose file exists. Raises ConfigError."""
 
     @cached_property
+    @activity.meanwhile("loading the backbone")
     def checkpoint(self) -> Checkpoint:
         """The result of `find`, with a readable file. Builds no model."""
         try:
@@ -88,6 +90,7 @@ class Clip(Backbone):
         self._cache = folder
 
     @cached_property
+    @activity.meanwhile("loading the backbone")
     def fingerprint(self) -> str:
         """Hex sha256 over the weights' bytes, the architecture, the preprocessing and a precision other than fp32."""
         found = self.checkpoint
@@ -224,6 +227,7 @@ class Clip(Backbone):
         return Room()
 
     @cached_property
+    @activity.meanwhile("loading the backbone")
     def _model(self) -> Any:
         return build(self.checkpoint, self.device)
 
@@ -252,6 +256,7 @@ class Clip(Backbone):
         return 1 if self._uses_int8 else self.checkpoint.cpu_image_batch
 
     @cached_property
+    @activity.meanwhile("loading the backbone")
     def _image_encoder(self) -> Any:
         """The model for `encode_images`. Where images pass one at a time, its image tower has packed weights."""
         if self._uses_int8:
@@ -281,6 +286,7 @@ class Clip(Backbone):
         return transform.image_transform_v2(transform.PreprocessCfg(**self.checkpoint.preprocess), is_train=False)
 
     @cached_property
+    @activity.meanwhile("loading the backbone")
     def _tokenizer(self) -> Any:
         try:
             return _load_tokenizer(self.checkpoint)

@@ -58,7 +58,7 @@ class Incidents:
             case kinds.OnlineEvent():
                 self.sites[facts.site].is_offline = False
             case kinds.DeferredEvent():
-                self.news.append(f"At first, {facts.line}")
+                self.news.append(facts.line[0].upper() + facts.line[1:])
             case kinds.ClosedEvent(starts_anew=True):
                 self.news.append(f"In version {event.version}, {kinds.STARTS_ANEW}")
                 self.version, self.owing = event.version, {}

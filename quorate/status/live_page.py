@@ -75,6 +75,8 @@ class LivePage:
 def render(snapshot: Snapshot, now: float) -> str:
     """The page of a snapshot. now: Unix seconds."""
     sites = sorted(snapshot.sites, key=lambda site: site.state == "online")
+    waits = [detail.run.waiting for detail in snapshot.details if detail.run.waiting]
+    doing = {site: work for waiting in waits for site, work in waiting.doing.items()}
     return _TEMPLATE.render(
         snapshot=snapshot,
         is_stale=snapshot.at is not None and now - snapshot.at > STALE_S,
@@ -87,8 +89,8 @@ def render(snapshot: Snapshot, now: float) -> str:
         run_head=run_rows.HEAD,
         run_cells=run_rows.cells,
         footnotes=list(run_rows.score_notes(snapshot.rows)),
-        site_head=site_rows.HEAD,
-        sites=[site_rows.cells(site) for site in sites],
+        site_head=site_rows.with_work(site_rows.HEAD, "doing"),
+        sites=[site_rows.with_work(site_rows.cells(site), doing.get(site.name, "-")) for site in sites],
         site_remarks=list(remarks(snapshot.terms)),
         failed=[row.run.run for row in snapshot.rows if row.run.status == "failed"],
         offline=[site.name for site in sites if site.state == "offline"],

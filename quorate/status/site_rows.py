@@ -1,6 +1,7 @@
 """The table of sites."""
 
 import time
+from collections.abc import Sequence
 
 from quorate.infra.sites.status import SiteStatus
 from quorate.infra.terminal.formatting import ago
@@ -13,3 +14,8 @@ def cells(status: SiteStatus) -> list[str]:
     seen = ago(None if status.silent_s is None else time.time() - status.silent_s)
     waiting = "-" if status.waiting is None else str(status.waiting)
     return [status.name, status.state, seen, status.version or "-", status.device or "-", waiting, str(status.keys)]
+
+
+def with_work(row: Sequence[str], work: str) -> list[str]:
+    """The row with what the site does, after its state."""
+    return [*row[:2], work, *row[2:]]

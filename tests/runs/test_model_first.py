@@ -249,7 +249,7 @@ def test_a_run_in_one_process_can_be_used_while_it_fits_the_own_models(
         stopped = command("run", "toy.yaml", "--name", "r")
     said = stopped.stderr
     assert stopped.exit_code == 130, stopped.exception
-    assert "version 1: accuracy mean" in said and "version 1: ready to use as r@1" in said
+    assert "version 1: accuracy mean" in said and "1: ready to use, as in `quorate predict r@1 " in said
     assert not Path("runs/r").exists()  # a script may be waiting for that folder
     so_far = " ".join(command("report", "r").stdout.split())
     accuracy = re.search(r"version 1: accuracy mean (\S+)", said)[1]

@@ -136,6 +136,12 @@ def test_a_site_that_has_not_begun_to_join_has_images_to_encode_unless_it_says_o
     assert "late" not in waiting(awaited_clients.in_round(state, 2.0)).doing
 
 
+def test_a_site_that_is_online_has_the_limit_of_its_task():
+    state = beside_late_site()
+    usual = waiting(awaited_clients.in_round(state, 2.0)).left_s
+    assert waiting(awaited_clients.in_round(state, 2.0, lambda _: 9.0)).left_s == usual > 7
+
+
 def test_a_run_on_hold_says_for_whom_it_waits(displays):
     state = beside_late_site()
     state.stopped, state.expected, state.offline = ON_HOLD, frozenset({"late", "west"}), frozenset({"west"})
@@ -217,6 +223,9 @@ def test_every_monitor_follows_a_run_that_starts_anew(images, tmp_path, monkeypa
     lines = display.console.file.getvalue().splitlines()
     (ready,) = (line for line in lines if "ready to use" in line)
     assert "lacks south" in ready and "half" in ready and "quorate predict r " in ready
+    assert any(line.endswith("early model, while south is not ready") for line in lines)
+    display.watch(events(resumed, "finished")[-1])
+    assert f"of {last} ({last - anew} from the new start at {anew})" in display.console.file.getvalue()
     assert sum("without south" in line for line in lines) == sum(STARTS_ANEW in line for line in lines) == 1
     scalars = Scalars()
     assert {version for event in seen for tag, version, _ in scalars.add(event) if tag == "updates/counted"} == set(

@@ -119,6 +119,22 @@ def test_an_older_loop_gets_only_what_it_can_read() -> None:
     assert Activity.in_heartbeat(encoding.to_heartbeat("0.36.0")) == encoding
     assert encoding.to_heartbeat("0.34.0") == '{"work":"encoding images","percent":5}'
     assert Activity(work="uploading").to_heartbeat("0.34.0") == ""
+    assert Activity(work="loading the backbone").to_heartbeat("0.35.0") == ""
+
+
+def test_a_finished_count_does_not_stay() -> None:
+    with activity.tracking():
+        activity.report("listing files")
+        list(activity.counting("hashing files", range(70), 70))
+        assert activity.current() == Activity(work="listing files")
+
+
+def test_loading_the_backbone_is_not_reported_as_encoding(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    seen, found = [], Features(ToyBackbone(ToyBackbone.Params()), tmp_path)
+    monkeypatch.setattr(found.backbone, "load_for_encoding", lambda: seen.append(activity.current()))
+    with activity.tracking():
+        found.images(sorted(paint(tmp_path / "images", per_class=1).rglob("*.png")))
+        assert seen == [Activity(work="loading the backbone")] and activity.current().work == "encoding images"
 
 
 def test_filling_the_cache_holds_no_more_than_the_features_in_float16(

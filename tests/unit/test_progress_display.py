@@ -244,7 +244,7 @@ def test_what_happens_to_sites_is_told_without_verbose() -> None:
         "version 1: going on after a pause of 8 h",
         "version 2: east does not take part: its policy forbids it",
         "version 2: asking west to join",
-        "version 2: west joined: west",
+        "version 2: west joined",
     ]
 
 

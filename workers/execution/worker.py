@@ -331,6 +331,7 @@ class Worker:
             load("quorate.learning.methods", experiment.method, allowed=self._resources.allowed)
         activity.report("listing files")
         owners, record, changes = self._resources.begin(setting, task.run)
+        activity.report("loading the backbone")
         if self.site and _is_since(sender, 19):  # such a run has waited while the listing advanced
             self._blobs.start_task(task.deadline_s, task.deadline_key)
         if self._gate:

@@ -29,6 +29,7 @@ from quorate.data.feature_cache.backbone_cache import BackboneCache
 from quorate.data.feature_cache.cache import IMAGE, FeatureCache, image_key
 from quorate.data.feature_cache.claims import EncodingClaims
 from quorate.data.feature_cache.sqlite_store import Read
+from quorate.infra import activity
 from quorate.infra.plugins import with_defaults
 from quorate.models._base import Backbone
 from quorate.models._reproducible import one_by_one
@@ -213,8 +214,8 @@ class Features:
                 left, fresh = max(0, left - len(chunk.keys)), dict[str, bytes]()
                 self._cached += len(chunk.keys) - len(chunk.fresh) - len(chunk.claimed) - len(chunk.unreadable)
                 if chunk.fresh:
-                    progress.begin(left + len(chunk.fresh))
                     began, is_loaded = began + (0 if is_loaded else self._load()), True
+                    progress.begin(left + len(chunk.fresh))
                     with nullcontext() if claims else suppress(DataError):
                         fresh = run_to_end(partial(encode, chunk))
                     if claims:
@@ -229,6 +230,7 @@ class Features:
                 yield chunk, fresh
                 began = time.monotonic()
 
+    @activity.meanwhile("loading the backbone")
     def _load(self) -> float:
         """Load the backbone. Returns the seconds for that, which say nothing about the speed of encoding."""
         began = time.monotonic()
