@@ -20,7 +20,7 @@ TASKS = 8
 MOST_PUBLIC = 100_000
 """Public images that the pool's allowance provides for. Only its workers can count them."""
 
-SOON_S, SOON_SHARE = 10.0, 1 / 3
+SOON_S, SOON_SHARE = 10.0, 1 / 5
 """How long a ready quorum waits for the others: so many seconds, or this share of the time that it took itself."""
 
 
@@ -111,12 +111,17 @@ class Encoding:
             return False
         self.ready_at = now if self.ready_at is None else self.ready_at
         patience_s = self.ready_at + max(SOON_S, SOON_SHARE * (self.ready_at - self.began)) - now
-        return patience_s <= 0 or all(self._left_s(site) > patience_s for site in unready)
+        return patience_s <= 0 or all(self._left_s(site, now) > patience_s for site in unready)
 
-    def _left_s(self, site: str | None) -> float:
-        """How long a site says that it will go on encoding; 0 if it does not say."""
-        activities = (self.tasks.activity_of(task) for task in self.tasks.open.values() if task.site == site)
-        return max((activity.left_s or 0 for activity in activities if activity), default=0)
+    def _left_s(self, site: str | None, now: float) -> float:
+        """How long a site says that it will go on encoding. If it does not say, as long as it has shown no progress."""
+        tasks, left = self.tasks, [0.0]
+        for task in (task for task in tasks.open.values() if task.site == site):
+            if (activity := tasks.activity_of(task)) and activity.left_s is not None:
+                left.append(activity.left_s)
+            elif task.started_at is not None:
+                left.append(now - max(task.started_at, tasks.advanced_at(task)))
+        return max(left)
 
     def _only_pool_is_left(self) -> bool:
         """Sites wait only briefly for a pool without workers."""

@@ -115,8 +115,10 @@ class Startup:
     def _first_commit(self, state: State, start: EarlyStart, deferred: set[str]) -> Commit:
         """Store what version 0 refers to, and return it. The deferred sites end their tasks, and are invited."""
         models = {group: self.commits.put_model(0, tensors) for group, tensors in state.tensors.items()}
-        server = self.commits.put_model(0, state.server) if state.server else None
-        restart = start.restart(deferred, self.clock.now())
+        early = state.server | running_sum.first_tensors(self.plan, start.ready(deferred))  # a large site may be late
+        server = self.commits.put_model(0, early) if early else None
+        if (restart := start.restart(deferred, self.clock.now())) and state.server:
+            restart = restart.model_copy(update={"server": self.commits.put_model(0, state.server)})
         uses_half = bool(restart and restart.uses_half)
         setting = self.commits.put_setting(canonical(start.setting.model_copy(update={"uses_half": uses_half})))
         if deferred or restart:
@@ -131,7 +133,7 @@ class Startup:
             descriptions=start.ready(deferred), open=(*self.missing, *invited), models={0: models},
             assignment=dict(state.assignment), cursor=self.tasks.cursor, selector=self.plan.selector.dump(),
             refused=self.tasks.refused, journal=self.commits.put_journal(0, self.journal.events), offline=offline,
-            earlier_models=self._earlier_models, restart=restart and restart.model_copy(update={"server": server}),
+            earlier_models=self._earlier_models, restart=restart,
         )  # fmt: skip
 
     def describe(self) -> tuple[Description, ...]:

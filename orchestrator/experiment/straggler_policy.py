@@ -25,7 +25,7 @@ class Reason(Enum):
     FLOOR = "rounds.floor is {floor}"
     TOO_FEW_OWNERS = "the version needs updates of more owners"
     JOINT_START = "masks admit no owner after round 1"
-    FIRST_SUM = "masks would not hide an owner of the early model in a new start without it"
+    FIRST_SUM = "masks need every owner of the early model in the new start"
     EXPOSED = "masks would hardly hide the first update of a late owner"
     MOMENTS = "only round 1 takes the moments of the features"
     NEW_SUM = "the running sum starts with a share of every owner"

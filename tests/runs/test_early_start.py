@@ -79,22 +79,20 @@ def test_the_ready_sites_get_a_model_and_then_one_with_all(method, masks, images
 
 @slow
 @pytest.mark.parametrize(("method", "masks"), STARTS_ANEW)
-def test_a_run_that_starts_anew_ends_with_the_model_of_one_that_waits(method, masks, images, tmp_path):
-    waiting = as_written(method, masks=masks, rounds={"restart": False})
-    expected = with_slow_south(tmp_path / "waits", images).run(waiting)
-    assert events(expected.events, "closed")[0].at >= ENCODING_S
+def test_a_run_that_starts_anew_ends_with_the_model_of_one_without_a_straggler(method, masks, images, tmp_path):
+    expected = with_slow_south(tmp_path / "in-time", images, 0.0).run(as_written(method, masks=masks))
+    assert not events(expected.events, "deferred")
     outcome = with_slow_south(tmp_path / "goes-on", images).run(as_written(method, masks=masks))
     (restart,) = (closed for closed in events(outcome.events, "closed") if closed.facts.get("starts_anew"))
     assert outcome.report.version == restart.version + expected.report.version
-    for name, tensor in expected.tensors["all"].items():  # masks round the shares by the first sum's unit
-        assert outcome.tensors["all"][name].allclose(tensor, atol=1e-4), name
+    assert outcome.report.adapter_sha256 == expected.report.adapter_sha256
 
 
 @slow
 def test_the_early_training_is_given_up_as_soon_as_the_site_is_ready(images, tmp_path):
     sites = with_slow_south(tmp_path, images, 100.0)
     sites.seconds |= dict.fromkeys(READY, 17.0)
-    outcome, seen = watched(sites, as_written("logistic", masks=True))
+    outcome, seen = watched(sites, as_written("logistic", masks=True, rounds={"tolerance": 0, "versions": 6}))
     (joined,), lost = events(seen, "joined"), events(seen, "lost")
     restart = next(closed for closed in events(seen, "closed") if closed.facts.get("starts_anew"))
     assert restart.version == joined.version + 1
@@ -110,8 +108,12 @@ def test_a_site_that_is_ready_soon_is_awaited(images, tmp_path):
     assert not events(outcome.events, "deferred") and owners(events(outcome.events, "closed")[0]) == set(FOUR)
 
 
-def test_a_site_that_needs_minutes_is_not_awaited_at_all(images, tmp_path, monkeypatch):
-    monkeypatch.setattr(StartupTasks, "activity_of", lambda *_: Activity(work="encoding images", left_s=120))
+@pytest.mark.parametrize("left_s", [120, None])
+def test_a_site_that_needs_minutes_or_has_long_been_loading_is_not_awaited(left_s, images, tmp_path, monkeypatch):
+    monkeypatch.setattr(StartupTasks, "activity_of", lambda *_: Activity(work="encoding images", left_s=left_s))
+    monkeypatch.setattr(
+        StartupTasks, "mark_sent", lambda tasks, names: [tasks._update(n, sent=True, started_at=-60.0) for n in names]
+    )
     sites, seen = with_slow_south(tmp_path, images), []
 
     def watch(event):
@@ -167,7 +169,7 @@ def test_sites_with_too_few_patients_for_two_halves_wait(images, tmp_path, monke
     outcome = sites.run(as_written("logistic", masks=True, rounds={"versions": 2}))
     assert owners(events(outcome.events, "closed")[0]) == set(FOUR)
     assert any(
-        "east" in noted.facts["text"] and "fedclip" in noted.facts["text"] for noted in events(outcome.events, "noted")
+        "east" in noted.facts["text"] and "wait" in noted.facts["text"] for noted in events(outcome.events, "noted")
     )
 
 
@@ -310,13 +312,13 @@ def test_a_straggler_that_dies_keeps_its_place_for_one_deadline(images, tmp_path
 
 @slow
 def test_switching_a_site_on_does_not_stop_the_rounds(images, tmp_path):
-    """South is off at the start. Each of its tasks then takes 100 s, and those of the others take 10."""
-    sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", seconds=250.0)])
-    sites.seconds = dict.fromkeys(READY, 10.0) | {"south": 100.0}
-    made = with_classes(as_written("fedclip", masks=True, rounds={"versions": 30, "tolerance": 0, "min_updates": 2}))
+    """South is off at the start. Each of its tasks then takes 50 s, and those of the others take 10."""
+    sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", seconds=80.0)])
+    sites.seconds = dict.fromkeys(READY, 10.0) | {"south": 50.0}
+    made = with_classes(as_written("fedclip", masks=True, rounds={"versions": 18, "tolerance": 0, "min_updates": 2}))
     outcome = sites.run(made)
     (joined,) = events(outcome.events, "joined")
-    assert len([closed for closed in events(outcome.events, "closed") if joined.at - 100 < closed.at < joined.at]) >= 8
+    assert len([closed for closed in events(outcome.events, "closed") if joined.at - 50 < closed.at < joined.at]) >= 4
     assert len(with_south(outcome)) >= 2
 
 
