@@ -164,7 +164,7 @@ def _closest(kernel: torch.Tensor, sums: torch.Tensor, wanted: torch.Tensor) -> 
 
 def _outside(rows: torch.Tensor, spanning: torch.Tensor) -> torch.Tensor:
     """The squared length of each row outside the span of some others."""
-    basis = torch.linalg.qr(spanning.T).Q
+    basis: torch.Tensor = torch.linalg.qr(spanning.T).Q
     return rows.square().sum(dim=1) - (rows @ basis).square().sum(dim=1)
 
 

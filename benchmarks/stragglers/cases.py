@@ -18,7 +18,7 @@ class Case:
     """method: empty for that of `quorate init`. time_share, bytes_share: the goals, as shares of the other release.
 
     masked_sites: the number of sites, in a case that measures secure aggregation.
-    is_synchronous: a baseline, whose rounds wait for all live sites.
+    is_synchronous: a baseline, whose rounds wait for all live sites. is_first: no site has cached features.
     """
 
     trouble: Trouble
@@ -27,6 +27,7 @@ class Case:
     bytes_share: float | None = None
     masked_sites: int = 0
     is_synchronous: bool = False
+    is_first: bool = False
 
     @property
     def overrides(self) -> tuple[str, ...]:
@@ -45,7 +46,8 @@ class Case:
     @property
     def name(self) -> str:
         masks = f"masked{self.masked_sites}" if self.masked_sites else ""
-        return "-".join(filter(None, (masks, self.method, self.trouble, "synchronous" if self.is_synchronous else "")))
+        ending = "synchronous" if self.is_synchronous else "first" if self.is_first else ""
+        return "-".join(filter(None, (masks, self.method, self.trouble, ending)))
 
     @property
     def healthy(self) -> str:
@@ -77,6 +79,8 @@ CASES = {
         Case("encodes", "fedclip", masked_sites=4),
         Case("left-out", masked_sites=4),
         Case("encodes", masked_sites=4),
+        Case("left-out", masked_sites=4, is_first=True),
+        Case("encodes", masked_sites=4, is_first=True),
         Case("slow-lines", time_share=0.5),  # last, because its lines stay too
     )
 }

@@ -58,7 +58,7 @@ class Federation:
         self._warm_methods: set[str] = set()
         self._numbers = count(1)
         self.folder.mkdir(parents=True)
-        self._own_images = Path(shutil.copytree(images / self.troubled, root / "images" / self.troubled))
+        self._copy = Path(shutil.copytree(images, root / "images"))
         self.version, self.commit = self._identify(checkout)
 
     def command(self, *words: str) -> str:
@@ -97,8 +97,8 @@ class Federation:
             self._warm_up(case.method)
         if case.trouble == "off":
             self.kill(self.troubled)
-        if case.trouble == "encodes":
-            self._change_files()
+        for site in self.sites if case.is_first else [self.troubled] if case.trouble == "encodes" else []:
+            self._change_files(site)
         for line in self._lines.values():
             line.bits_per_s = LINE_BITS_PER_S
         self._wait_until_idle()
@@ -106,9 +106,9 @@ class Federation:
         self._wait_until_idle()
         self._send(signal.SIGSTOP)
 
-    def _change_files(self) -> None:
-        """Append random bytes to the troubled site's images, so that no cache knows them. Decoders ignore these."""
-        for file in filter(Path.is_file, self._own_images.rglob("*")):
+    def _change_files(self, site: str) -> None:
+        """Append random bytes to a site's images, so that no cache knows them. Decoders ignore these."""
+        for file in filter(Path.is_file, (self._copy / site).rglob("*")):
             file.write_bytes(file.read_bytes() + os.urandom(8))
 
     def _identify(self, checkout: Path) -> tuple[str, str]:
@@ -168,9 +168,7 @@ class Federation:
         if not folder.exists():
             folder.mkdir(parents=True)
             words.append(str(shutil.copy(self.folder / ".quorate/up/sites" / f"{name}.invitation", folder)))
-            words += (
-                [] if name == KEY_HOLDER else [str(self._own_images if name == self.troubled else self.images / name)]
-            )
+            words += [] if name == KEY_HOLDER else [str(self._copy / name)]
         line = self._lines.get(name)
         env = self.env | {"QUORATE_PROXY": f"http://127.0.0.1:{line.port}" if line else ""}
         return start(f"{name}-{next(self._numbers)}", [*QUORATE, *words], self.root / "logs", env=env, cwd=folder)

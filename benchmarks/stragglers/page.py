@@ -74,14 +74,15 @@ def _encoding(results: Mapping[str, Measured]) -> str:
     cases = [case for case in CASES.values() if case.trouble == "encodes" and case.name in results]
     if not cases:
         return ""
-    heads = ["method", "without that site", "early model", "ratio", "final model"]
+    heads = ["method", "the others' caches", "without that site", "early model", "ratio", "final model"]
     rows = [_encoding_row(case, results) for case in cases]
     origins = dict.fromkeys(_origin(results[case.name]) for case in cases)
     return f"""
 ### A site that still encodes
 
 Here the slow site also has an empty cache, and the others get an [early model](rounds.md#a-site-that-is-not-ready).
-The first column is the time to the model in a run of the three other sites alone.
+*Without that site* is the time to the model in a run of the three others alone. The start costs a few seconds more,
+because it waits for the slow site's list of images, and then sees whether that site will be ready soon.
 
 {table(heads, rows)}
 Each time is {" or ".join(origins)}.
@@ -93,7 +94,8 @@ def _encoding_row(case: Case, results: Mapping[str, Measured]) -> list[str]:
     alone_s, early_s = alone.model_seconds or alone.seconds, trial.model_seconds or trial.seconds
     final_s = trial.final_seconds if trial.final_seconds and trial.final_seconds > early_s else trial.seconds
     name = f"`{case.method or 'logistic'}`" + "".join(f" (not valid: {flaw})" for flaw in (*trial.flaws, *alone.flaws))
-    return [name, f"{alone_s:.0f} s", f"{early_s:.0f} s", f"{early_s / alone_s:.2f}", f"{final_s:.0f} s"]
+    times = [f"{alone_s:.0f} s", f"{early_s:.0f} s", f"{early_s / alone_s:.2f}", f"{final_s:.0f} s"]
+    return [name, "empty" if case.is_first else "full", *times]
 
 
 def summary(results: Mapping[str, Measured]) -> str:

@@ -119,7 +119,7 @@ def _flaws(federation: Federation, case: Case, run: str, logs: dict[Path, int]) 
     found = {
         "the site was never killed": _has_yet_to_die(federation, case),
         "the site was scored before it died": case.trouble == "dies-at-scoring" and is_scored,
-        "images were encoded": report.get("encodes") and case.trouble != "encodes",
+        "images were encoded": report.get("encodes") and case.trouble != "encodes" and not case.is_first,
         "a site did a task of another run": any(b'"task done"' in x and f'"{run}"'.encode() not in x for x in lines),
     }
     return [flaw for flaw, is_so in found.items() if is_so]

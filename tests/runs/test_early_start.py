@@ -50,6 +50,12 @@ def finishing(root, name):
     return lambda event: event.event == name and FileState(root / "state").flag("r", "finish")
 
 
+def begin_long_ago(tasks, task_ids):
+    """In virtual time there are no heartbeats, so a task would never count as begun."""
+    for task_id in task_ids:
+        tasks.open[task_id] = tasks.open[task_id].model_copy(update={"sent": True, "started_at": -60.0})
+
+
 def with_classes(made):
     """So that a site that is off at the start may bring its own."""
     return made.model_copy(update={"model": made.model.model_copy(update={"classes": tuple(COLOURS)})})
@@ -111,9 +117,7 @@ def test_a_site_that_is_ready_soon_is_awaited(images, tmp_path):
 @pytest.mark.parametrize("left_s", [120, None])
 def test_a_site_that_needs_minutes_or_has_long_been_loading_is_not_awaited(left_s, images, tmp_path, monkeypatch):
     monkeypatch.setattr(StartupTasks, "activity_of", lambda *_: Activity(work="encoding images", left_s=left_s))
-    monkeypatch.setattr(
-        StartupTasks, "mark_sent", lambda tasks, names: [tasks._update(n, sent=True, started_at=-60.0) for n in names]
-    )
+    monkeypatch.setattr(StartupTasks, "mark_sent", begin_long_ago)
     sites, seen = with_slow_south(tmp_path, images), []
 
     def watch(event):
@@ -124,6 +128,14 @@ def test_a_site_that_needs_minutes_or_has_long_been_loading_is_not_awaited(left_
     with contextlib.suppress(Killed):
         sites.run(as_written("fedclip", masks=False), watch=watch)
     assert seen == [0.0]
+
+
+@slow
+def test_a_deferred_site_ends_the_task_that_it_has_begun(images, tmp_path, monkeypatch):
+    monkeypatch.setattr(StartupTasks, "mark_sent", begin_long_ago)
+    outcome = with_slow_south(tmp_path, images).run(as_written("logistic", masks=False))
+    assert events(outcome.events, "deferred") and not events(outcome.events, "ignored")
+    assert outcome.report.encodes == len(list(images.rglob("*.png")))
 
 
 def test_all_processes_of_a_deferred_site_go_on_encoding(images, tmp_path):

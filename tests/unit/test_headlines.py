@@ -8,7 +8,8 @@ from benchmarks.machine import ROOT
 from benchmarks.page import sprint
 from benchmarks.peers import measurement
 from benchmarks.photos import page, results
-from benchmarks.stragglers.page import summary
+from benchmarks.stragglers.cases import CASES
+from benchmarks.stragglers.page import IN_WORDS, summary
 from benchmarks.stragglers.results import read
 from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.orchestrator.experiment.shipped import shipped_files
@@ -74,7 +75,8 @@ def test_the_simulated_round_is_the_stored_one():
 
 def test_the_headlines_and_the_table_of_all_methods_are_of_one_commit():
     tables = [results.newest(name, page.RESULTS) for name in ("default", "methods")]
-    sites = [found for name, found in WHOLE_RUNS.items() if name.startswith("masked4")]
+    headlines = [name for name in WHOLE_RUNS if name.startswith("masked4") and CASES[name].trouble in IN_WORDS]
+    sites = [WHOLE_RUNS[name] for name in headlines]
     (commit,) = {found.where.commit for found in (SIMULATION, *tables, *sites)}
     assert not commit.endswith("+")
     assert f"commit {commit[:8]}" in (ROOT / "docs" / "data-sets.md").read_text(encoding="utf-8")
