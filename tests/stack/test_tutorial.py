@@ -167,6 +167,7 @@ def follow(line: str, machine: Machine, machines: dict[str, Machine]) -> None:
             shutil.copytree(coordinator.folder / "weights", machines["south"].folder / "weights")
     if line.startswith("quorate submit"):
         line += f" --set rounds.deadline_s={DEADLINE_S}" if "joint.yaml" in line else " --set rounds.versions=2"
+        line += " --set rounds.quorum=2" if "photos.yaml" in line else ""  # or the faster site may begin alone
     machine.type(line, status=1 if line == "quorate watch unmasked" else 0)
 
 
