@@ -24,6 +24,7 @@ from tests.compose.stack import (
     compose,
     containers,
     draw_icons,
+    eventually,
     flower_password,
     hint,
     inspected,
@@ -170,6 +171,8 @@ def _restart_stores() -> None:
 
     stores = [c["Id"] for c in sorted(inspected([f"{PROJECT}-redis-1", f"{PROJECT}-minio-1"]), key=address)]
     run("docker", "stop", "--time", "2", *stores)
+    events = ("exec", "-T", "service", "cat", ".quorate/service/runs/faults/events.jsonl")
+    eventually(lambda: '"away"' in compose(*events), "the loop notices")  # its clients' retries outlast a short outage
     for store in reversed(stores):
         run("docker", "start", store)
 
