@@ -94,7 +94,7 @@ class Startup:
         state = self.start_from(self.init(ref, descriptions), setting)
         state = replace(state, server=state.server | running_sum.first_tensors(self.plan, descriptions))
         self._check_size(state, descriptions)
-        commit = self._first_commit(state, start, self._encode(ref, start, began))
+        commit = self._first_commit(state, ref, start, self._encode(ref, start, began))
         try:
             return self.commits.write(commit)
         except BlobExists:  # another loop was faster
@@ -112,15 +112,15 @@ class Startup:
             self.journal.record("noted", self.clock.now(), 0, text=text)
         return descriptions
 
-    def _first_commit(self, state: State, start: EarlyStart, deferred: set[str]) -> Commit:
+    def _first_commit(self, state: State, setting: BlobRef, start: EarlyStart, deferred: set[str]) -> Commit:
         """Store what version 0 refers to, and return it. The deferred sites end their tasks, and are invited."""
         models = {group: self.commits.put_model(0, tensors) for group, tensors in state.tensors.items()}
         early = state.server | running_sum.first_tensors(self.plan, start.ready(deferred))  # a large site may be late
         server = self.commits.put_model(0, early) if early else None
         if (restart := start.restart(deferred, self.clock.now())) and state.server:
             restart = restart.model_copy(update={"server": self.commits.put_model(0, state.server)})
-        uses_half = bool(restart and restart.uses_half)
-        setting = self.commits.put_setting(canonical(start.setting.model_copy(update={"uses_half": uses_half})))
+        if uses_half := bool(restart and restart.uses_half):
+            setting = self.commits.put_setting(canonical(start.setting.model_copy(update={"uses_half": True})))
         if deferred or restart:
             facts = {"sites": sorted({*deferred, *start.absent}), "restarts": bool(restart), "uses_half": uses_half}
             self.journal.record("deferred", self.clock.now(), 0, **facts)
