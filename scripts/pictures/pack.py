@@ -1,4 +1,4 @@
-"""Pack the pictures of the demo into quorate/data/datasets/icons.zip, with their credits.
+"""Pack the pictures of the demo into quorate/data/datasets/icons.zip.xz, with their credits.
 
     python -m scripts.pictures.pack --data data/pictures
 
@@ -9,6 +9,7 @@ for. Which these are is measured on the icon sets for validation, and not on the
 
 import argparse
 import io
+import lzma
 import zipfile
 from collections import defaultdict
 from pathlib import Path
@@ -26,7 +27,7 @@ from scripts.pictures.manifest import sets_for
 from scripts.pictures.teams import drawings, pictures
 from scripts.pictures.things import EMOJI
 
-PACKED = Path(__file__).parents[2] / "quorate/data/datasets/icons.zip"
+PACKED = Path(__file__).parents[2] / "quorate/data/datasets/icons.zip.xz"
 
 FAMILIES = {
     "bootstrap": "bi",
@@ -94,7 +95,8 @@ def confused(data: Path) -> dict[str, str]:
 
 def write(files: dict[str, Image.Image]) -> None:
     """The same bytes for the same pictures."""
-    with zipfile.ZipFile(PACKED, "w") as archive:
+    packed = io.BytesIO()
+    with zipfile.ZipFile(packed, "w") as archive:
         archive.writestr(zipfile.ZipInfo("credits.csv"), as_csv(TEAMS))
         for name, image in files.items():
             png = io.BytesIO()
@@ -102,6 +104,7 @@ def write(files: dict[str, Image.Image]) -> None:
                 png, "PNG", optimize=True
             )
             archive.writestr(zipfile.ZipInfo(name), png.getvalue())
+    PACKED.write_bytes(lzma.compress(packed.getvalue()))
 
 
 if __name__ == "__main__":

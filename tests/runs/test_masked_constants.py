@@ -29,7 +29,7 @@ from quorate.workers.execution.client_tasks import ClientTask
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR
 from tests.support.hospitals import BACKBONE, Federation, Trouble
-from tests.support.slow_encoder import SlowToy, as_written
+from tests.support.slow_encoder import SlowToy, as_written, fix_secrets
 from tests.support.small_runs import PARAMS, events
 from tests.support.toys import COLOURS, paint
 
@@ -226,6 +226,7 @@ def run_with_late_south(images, folder, method, kind):
         if (event.event, event.version) == ("committed", 2):
             trouble.until = event.at
 
+    fix_secrets(folder)
     seconds = {"west": 2.0} | ({"south": 0.0} if kind == "encode" else {})
     Federation(folder, images, [trouble], seconds=seconds, plugins=(WIDE,)).run(made, watch=let_south_answer)
     return made.rounds.floor

@@ -4,6 +4,9 @@ It keeps the split of its published results: groups count only in each owner's s
 looked for.
 """
 
+import functools
+import io
+import lzma
 import shutil
 import tempfile
 import zipfile
@@ -20,7 +23,7 @@ from quorate.infra.disk.files import whole_folder, write_whole
 from quorate.schemas.base import Frozen, Plugin, digest
 from quorate.schemas.errors import DataError
 
-PACKED = Path(__file__).with_suffix(".zip")
+PACKED = Path(__file__).with_suffix(".zip.xz")
 
 
 class Icons(Plugin):
@@ -39,7 +42,7 @@ class Icons(Plugin):
 
     def images(self, cache: Path) -> Images:
         """The files `<cache>/icons/<key>/<domain>/<class>/<team>_<drawing>_<icon>.png`. Raises DataError."""
-        folder = cache / "icons" / digest(PACKED.read_bytes())[:16]
+        folder = cache / "icons" / digest(_archive())[:16]
         paths = [path for path in unpack(folder) if path.suffix == ".png"]
         teams = [path.name.partition("_")[0] for path in paths]
         images = build_images(
@@ -50,11 +53,17 @@ class Icons(Plugin):
         return replace(images, groups=groups, clients=images.clients if self.params.by_team else (), is_pinned=True)
 
 
+@functools.cache
+def _archive() -> bytes:
+    """The zip file. It is compressed as a whole, because its small pictures have much in common."""
+    return lzma.decompress(PACKED.read_bytes())
+
+
 def unpack(folder: Path) -> list[Path]:
     """The packed files in this folder, sorted. Those that are missing or incomplete are written. Raises DataError."""
     paths = []
     try:
-        with zipfile.ZipFile(PACKED) as archive:
+        with zipfile.ZipFile(io.BytesIO(_archive())) as archive:
             for file in archive.infolist():
                 paths.append(path := folder / file.filename)
                 if not exists(path) or path.stat().st_size != file.file_size:
