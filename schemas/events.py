@@ -173,11 +173,16 @@ class AskedEvent(Update):
 
 
 class AcceptedEvent(Update):
-    """An update was admitted."""
+    """An update was admitted.
+
+    steps: the owner's local steps, with `rounds.short_tasks`; else 0. share: how much of a whole task that was.
+    """
 
     weight: float = 0.0
     lag: int = 0
     metrics: dict[str, float] = {}
+    steps: int = 0
+    share: float = 1.0
 
 
 class LateEvent(AcceptedEvent):
@@ -217,7 +222,7 @@ class ClosedEvent(Facts):
     change: how far the model has moved, in a run with `rounds.tolerance`.
     stand_ins: the clients that count with their latest model again, in a run with `rounds.keep_latest`.
     stamps: the total of the stamps in a running sum. restarts: that sum drops all shares after this version.
-    constants: this masked sum holds the owners' constants.
+    constants: this masked sum holds the owners' constants. key_holder_bytes: what the key holder sent to unmask it.
     starts_anew: this version counts no update, and has the model of version 0. `rounds.versions` counts from it.
     """
 
@@ -230,6 +235,7 @@ class ClosedEvent(Facts):
     stamps: int | None = None
     restarts: bool = False
     constants: bool = False
+    key_holder_bytes: int = 0
     starts_anew: bool = False
     without: tuple[str, ...] = ()
     weights: dict[str, float] = {}

@@ -188,6 +188,9 @@ class Report(Frozen):
     warnings: tuple[str, ...] = Field((), exclude_if=operator.not_, description="what the run has warned of")
     bytes_up: NonNegativeInt = Field(description="bytes of the updates that arrived (updates only)")
     bytes_down: NonNegativeInt = Field(description="bytes of the models sent with training tasks (models only)")
+    bytes_key_holder: NonNegativeInt = Field(
+        0, exclude_if=operator.not_, description="bytes that the key holder sent to unmask the sums (masks only)"
+    )
     wasted_share: float = Field(ge=0, le=1, description="updates asked for and not counted, or replaced / asked for")
     mean_staleness: float = Field(ge=0, description="versions that a counted update lagged, mean over updates")
     ledger: dict[Name, LedgerEntry] = Field(description="numbers of updates per owner; weight without unit")

@@ -51,7 +51,7 @@ class ProtectedRounds:
         self.mechanism = Mechanism(plan.experiment, self.budget, lease.run, runtime.key_holder)
         self.codec: Codec = MaskedCodec() if masked else plan.codec
         self.dtype = torch.int32 if masked else torch.float32
-        self.blobs, self.skipped = runtime.blobs, 0
+        self.blobs, self.skipped, self.key_holder_bytes = runtime.blobs, 0, 0
         self.running_sum: RunningSum | None = None
         if masked and masked.running_sum:
             read_model = Commits(lease.run, self.blobs).get_model
@@ -92,6 +92,7 @@ class ProtectedRounds:
         state, before, group = self.state, self.state.model, counted[0].group
         form = self.widened(update_form(self.plan.method, before.tensors[group], is_first=state.is_first_round))
         before = replace(before, server={name: t for name, t in before.server.items() if not name.startswith(SUM)})
+        received = self.mechanism.received
         try:
             if self.mechanism.key_holder and (self.mechanism.client_noise or self._sums_constants):
                 self._unmask_once(counted)
@@ -100,6 +101,8 @@ class ProtectedRounds:
         except MaskRefused as e:
             self._skip(e.message)
             return before
+        finally:
+            self.key_holder_bytes = self.mechanism.received - received
         self.skipped = 0
         merged = self.plan.method.merge(before, {group: step}, state.spec.server_lr)
         return replace(merged, server=merged.server | changed)
@@ -207,14 +210,15 @@ class ProtectedRounds:
         return f"{len(spent)} of {len(clients)} owners have spent their privacy budget"
 
     def facts(self) -> dict[str, object]:
-        """For the journal: what the sum of the version just merged holds, or the budget that is spent with it.
+        """For the journal: what the sum of the version just merged holds and took, and the budget spent with it.
 
         A site that adds its own noise also pays for an update that was not counted, but only once per version.
         """
+        traffic: dict[str, object] = {"key_holder_bytes": self.key_holder_bytes} if self.key_holder_bytes else {}
         if self.budget is None:
             constants: dict[str, object] = {"constants": True} if self._sums_constants else {}
-            return constants | (self.running_sum.facts if self.running_sum else {})
+            return traffic | constants | (self.running_sum.facts if self.running_sum else {})
         most = max(map(self.state.ledger.participations, self.state.roster.sites))
         if self.mechanism.is_per_unit:
             most = max(most, min(self.state.version + 1, self.budget.participations))
-        return {"privacy": self.budget.spent(most, self.protection().clip).model_dump()}
+        return traffic | {"privacy": self.budget.spent(most, self.protection().clip).model_dump()}

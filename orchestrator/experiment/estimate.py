@@ -6,6 +6,7 @@ It encodes nothing, and loads weights only for the method `lora`. docs/scale.md 
 import copy
 from collections.abc import Sequence
 from dataclasses import astuple, dataclass, replace
+from functools import partial
 from typing import Self
 
 import torch
@@ -38,6 +39,7 @@ from quorate.learning.setting import Setting
 from quorate.models._clip import Clip
 from quorate.models._inner_blocks import inner_blocks
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.privacy.key_holder_client import answer_bytes
 from quorate.orchestrator.storage.commits import KEEP_EVERY
 from quorate.schemas.messages import Split
 from quorate.workers.execution.private_state import KEPT_VERSIONS
@@ -141,8 +143,8 @@ class Estimate:
     """What a run needs at its peak. With sites, `memory`, `cache` and `private` are those of the largest one.
 
     backbone: the part of the memory that a run on cached features does not need. private: private state, which a
-    simulation keeps in the store. up, down: of all owners in the whole run. per_round: both, in a round after the
-    first. rounds: how many are expected.
+    simulation keeps in the store. up, down: of all owners in the whole run. key_holder: what it sends in the run.
+    per_round: all three, in a round after the first. rounds: how many are expected.
     """
 
     memory: float
@@ -154,6 +156,7 @@ class Estimate:
     down: float
     per_round: float
     rounds: int
+    key_holder: float = 0
 
     def line(self, plan: Plan) -> str:
         """All of it in one sentence."""
@@ -164,7 +167,8 @@ class Estimate:
         else:
             needs = f"needs {memory} and {rounded(self.cache + self.private + self.store)} of disk"
         typical = "a typical run of " if self.rounds < plan.versions else ""
-        total = f"{rounded(self.up)} up and {rounded(self.down)} down in {typical}{self.rounds} rounds"
+        masks = f", {rounded(self.key_holder)} from the key holder" if self.key_holder else ""
+        total = f"{rounded(self.up)} up{masks} and {rounded(self.down)} down in {typical}{self.rounds} rounds"
         if self.rounds > 1:
             return f"{needs}; traffic is {rounded(self.per_round)} per round, and {total}"
         return f"{needs}; traffic is {total.removesuffix('s')}" if self.rounds else needs
@@ -179,8 +183,10 @@ def tower_at_sites(plan: Plan, state: State) -> Tower:
     return replace(tower, dim=dim, statistics=tuple(statistics))
 
 
-def estimate(plan: Plan, shapes: Shapes, tower: Tower, machines: Sequence[Sequence[Split]]) -> Estimate:
-    """What a run needs. machines: the owners of each site, or one list of all simulated owners."""
+def estimate(
+    plan: Plan, shapes: Shapes, tower: Tower, machines: Sequence[Sequence[Split]], key_holder: str = ""
+) -> Estimate:
+    """What a run needs. machines: the owners of each site, or a list of all simulated owners. key_holder: its URL."""
     experiment, width = plan.experiment, tower.used_by(plan).width
     owners = sum(split.train > 0 for machine in machines for split in machine)
     asked = min(owners, experiment.rounds.in_flight) if plan.versions else 0
@@ -194,6 +200,7 @@ def estimate(plan: Plan, shapes: Shapes, tower: Tower, machines: Sequence[Sequen
     models = 3 + rounds // KEEP_EVERY + min(rounds, experiment.rounds.max_staleness, 2)
     sums = 2 * 2 * shapes.first if plan.method.traits.incremental else 0  # of two versions, in float64
     tuning, decoded = _inside_tower(plan, tower, here)
+    sum_bytes = partial(answer_bytes, key_holder) if experiment.secure_aggregation and asked else lambda _: 0
     return Estimate(
         memory=PROGRAM + backbone + held_bytes(images, width) + _step(plan, shapes, width, here) + merging + tuning,
         backbone=backbone,
@@ -202,8 +209,9 @@ def estimate(plan: Plan, shapes: Shapes, tower: Tower, machines: Sequence[Sequen
         store=models * shapes.model + sums + asked * first,
         up=updates * later + min(owners, updates) * (first - later),
         down=updates * shapes.model + asked * shapes.once,
-        per_round=each_round * (later + shapes.model),
+        per_round=each_round * (later + shapes.model) + sum_bytes(later),
         rounds=rounds,
+        key_holder=sum_bytes(first + (rounds - 1) * later),
     )
 
 

@@ -167,6 +167,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         warnings=(*_warnings(events), *totals.final_warnings(), *of_scores),
         bytes_up=totals.bytes_up,
         bytes_down=totals.bytes_down,
+        bytes_key_holder=totals.bytes_key_holder,
         wasted_share=totals.wasted_share,
         mean_staleness=sum(lag * n for lag, n in lagged.items()) / lagged.total() if lagged else 0.0,
         ledger=ledger(events, totals),

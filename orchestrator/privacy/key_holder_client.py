@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from http import HTTPStatus
+from math import ceil
 
 import urllib3
 
@@ -99,6 +100,11 @@ class InvitedKeyHolder(RemoteKeyHolder):
 
     def _request(self, path: str, body: bytes | None, size: int) -> tuple[int, bytes]:
         return self._caller.call(path, body or b"", size)
+
+
+def answer_bytes(url: str, size: int) -> int:
+    """What an answer of this size takes on the line of the key holder at a URL. An invited one sends base64."""
+    return 4 * ceil(size / 3) if url.startswith("site:") else size
 
 
 def connect(url: str) -> KeyHolder | RemoteKeyHolder:

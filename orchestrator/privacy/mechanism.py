@@ -34,6 +34,7 @@ class Mechanism:
     """Differential privacy, secure aggregation, or both, for one run.
 
     key_holder: its URL. Raises SettingsError and StoreError if it is needed and cannot be reached.
+    received: the bytes of all sums of masks that it has sent.
     """
 
     def __init__(self, experiment: Experiment, budget: Budget | None, run: str, key_holder: str) -> None:
@@ -44,6 +45,7 @@ class Mechanism:
         self.server_noise = 0.0 if self.client_noise else self.noise_multiplier
         self.key_holder = key_holder_client.connect(key_holder) if experiment.secure_aggregation else None
         self.public_key = self.key_holder.public_key() if self.key_holder else ""
+        self._url, self.received = key_holder, 0
 
     def protection(self, server: Tensors) -> Protection:
         """What training tasks tell their clients. server: the server tensors of the current version."""
@@ -95,6 +97,7 @@ class Mechanism:
             return sum(bounded, start=noise.gaussian(length, self.server_noise))
         largest = max_value(self.experiment, self.noise_multiplier)
         words = unmasked_sum(updates, self._terms(length), self.key_holder)
+        self.received += key_holder_client.answer_bytes(self._url, words.nbytes)
         if self.server_noise:  # before decoding: a client could make the sum overflow, and so learn its exact sign
             words += fixed_point.quantise(noise.gaussian(length, self.server_noise), largest)
         total = fixed_point.dequantise(words, largest)

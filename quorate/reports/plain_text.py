@@ -192,10 +192,11 @@ def _figures(report: Report) -> Iterator[str]:
     if report.classes and not report.ranking:
         yield _class_lines(report)
     yield _ending(report, f" ({report.virtual_seconds:.1f} s of virtual time)" if report.virtual_seconds else "")
+    masks = f", from the key holder {size(report.bytes_key_holder)}" if report.bytes_key_holder else ""
     yield (
-        f"up {size(report.bytes_up)}, down {size(report.bytes_down)}, wasted {percent(report.wasted_share)} of the "
-        f"asked updates, mean staleness {report.mean_staleness:.2f} versions, {counted(report.encodes, 'image')} "
-        "encoded"
+        f"up {size(report.bytes_up)}, down {size(report.bytes_down)}{masks}, wasted {percent(report.wasted_share)} "
+        f"of the asked updates, mean staleness {report.mean_staleness:.2f} versions, "
+        f"{counted(report.encodes, 'image')} encoded"
     )
     yield from map(plain, notes(report))
     if set(report.trained_on) - {"cpu"}:

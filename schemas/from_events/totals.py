@@ -34,6 +34,7 @@ class Totals:
         self.finished: kinds.FinishedEvent | None = None
         self.started_at = 0.0
         self.version = self.bytes_up = self.bytes_down = self.encodes = self.queries = self.used = 0
+        self.bytes_key_holder = 0
         self.counts, self.lags, self.weights = Counter[str](), Counter[int](), defaultdict[str, float](float)
         self.weights_anew = defaultdict[str, float](float)
         self.adapters: dict[str, str] = {}
@@ -58,6 +59,7 @@ class Totals:
                 self.queries += facts.queries
             case kinds.ClosedEvent():
                 self.version = event.version
+                self.bytes_key_holder += facts.key_holder_bytes
                 self.used += facts.counted - len(facts.replaced)
                 self.lags.update(facts.lags)
                 for client, weight in facts.weights.items():

@@ -69,6 +69,8 @@ def test_a_run_takes_what_was_estimated(changes):
     report = quorate.run(file, verbose=False).details
     assert report.bytes_up == pytest.approx(expected.up, rel=0.15)
     assert report.bytes_down == pytest.approx(expected.down, rel=0.15)
+    assert report.bytes_key_holder == pytest.approx(expected.key_holder, rel=0.15)
+    assert bool(report.bytes_key_holder) == ("secure_aggregation" in changes)
     stored = sum(path.stat().st_size for path in Path(".quorate").rglob("*") if path.is_file())
     assert 0.2 < stored / (expected.store + expected.private) < 1.5  # the updates of the peak are gone at the end
 
