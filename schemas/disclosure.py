@@ -303,7 +303,7 @@ DISCLOSURES = (
         {
             "Manifest": "wire run task_id attempt worker results outputs encodes seconds device early",
             "Description": "fingerprint flags release",
-            "ClientResult": "encodes",
+            "ClientResult": "encodes steps training_s",
             "Label": "encodes",
             "metrics": "queries alone_overdue per_class_withheld balanced_withheld comparisons_withheld "
             "auc_withheld thresholds_withheld no_shared_model",

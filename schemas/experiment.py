@@ -50,7 +50,7 @@ _TURNED_ON_BY_METHODS = {
     "secure_aggregation": ("running_sum",),
 }
 _TURNED_ON_BY_PRIVACY = {"evaluate": ("noisy_scores",)}
-_TURNED_ON_SINCE_0_36 = {"rounds": ("restart",)}
+_TURNED_ON_SINCE_0_36 = {"rounds": ("restart", "short_tasks")}
 _TURNED_ON_BY_LORA = {"": ("augment",), "rounds": ("task_s",), "evaluate": ("test_share",)}
 
 

@@ -104,6 +104,17 @@ class ClientSlot(Frozen):
     outputs: dict[str, UploadTarget] = {}
 
 
+SHORTEST_SHARE = 0.2
+"""The least share of a whole task. Workers refuse less, because tiny updates would not hide another in a masked sum."""
+
+
+class Portion(Frozen):
+    """The local steps that a task asks for. start, share: where they begin and how many, as shares of a whole task."""
+
+    start: float = Field(default=0.0, ge=0, lt=1)
+    share: float = Field(default=1.0, ge=SHORTEST_SHARE, le=1)
+
+
 def attempt_id(task_id: str, attempt: int) -> str:
     """The id of one attempt at a task, which heartbeats use."""
     return f"{task_id}.{attempt}"
@@ -149,6 +160,7 @@ class Task(Header):
     An evaluation may also get version 0 as `earlier`, and other sites' models as `own_model/<client>`. A client with
     the output `own_model` is asked for its own.
     stacked: the clients' updates go together into the output `updates`. Only the pool gets such tasks.
+    portion: with `rounds.short_tasks`, for a task of one client. Its result then has `steps` and `training_s`.
     """
 
     group: str = ALL
@@ -159,6 +171,7 @@ class Task(Header):
     seed: Count
     protection: Protection | None = Field(default=None, exclude_if=operator.not_)
     stacked: bool = Field(default=False, exclude_if=operator.not_)
+    portion: Portion | None = Field(default=None, exclude_if=operator.not_)
 
     @property
     def label(self) -> str:
@@ -219,6 +232,7 @@ class ClientResult(Frozen):
     thresholds: with `evaluate.thresholds: auto`, for all clients of the task; only the first client has them.
     noisy_counts: with `evaluate.noisy_scores`, of the last version.
     visitors: by class, what the model for visitors finds at all clients of the task; only the first client has them.
+    steps, training_s: if the task has a portion, the local steps that the client took, and their time.
     """
 
     client: Name
@@ -243,6 +257,8 @@ class ClientResult(Frozen):
     thresholds: tuple[ThresholdTest, ...] = Field(default=(), max_length=1 + FOLDS, exclude_if=operator.not_)
     noisy_counts: NoisyCounts | None = Field(default=None, exclude_if=operator.not_)
     visitors: dict[ClassNumber, MixCounts] = Field(default_factory=dict, exclude_if=operator.not_)
+    steps: Count = Field(default=0, exclude_if=operator.not_)
+    training_s: Seconds = Field(default=0.0, exclude_if=operator.not_)
 
 
 class Manifest(Frozen):

@@ -88,6 +88,9 @@ class Rounds(Frozen):
     secure aggregation, the early model learns from half of the images (docs/masked-rounds.md). If false, the first
     round waits for a site that is still encoding; only `fedclip` without secure aggregation goes on, and continues
     with that site later. It is on with `defaults: "0.36"`, if the run can spare a site and has no `privacy`.
+    short_tasks: an owner that would miss the grace period takes fewer local steps, but at least a fifth of them. It
+    needs `keep_latest`, and rounds that can go on without an owner. Such runs have it with sites and
+    `defaults: "0.36"`.
     """
 
     versions: int = Field(default=20, ge=0, le=99_999_999)
@@ -110,6 +113,7 @@ class Rounds(Frozen):
     grace_factor: float = Field(default=0.0, ge=0, le=1000, exclude_if=operator.not_)
     task_s: float | None = Field(default=None, gt=0, le=LONGEST_TASK_S, exclude_if=operator.not_)
     restart: bool = Field(default=False, exclude_if=operator.not_)
+    short_tasks: bool = Field(default=False, exclude_if=operator.not_)
 
     @model_validator(mode="before")
     @classmethod
@@ -172,7 +176,7 @@ class Rounds(Frozen):
     def for_workers(self) -> Self:
         """Without the keys on how the run waits and ends. No worker needs them, and older ones do not know them."""
         unset = {"tolerance": None, "min_updates": 0, "keep_latest": False, "grace_factor": 0.0, "task_s": None}
-        return self.model_copy(update=unset)
+        return self.model_copy(update=unset | {"short_tasks": False})
 
     def working_s(self, images: int) -> float:
         """`slow_task_s` for a task that goes through so many images."""

@@ -10,7 +10,7 @@ from typing import Any, Literal
 from pydantic import Field, NonNegativeInt
 
 from quorate.schemas.base import WIRE, Frozen, Name, Wire
-from quorate.schemas.messages import ALL, BlobRef, Description, Kind, Manifest
+from quorate.schemas.messages import ALL, BlobRef, Description, Kind, Manifest, Portion
 from quorate.schemas.names import assigned
 from quorate.schemas.scores.class_scores import Predictions, named_score
 
@@ -21,7 +21,7 @@ class OpenTask(Frozen):
     asked_at, started_at: by the run's clock; started_at is null until the first heartbeat. sent: this attempt was
     certainly published. private: the clients' private state when they were asked. inputs: beside the model.
     stacked: its clients upload their updates as one blob, and have no private state.
-    lenders: the clients of an evaluation that are asked for their own models.
+    lenders: the clients of an evaluation that are asked for their own models. portion: as in a `Task`.
     """
 
     task_id: str
@@ -38,6 +38,23 @@ class OpenTask(Frozen):
     inputs: dict[str, BlobRef] = {}
     stacked: bool = Field(default=False, exclude_if=operator.not_)
     lenders: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
+    portion: Portion | None = Field(default=None, exclude_if=operator.not_)
+
+
+class Pace(Frozen):
+    """An owner's speed in its last task. steps_s: for the steps of a whole task. other_s: for the rest of the work.
+
+    position: where its next short task begins, as `Portion.start`.
+    """
+
+    steps_s: float = 0.0
+    other_s: float = 0.0
+    position: float = 0.0
+
+    @property
+    def whole_s(self) -> float:
+        """The seconds of a whole task."""
+        return self.steps_s + self.other_s
 
 
 class Accepted(Frozen):
@@ -216,7 +233,7 @@ class Commit(Frozen):
     earlier_models: in version 0, the model of `start_from` by `<input>/<group>`; before release 0.25 by group.
     offline: sites that show no sign of life. failures: by client, its tasks in a row without an update that counts.
     changes: by client, how much the version with its last update has changed the model (see `Method.model_change`).
-    restart: null unless the run has started early with `rounds.restart`.
+    restart: null unless the run has started early with `rounds.restart`. paces: with `rounds.short_tasks`.
     since: only in the store: the version of the complete commit that this one is a difference from; null if it is
     complete itself (quorate.orchestrator.storage.commits).
     """
@@ -254,6 +271,7 @@ class Commit(Frozen):
     failures: dict[Name, int] = Field(default={}, exclude_if=operator.not_)
     changes: dict[Name, float] = Field(default={}, exclude_if=operator.not_)
     restart: Restart | None = Field(default=None, exclude_if=lambda restart: restart is None)
+    paces: dict[Name, Pace] = Field(default={}, exclude_if=operator.not_)
     validation: Validation = Field(default=Validation(), exclude_if=lambda validation: validation.last < 0)
     cursor: str
     seq: NonNegativeInt = 0

@@ -17,6 +17,7 @@ import numpy as np
 import quorate
 from benchmarks import markdown
 from benchmarks.photos.sets import split_copy
+from benchmarks.stragglers.cases import SLOWER_BY
 from benchmarks.stragglers.federation import sites_in
 from quorate.api.functions import read
 from quorate.compute.tensors import Tensors
@@ -60,15 +61,15 @@ def main(sets: tuple[Path, ...], methods: tuple[str, ...], own_class: str | None
     """Each of SETS has the folders of up to four owners. The largest is split until there are four."""
     logs.set_up_library()
     rows = []
-    for images in map(_with_enough_sites, sets):
+    for images in map(with_enough_sites, sets):
         for method in methods:
             figures = np.mean([compared(images, method, late, own_class) for late in sites_in(images)], axis=0)
             rows.append([images.name, method, *(f"{figure:.1f}" for figure in figures)])
     click.echo(markdown.table(["set", "method", *HEADS], rows))
 
 
-def _with_enough_sites(images: Path) -> Path:
-    return images if len(sites_in(images)) >= SITES else _with_enough_sites(split_copy(images))
+def with_enough_sites(images: Path) -> Path:
+    return images if len(sites_in(images)) >= SITES else with_enough_sites(split_copy(images))
 
 
 def compared(images: Path, method: str, late: str, own_class: str | None) -> list[float]:
@@ -83,11 +84,11 @@ def compared(images: Path, method: str, late: str, own_class: str | None) -> lis
                 copy = (test if is_tested else train) / file.relative_to(images)
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(file, copy)
-        trial, expected = run_sites(train, method, late), run_sites(train, method, None)
+        trial, expected = run_sites(train, method, late), run_sites(train, method)
         if not trial.early:
             raise click.ClickException(f"method {method} does not start without {late}")
         models = (trial.early, trial.final, expected.final)
-        early, final, synchronous = np.array([_accuracies(trial, models, test / site) for site in sites]).T
+        early, final, synchronous = np.array([accuracies(trial, models, test / site) for site in sites]).T
     is_late = np.array(sites) == late
     groups = (early[~is_late], synchronous[~is_late], final, synchronous, final[is_late], synchronous[is_late])
     figures = [*(100 * float(group.mean()) for group in groups), trial.versions]
@@ -95,11 +96,14 @@ def compared(images: Path, method: str, late: str, own_class: str | None) -> lis
     return figures
 
 
-def run_sites(images: Path, method: str, late: str | None, **changes: object) -> Trial:
-    """Run what `init` writes, with masks. The late site encodes for minutes; without one, each round needs all."""
+def run_sites(images: Path, method: str, late: str | None = None, slow: str | None = None, **changes: object) -> Trial:
+    """Run what `init` writes, with masks. Without a late or slow site, each round needs all.
+
+    The late site encodes for minutes. The slow one needs SLOWER_BY seconds for a whole task, and the others one.
+    """
     sites, written = sites_in(images), quorate.init(images, method=method, defaults=NEWEST_DEFAULTS, verbose=False)
     del written["data"]
-    rounds = {} if late else {"quorum": len(sites), "floor": len(sites)}
+    rounds = {} if late or slow else {"quorum": len(sites), "floor": len(sites)}
     written |= {"sites": sites, "secure_aggregation": True, "rounds": rounds, "evaluate": UNSCORED}
     with (
         TemporaryDirectory(prefix="quorate-bench-") as folder,
@@ -107,6 +111,7 @@ def run_sites(images: Path, method: str, late: str | None, **changes: object) ->
     ):
         Path(folder, "cache").symlink_to(settings.read().cache.absolute())
         troubles, seconds = ([Trouble(late, "encode", seconds=ENCODING_S)], {late: 0.0}) if late else ([], {})
+        seconds = dict.fromkeys(sites, 1.0) | {slow: SLOWER_BY} if slow else seconds
         federation, early = Federation(Path(folder), images, troubles, seconds=seconds), dict[int, Tensors]()
         commits = Commits("r", federation.runtime().blobs)
 
@@ -119,12 +124,14 @@ def run_sites(images: Path, method: str, late: str | None, **changes: object) ->
     return Trial(sent, early.get(joined, {}), outcome.tensors[ALL], outcome.report.version - joined)
 
 
-def _accuracies(trial: Trial, models: Sequence[Tensors], images: Path) -> list[float]:
+def accuracies(trial: Trial, models: Sequence[Tensors], images: Path) -> list[float]:
     """Of each model, on the images of one site."""
     setting, cache = trial.sent[-1][0].setting, settings.read().cache
     (owner,) = read_owners(Data(params={"root": str(images)}), seed=0, cache=cache, site=images.name).clients.values()
-    examples, _ = Resources(cache).examples(setting, owner)
-    method = load("quorate.learning.methods", setting.experiment.method)
+    method, resources = load("quorate.learning.methods", setting.experiment.method), Resources(cache)
+    examples = (
+        resources.examples(setting, owner)[0] if method.traits.cached else resources.image_examples(setting, owner)
+    )
     return [accuracy(method.restore(setting, ALL, model), examples) for model in models]
 
 

@@ -13,6 +13,7 @@ from quorate.orchestrator.engine._comparisons import unusable_own_model
 from quorate.orchestrator.engine.events import record_answered, record_lost
 from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.short_tasks import note_pace
 from quorate.orchestrator.engine.stacks import Stacks
 from quorate.orchestrator.engine.update_checks import (
     _impossible_doubt,
@@ -134,9 +135,17 @@ class Admission:
         for client in (*task.clients, *unexpected):
             self._take_result(task, client, results.get(client), at)
         self._forms.clear()
+        self._note_pace(task, manifest, results.get(task.clients[0]) if task.portion else None)
         broken = [r for client in task.clients if (r := results.get(client)) and r.failed and r.unreadable]
         if broken:
             self._check_start(task, broken[0].client, broken[0].failed)
+
+    def _note_pace(self, task: OpenTask, manifest: Manifest, result: ClientResult | None) -> None:
+        """A worker's own time leaves out the wait in its queue. A simulated latency takes its place."""
+        if result and (accepted := self.state.accepted.get((task.task_id, result.client))):
+            is_simulated = self.simulator.sets_times
+            seconds = accepted.seconds if is_simulated else manifest.seconds
+            note_pace(self.state, task, result, seconds, is_simulated=is_simulated)
 
     def _take_result(self, task: OpenTask, client: str, result: ClientResult | None, at: float) -> None:
         """Record the result of one client. That of a client that was not asked can only be rejected."""
@@ -181,6 +190,8 @@ class Admission:
             self.kept[accepted.update.key] = checked
             self.used += size(checked)
         facts |= {"weight": result.weight, "lag": lag, "metrics": result.metrics}
+        if task.portion and result.steps:
+            facts |= {"steps": result.steps, "share": task.portion.share}
         self.state.journal.record("late" if lag else "accepted", at, state.version, result.client, **facts)
 
     def _check(self, task: OpenTask, result: ClientResult, form: Tensors) -> Tensors | Rejected:

@@ -115,6 +115,7 @@ class Publisher:
             setting=readable(self.blobs, setting, begun),
             inputs={name: readable(self.blobs, blob, ttl) for name, blob in inputs.items() if blob},
             outputs=self._outputs(task, ttl), seed=self.experiment.seed, stacked=task.stacked, deadline_s=deadline_s,
+            portion=task.portion,
         )  # fmt: skip
 
     def _slot(self, task: OpenTask, client: str, ttl: float) -> ClientSlot:

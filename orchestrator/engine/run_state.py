@@ -24,7 +24,7 @@ from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.decisions import Asked, Closed
 from quorate.schemas.errors import AggregationError
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description
-from quorate.schemas.run_records import Accepted, Candidate, Commit, OpenTask, Restart, Round, Validation
+from quorate.schemas.run_records import Accepted, Candidate, Commit, OpenTask, Pace, Restart, Round, Validation
 
 
 @dataclass
@@ -43,7 +43,7 @@ class RunState(TaskState):
     model: the tensors of the open version. model_blobs: where the models lie that tasks may start from, by version and
     group. latest: the last counted update of each client, for aggregators and methods that need it.
     stopped: why the run ends at the current version, before its last one; else empty.
-    own_models: those that sites have sent, by client (`_comparisons`). changes: as in a commit.
+    own_models: those that sites have sent, by client (`_comparisons`). changes, paces: as in a commit.
     journal: the events since the last commit.
     """
 
@@ -53,6 +53,7 @@ class RunState(TaskState):
     private: dict[str, BlobRef] = field(default_factory=dict)
     own_models: dict[str, BlobRef] = field(default_factory=dict)
     changes: dict[str, float] = field(default_factory=dict, kw_only=True)
+    paces: dict[str, Pace] = field(default_factory=dict, kw_only=True)
     validation: Validation = field(default_factory=Validation)
     stopped: str = ""
     least: int = 1
@@ -85,7 +86,7 @@ class RunState(TaskState):
         self.model_blobs, self.latest, self.garbage = dict(commit.models), dict(commit.table), Garbage()
         self.version, self.seq, self.validation, self.stopped = commit.version, commit.seq, commit.validation, ""
         self.private, self.refused, self.pause, self.excuses = dict(commit.private), dict(commit.refused), None, {}
-        self.own_models, self.changes = dict(commit.own_models), dict(commit.changes)
+        self.own_models, self.changes, self.paces = dict(commit.own_models), dict(commit.changes), dict(commit.paces)
         self.offline, self.has_newcomers, self.restart = frozenset(commit.offline), False, commit.restart
         self.closing = {refining.group: refining for refining in commit.refining}
         self.roster = groups.Roster.of(commit.descriptions, commit.assignment, models)
@@ -112,7 +113,7 @@ class RunState(TaskState):
             "staleness": self.ledger.staleness, "revealed": self.ledger.revealed, "refused": self.refused,
             "accepted": tuple(self.accepted.values()), "refining": tuple(self.closing.values()),
             "validation": self.judged(), "own_models": self.own_models, "changes": self.changes,
-            "offline": tuple(sorted(self.offline)), "failures": failures, "restart": self.restart,
+            "offline": tuple(sorted(self.offline)), "failures": failures, "restart": self.restart, "paces": self.paces,
         }  # fmt: skip
 
     # --- questions

@@ -14,6 +14,7 @@ from quorate.orchestrator.engine._comparisons import with_earlier_models, with_m
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.round_rule import Progress
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.short_tasks import with_portions
 from quorate.orchestrator.engine.stacks import may_stack
 from quorate.orchestrator.engine.stragglers import slow_sites
 from quorate.orchestrator.experiment.plan import Plan
@@ -53,7 +54,8 @@ class Scheduler:
         if not picked and self.spec.refill == "at_arrival":
             return False
         stack = self.spec.clients_per_task > 1 and may_stack(self.plan, self.state, group)
-        self.decisions.ask(training_tasks(self.state, picked, self.clock.now(), group, stack=stack), group)
+        tasks = training_tasks(self.state, picked, self.clock.now(), group, stack=stack)
+        self.decisions.ask(with_portions(self.state, tasks), group)
         return True
 
     def next_return(self, group: str) -> float:

@@ -87,6 +87,7 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
         best |= {"evaluate.noisy_scores": True} if experiment.privacy else {}
     if experiment.has_defaults_of("0.36"):
         best["rounds.restart"] = True  # `unused_keys` takes it back from the runs that do not need it
+        best |= {"rounds.short_tasks": True} if experiment.sites else {}
     if experiment.start_from:
         best = _after_earlier_model(best, experiment.start_from)
     if draft.is_written(key := "model.backbone.params.reduced_decoding"):

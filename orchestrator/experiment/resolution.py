@@ -54,6 +54,7 @@ STEPS: tuple[Callable[[Draft], Iterable[Outcome]], ...] = (
     following.fit_staleness,
     unused_keys.find_discount,
     unused_keys.drop_restart,
+    unused_keys.drop_short_tasks,
     following.share_tasks,
 )
 

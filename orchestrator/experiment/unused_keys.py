@@ -50,10 +50,27 @@ def find_discount(draft: Draft) -> Iterator[Adjustment]:
 
 def drop_restart(draft: Draft) -> Iterator[Change]:
     """Turn `rounds.restart` off if the run never starts anew. Workers before 0.36 would refuse the key."""
-    e = draft.experiment
-    if e.rounds.restart and (reason := _against_restart(draft)):
-        is_written = draft.is_written("rounds.restart")
-        yield Change(with_rounds(e, restart=False) if is_written else with_unset(e, {"rounds.restart": False}), reason)
+    if draft.experiment.rounds.restart and (reason := _against_restart(draft)):
+        yield Change(_turned_off(draft, "restart"), reason)
+
+
+def drop_short_tasks(draft: Draft) -> Iterator[Change]:
+    """Turn `rounds.short_tasks` off in private and synchronous runs, and for methods that average no models."""
+    e, rounds = draft.experiment, draft.experiment.rounds
+    reasons = {
+        "a private run keeps whole tasks": e.privacy,
+        f"method {e.method.name} does not simply average the owners' models": not draft.method.averages_models,
+        "rounds.quorum needs every owner that is asked": rounds.quorum >= rounds.in_flight,
+        "rounds.keep_latest is off": not rounds.keep_latest,
+        "no update may be late": not rounds.max_staleness,
+    }
+    if rounds.short_tasks and (reason := next((reason for reason, holds in reasons.items() if holds), "")):
+        yield Change(_turned_off(draft, "short_tasks"), reason)
+
+
+def _turned_off(draft: Draft, key: str) -> Experiment:
+    e, dotted = draft.experiment, f"rounds.{key}"
+    return with_rounds(e, **{key: False}) if draft.is_written(dotted) else with_unset(e, {dotted: False})
 
 
 def _against_restart(draft: Draft) -> str:

@@ -32,6 +32,7 @@ class Simulator:
     """The latencies, dropouts and absences of one run.
 
     scale: seconds of the run's clock per simulated second. began: the time of version 0 on the run's clock.
+    sets_times: the time of a task is simulated, and not that of its worker.
     """
 
     plan: Plan
@@ -40,12 +41,14 @@ class Simulator:
     _changes: dict[str, "_Changes"] = field(default_factory=dict)
     _clients: Collection[str] = ()
     _seen: _Seen = field(default_factory=_Seen)
+    sets_times: bool = field(default=False, kw_only=True)
 
     @classmethod
     def of(cls, plan: Plan, *, virtual: bool) -> "Simulator":
         """The simulator of a run on a virtual clock, or on the real one."""
         simulate = plan.experiment.simulate
-        return cls(plan, 1.0 if virtual or simulate is None else simulate.time_scale)
+        scale = 1.0 if virtual or simulate is None else simulate.time_scale
+        return cls(plan, scale, sets_times=virtual or simulate is not None)
 
     def start_at(self, at: float, clients: Collection[str] = ()) -> None:
         """Set the time of version 0, at which presence starts, and the ids of all clients."""
@@ -72,7 +75,8 @@ class Simulator:
         if self.plan.experiment.simulate is None:
             return max(arrived, task.asked_at)
         slowest = max(self._seconds(client, task.base) for client in task.clients)
-        done = max(arrived, task.asked_at + slowest * self.scale)
+        share = task.portion.share if task.portion else 1.0
+        done = max(arrived, task.asked_at + slowest * share * self.scale)
         if done > task.asked_at + self.plan.experiment.rounds.task_ttl_s:
             return done  # it is too late to count, so presence does not matter
         return max(self.back(client, done) for client in task.clients)

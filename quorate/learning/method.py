@@ -15,6 +15,7 @@ import torch
 from torch import nn
 
 from quorate.compute.tensors import Tensors, generator
+from quorate.learning.local_steps import LocalSteps
 from quorate.learning.orchestrator_plugins import KEPT, Aggregator, Fold, kept_by  # noqa: F401  methods use KEPT
 from quorate.schemas.base import Choice, Frozen, Plugin
 from quorate.schemas.errors import ConfigError
@@ -141,6 +142,7 @@ class Client:
     groups: with `privacy.unit: group`, a number for the patient or other group of each training example, int64 (N,).
     folds: with cross-validation, the fold of each training example, int64 (N,); 5 if it is in none.
     frozen: in round 1 of a method that `probes`, the training examples as frozen features, on the CPU.
+    steps: give it to `fit`, so that a slow owner can get a short task (`rounds.short_tasks`). `local_update` does that.
     """
 
     name: str
@@ -154,6 +156,7 @@ class Client:
     groups: torch.Tensor | None = None
     folds: torch.Tensor | None = None
     frozen: Examples | None = None
+    steps: LocalSteps = field(default_factory=LocalSteps, compare=False, repr=False)
 
     def generator(self, purpose: str) -> torch.Generator:
         """A generator for one purpose. It gives this owner the same numbers on every worker and in every attempt."""

@@ -9,6 +9,7 @@ import copy
 import math
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Annotated, Literal, cast
 
 import torch
@@ -22,6 +23,7 @@ from quorate.compute.lasting_threads import spare_threads
 from quorate.compute.tensors import Tensors, keep_freed_memory
 from quorate.data.encoding.lazy_images import in_batches
 from quorate.learning import conditioning, objectives
+from quorate.learning.local_steps import Batches, LocalSteps
 from quorate.learning.method import Client, Examples, Update
 from quorate.learning.optimiser import Adam, Sgd
 from quorate.learning.penalties import Proximal
@@ -302,7 +304,7 @@ def local_update(client: Client, module: nn.Module, recipe: Recipe, penalty: Pen
     the last epoch, and `validation`, the incoming module's accuracy on the owner's validation examples.
     """
     trained = copy.deepcopy(module)
-    loss = fit(trained, client.train, recipe, client.generator("batches"), penalty)
+    loss = fit(trained, client.train, recipe, client.generator("batches"), penalty, steps=client.steps)
     before, after = module.state_dict(), trained.state_dict()
     changed = {name: (after[name] - before[name]).detach() for name in before}
     return make_update(client, recipe, changed, loss=loss, validation=accuracy(module, client.val))
@@ -320,20 +322,21 @@ def make_update(client: Client, recipe: Recipe, changed: Tensors, *, loss: float
 
 def fit(
     module: nn.Module, examples: Examples, recipe: Recipe, generator: torch.Generator, penalty: Penalty | None = None,
-    *, optimiser: Sgd | None = None,
+    *, optimiser: Sgd | None = None, steps: LocalSteps | None = None,
 ) -> float:  # fmt: skip
     """Train the module in place. Returns the mean loss per batch of the last epoch; nan if there was no batch.
 
     optimiser: of the module's parameters; None takes a new one of the recipe.
+    steps: those of the `Client`, which may choose only some of the recipe's steps; None takes all.
     """
     keep_freed_memory()
     optimiser, batch_loss = optimiser or recipe.optimise(module.parameters()), loss_by(module, recipe, penalty)
     losses: list[torch.Tensor] = []
     module.train()
     with one_thread(), _training_on(batch_loss, examples) as prepared:
-        for _ in range(recipe.epochs):
+        for own in (steps or LocalSteps()).choose(partial(epochs, examples, recipe), generator):
             losses = []
-            for chosen in epoch(examples, recipe, generator):
+            for chosen in own:
                 optimiser.zero_grad()
                 losses.append(batch_loss.backward(prepared.x[chosen], prepared.y[chosen]))
                 optimiser.step()
@@ -341,6 +344,11 @@ def fit(
     module.eval()
     values = [float(loss) for loss in losses]  # only now: reading one would wait until a GPU has finished the step
     return sum(values) / len(values) if values else math.nan
+
+
+def epochs(examples: Examples, recipe: Recipe, generator: torch.Generator) -> list[Batches]:
+    """The batches of each epoch of a whole task."""
+    return [epoch(examples, recipe, generator) for _ in range(recipe.epochs)]
 
 
 def epoch(examples: Examples, recipe: Recipe, generator: torch.Generator) -> list[torch.Tensor]:

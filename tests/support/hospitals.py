@@ -150,7 +150,9 @@ class Bus:
         return self.stream.read(run, after, min([until, *(end for end in ends if now < end)]))
 
     def _has_had_time(self, site: str, now: float) -> bool:
-        if now < self.federation.busy_until.setdefault(site, now + self.federation.seconds.get(site, 0)):
+        portion = self.federation.queues[site][0][0].portion
+        seconds = self.federation.seconds.get(site, 0) * (portion.share if portion else 1)
+        if now < self.federation.busy_until.setdefault(site, now + seconds):
             return False
         del self.federation.busy_until[site]
         return True

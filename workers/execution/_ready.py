@@ -1,6 +1,7 @@
 """A client that is ready to train, and the result that its update becomes."""
 
 import math
+import time
 from dataclasses import dataclass
 
 from quorate.compute.tensors import Tensors
@@ -26,6 +27,11 @@ class Ready:
         """The label of its update. private: where its next private state is."""
         encodes = self.encodes + images_used(self.client.train.x)
         return Label(self.slot.client, update.weight, finite(update.metrics) | self.metrics, private, encodes)
+
+    def effort(self) -> dict[str, float]:
+        """The fields of its result that count and time its local steps. Call it right after the training."""
+        steps = self.client.steps
+        return {"steps": max(steps.taken), "training_s": time.monotonic() - steps.began} if steps.taken else {}
 
     def allowed_label(self, update: Update, private: BlobRef | None, site: Site | None) -> Label:
         """The label as it may leave. In a run with privacy or masks, the pool sends only what a site would."""

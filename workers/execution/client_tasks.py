@@ -27,6 +27,7 @@ from quorate.infra import activity
 from quorate.infra.plugins import load
 from quorate.learning.linear.folds import fold_numbers
 from quorate.learning.local import MAX_TOGETHER
+from quorate.learning.local_steps import LocalSteps
 from quorate.learning.method import Client, Examples, Update
 from quorate.learning.pipeline import (
     Codec,
@@ -42,8 +43,9 @@ from quorate.learning.privacy.units import training_groups, training_hash
 from quorate.learning.training import one_thread
 from quorate.learning.update_stack import Row, read_labels, write_stack
 from quorate.old_paths import keep_released_names
+from quorate.schemas.base import derive
 from quorate.schemas.errors import ConfigError, DataError, Refused
-from quorate.schemas.messages import ClientResult, ClientSlot
+from quorate.schemas.messages import ClientResult, ClientSlot, Portion
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.workers.execution._ready import Ready, result_of
@@ -93,6 +95,8 @@ class ClientTask(TaskInputs):
             raise Refused("privacy per image or group needs a method that clips each, and no transforms")
         if self.sent.uses_half and self.setting.experiment.privacy:  # one patient can change the half of another
             raise Refused("privacy does not cover training on half of the images")
+        if self.task.portion and self.setting.experiment.privacy:  # a repeated question must get the same answer
+            raise Refused("a private run keeps whole tasks")
         if self.task.stacked and self.resources.site:  # a stack would pass by the site's protections
             raise Refused("a site uploads each update by itself")
         update_bytes = expected_size(self.method.form(self.incoming), self._encoding[0])
@@ -203,6 +207,7 @@ class ClientTask(TaskInputs):
             private=on_device(of_method(private), self.device), group=self.task.group,
             groups=None if groups is None else groups.to(self.device),
             folds=fold_numbers(parts[0]).to(self.device) if parts[0].folds else None,
+            steps=LocalSteps(self.task.portion or Portion(), derive(self.task.seed, slot.client, "short tasks")),
         )  # fmt: skip
         if kinds := self.setting.experiment.augment:
             x = augmented(client.train.x, Augmentation(kinds, client.generator("augment")))
@@ -254,6 +259,7 @@ class ClientTask(TaskInputs):
 
     def _upload(self, ready: Ready, update: Update) -> ClientResult:
         """Encode and upload a client's update."""
+        effort = ready.effort() if self.task.portion else {}
         update = replace(update, tensors=on_device(update.tensors, CPU), private=on_device(update.private, CPU))
         codec, transforms = self._encoding
         experiment = self.setting.experiment
@@ -273,7 +279,8 @@ class ClientTask(TaskInputs):
         # An earlier attempt may have died between its upload and its report. What it uploaded counts.
         data = write_update(encoded.packed, label)
         ref, stored = self.blobs.upload(ready.slot.outputs["update"], data)
-        return result_of(ready.slot.client, label if stored is data else read_label(stored), ref, ref.size)
+        result = result_of(ready.slot.client, label if stored is data else read_label(stored), ref, ref.size)
+        return result.model_copy(update=effort)
 
     def _share(self, ready: Ready, weight: float) -> Share | None:
         """None without a running sum. An owner that has lost its private state sends a whole share."""

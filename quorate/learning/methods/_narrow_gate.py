@@ -150,7 +150,7 @@ class NarrowGates:
                 member = Member(self.setting, len(moments["mean"]), self.hidden, torch.Generator())
                 member.to(examples.x.device).load_state_dict(start)
                 own = Examples(examples.x[chosen], examples.y[chosen])
-                found = fit(member, own, _long_enough(recipe, len(own)), client.generator(name)) if len(own) else 0.0
+                found = _fit_member(member, own, recipe, client, name) if len(own) else 0.0
                 loss = loss if name.startswith(SOLVER) else found
                 trained |= _named(name, member.state_dict())
         return trained | {name: t + 1 for name, t in model.items() if name.endswith(FOLDS_BEGUN)}, loss
@@ -226,6 +226,10 @@ def without(model: Tensors, folds: Sequence[int]) -> Tensors:
         fold = numbers[place % len(numbers)] - 1
         tensors |= _named(_member(prefix, place), below(f"{SOLVER}{prefix}folds.{fold}.", model))
     return tensors
+
+
+def _fit_member(member: Member, examples: Examples, recipe: Recipe, client: Client, name: str) -> float:
+    return fit(member, examples, _long_enough(recipe, len(examples)), client.generator(name), steps=client.steps)
 
 
 def _long_enough(recipe: Recipe, images: int) -> Recipe:

@@ -139,7 +139,7 @@ class FedLalr(LocalTraining):
         cautious = self.traits.cached and self.params.is_automatic(client.setting.experiment)
         recipe = self.recipe.conditioned() if cautious else self.recipe
         optimiser.lr *= kept_share(recipe, client.train)  # AMSGrad's steps are long however little there is to learn
-        loss = fit(module, client.train, recipe, client.generator("batches"), optimiser=optimiser)
+        loss = fit(module, client.train, recipe, client.generator("batches"), optimiser=optimiser, steps=client.steps)
         after = module.state_dict()
         after |= {FIRST + name: m for name, m in zip(names, optimiser.first, strict=True)}
         after |= {SECOND + name: v for name, v in zip(names, optimiser.second, strict=True)}

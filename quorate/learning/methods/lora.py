@@ -21,7 +21,7 @@ from quorate.learning.linear import frozen_probe
 from quorate.learning.linear.frozen_probe import PROBE, Moments, empty_moments, mean_moments
 from quorate.learning.method import ONCE, SOLVER, Client, Method, State, Traits, Update
 from quorate.learning.setting import Setting
-from quorate.learning.training import Recipe, TargetLoss, epoch, logits_of, one_thread
+from quorate.learning.training import Recipe, TargetLoss, epochs, logits_of, one_thread
 from quorate.schemas.messages import ALL
 
 WEIGHT, BIAS = "readout.weight", "readout.bias"
@@ -152,7 +152,8 @@ class FederatedLora(Method):
         optimiser = recipe.optimise(model.parameters())
         optimiser.lr *= lr_factor(client.base, client.setting.experiment.rounds.versions)
         batch_loss = TargetLoss(model, partial(functional.cross_entropy, label_smoothing=SMOOTHING))
-        batches, losses = [batch for _ in range(recipe.epochs) for batch in epoch(train, recipe, draw)], []
+        chosen = client.steps.choose(partial(epochs, train, recipe), draw)
+        batches, losses = [batch for epoch in chosen for batch in epoch], []
         for batch in activity.counting("training", batches, len(batches)):
             optimiser.zero_grad()
             losses.append(batch_loss.backward(train.x[batch], train.y[batch]))

@@ -143,9 +143,13 @@ class PFedMac(PenalisedTraining):
         def on_batch(chosen: torch.Tensor) -> Callable[[], None]:
             return lambda: losses.append(batch_loss.backward(data.x[chosen], data.y[chosen]))
 
-        epochs = chain.from_iterable(epoch(data, recipe, order) for _ in repeat(None, self.params.outer_steps))
+        def outer_steps(generator: torch.Generator) -> list[list[torch.Tensor]]:
+            epochs = chain.from_iterable(epoch(data, recipe, generator) for _ in repeat(None, self.params.outer_steps))
+            return [list(islice(epochs, self.params.outer_steps))]
+
+        (batches,) = client.steps.choose(outer_steps, order)
         model.train()
-        copy = self.solve(model, client.incoming, origin, map(on_batch, epochs), lr, **_in_unit(length))
+        copy = self.solve(model, client.incoming, origin, map(on_batch, batches), lr, **_in_unit(length))
         model.eval()
         if client.private and distance(copy, origin) > GROWTH * before:
             raise ConfigError("pfedmac diverges: the model has grown tenfold in one task", hint="lower lam or eta")

@@ -1,0 +1,59 @@
+"""Gives a slow owner a portion of a task, so that its update arrives with the others' (`rounds.short_tasks`).
+
+As in FedCompass (Li et al., arXiv 2309.14675), the number of local steps follows each owner's measured speed. Here the
+first task is whole, and at least half of the owners keep whole tasks. So owners of similar speed train as in
+synchronous rounds.
+"""
+
+from statistics import median_low
+
+from quorate.orchestrator.engine.run_state import RunState
+from quorate.schemas.messages import SHORTEST_SHARE, ClientResult, Portion
+from quorate.schemas.run_records import OpenTask, Pace
+
+FIRST_RELEASE = 37
+"""Older workers refuse a task with a portion."""
+
+LEAST_TRAINING = 0.5
+"""A task trains at least this share of the time that its other work takes. Fewer steps would hardly shorten it."""
+
+
+def with_portions(state: RunState, tasks: tuple[OpenTask, ...]) -> tuple[OpenTask, ...]:
+    """Return the training tasks with their portions. One that several owners share gets none, and stays whole."""
+    if not state.spec.short_tasks:
+        return tasks
+    older = {found.site for found in state.commit.descriptions if found.site and found.release < FIRST_RELEASE}
+    online = (pace for client, pace in state.paces.items() if state.roster.sites.get(client) not in state.offline)
+    usual_s = median_low([pace.whole_s for pace in online] or [0.0])
+    return tuple(
+        task
+        if task.site in older or len(task.clients) > 1
+        else task.model_copy(update={"portion": _portion(state, task.clients[0], usual_s)})
+        for task in tasks
+    )
+
+
+def _portion(state: RunState, client: str, usual_s: float) -> Portion:
+    """A whole task, unless the owner would miss the grace period with it. usual_s: what the others need for one."""
+    pace = state.paces.get(client)
+    if pace is None or not pace.steps_s or pace.whole_s <= usual_s + state.spec.grace_after(usual_s):
+        return Portion()
+    seconds = max(usual_s - pace.other_s, LEAST_TRAINING * pace.other_s)
+    share = round(min(1.0, max(SHORTEST_SHARE, seconds / pace.steps_s)), 2)
+    return Portion(start=pace.position, share=share) if share < 1 else Portion()
+
+
+def note_pace(state: RunState, task: OpenTask, result: ClientResult, seconds: float, *, is_simulated: bool) -> None:
+    """Keep what an accepted update shows of its owner's speed. seconds: those of the whole task.
+
+    is_simulated: they are a simulated latency, all of which counts as training.
+    """
+    if task.portion is None or not result.steps:
+        return
+    training_s = seconds if is_simulated else min(seconds, result.training_s)
+    before = state.paces.get(result.client, Pace())
+    state.paces[result.client] = Pace(
+        steps_s=training_s / task.portion.share,
+        other_s=seconds - training_s,
+        position=round(before.position + task.portion.share, 2) % 1,
+    )

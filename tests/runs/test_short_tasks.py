@@ -1,0 +1,193 @@
+"""A slow owner gets a portion of a task, by its measured speed."""
+
+from collections import defaultdict
+from types import SimpleNamespace
+
+import pytest
+import torch
+from pydantic import ValidationError
+
+from quorate.learning.local_steps import LocalSteps
+from quorate.learning.method import Examples
+from quorate.learning.training import Recipe, epochs
+from quorate.orchestrator.engine import short_tasks
+from quorate.orchestrator.experiment.loader import plan
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.events import AcceptedEvent, of_type
+from quorate.schemas.messages import SHORTEST_SHARE, ClientResult, Portion
+from quorate.schemas.rounds import Rounds
+from quorate.schemas.run_records import OpenTask, Pace
+from tests.support.four_sites import FOUR, IMAGES, four, images, joint
+from tests.support.hospitals import assert_sites_survive_crashes
+
+__all__ = ["images"]
+
+SLOW = dict.fromkeys(FOUR, 1.0) | {"west": 6.0}
+ROUNDS = {"versions": 4, "min_updates": 3}
+ONE_IMAGE_PER_STEP = {"name": "fedavg", "params": {"batch": 1}}
+
+
+def experiment(rounds=None, **changes):
+    return joint(**{"defaults": "0.36", "method": ONE_IMAGE_PER_STEP, "rounds": ROUNDS | (rounds or {})} | changes)
+
+
+def updates(outcome):
+    """The facts of each owner's admitted updates."""
+    found = defaultdict(list)
+    for event, facts in of_type(outcome.events, AcceptedEvent):
+        found[event.client].append(facts)
+    return found
+
+
+def shares(outcome):
+    return {client: [update.share for update in own] for client, own in updates(outcome).items()}
+
+
+@pytest.mark.parametrize("masks", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_a_slow_site_takes_a_fifth_of_the_steps_and_keeps_its_weight(images, tmp_path, masks):
+    outcome = four(tmp_path, images, seconds=SLOW).run(experiment({"versions": 8}, secure_aggregation=masks))
+    found = updates(outcome)
+    first, *later = found.pop("west")
+    assert first.steps == IMAGES["west"]
+    assert len(later) >= 3
+    assert {(update.share, update.weight) for update in later} == {(SHORTEST_SHARE, IMAGES["west"])}
+    assert {update.steps for update in later} <= {1, 2}
+    assert not later[-1].lag
+    assert {client: {u.steps for u in own} for client, own in found.items()} == {c: {IMAGES[c]} for c in found}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "method",
+    [
+        {"name": "fedclip", "params": {"preset": "narrow"}},
+        {"name": "fedclip", "params": {"epochs": 5}},
+        {"name": "fedprox", "params": {"batch": 1}},
+        {"name": "fedlalr", "params": {"batch": 1}},
+        {"name": "fedins", "params": {"batch": 1}},
+        {"name": "pfedmac"},
+        {"name": "lora", "params": {"batch": 1}},
+    ],
+    ids=lambda method: method["name"],
+)
+def test_methods_that_average_models_take_the_steps_of_their_portion(images, tmp_path, method):
+    model = {"model": {"backbone": "tiny"}} if method["name"] == "lora" else {}
+    outcome = four(tmp_path, images, seconds=SLOW).run(experiment(method=method, **model))
+    whole, *_, short = [update.steps for update in updates(outcome)["west"] if update.steps]
+    assert short == pytest.approx(SHORTEST_SHARE * whole, abs=1)
+    assert 0 < short < whole
+
+
+@pytest.mark.slow
+def test_sites_of_similar_speed_make_the_model_of_whole_tasks(images, tmp_path):
+    seconds = dict.fromkeys(FOUR, 1.0) | {"west": 2.0}
+    runs = [
+        four(tmp_path / str(is_on), images, seconds=seconds).run(experiment({"short_tasks": is_on}))
+        for is_on in (True, False)
+    ]
+    assert runs[0].report.adapter_sha256 == runs[1].report.adapter_sha256
+
+
+@pytest.mark.slow
+def test_a_site_that_is_fast_again_gets_whole_tasks(images, tmp_path):
+    federation = four(tmp_path, images, seconds=dict(SLOW))
+
+    def recover(event):
+        if event.facts.get("share", 1) < 1:
+            federation.seconds["west"] = 1.0
+
+    found = shares(federation.run(experiment({"versions": 8, "min_updates": 6}), watch=recover))["west"]
+    assert found[:2] == [1, SHORTEST_SHARE]
+    assert found[-1] == 1
+
+
+@pytest.mark.slow
+def test_a_killed_run_gives_the_same_portions(images, tmp_path, sweep):
+    made = experiment({"versions": 3, "min_updates": 3})
+    assert_sites_survive_crashes(lambda root: four(root, images, seconds=SLOW), made, tmp_path, sweep)
+
+
+@pytest.mark.slow
+def test_older_workers_get_no_portion(images, tmp_path, monkeypatch):
+    monkeypatch.setattr("quorate.workers.execution.description.__version__", "0.36.0")
+    federation = four(tmp_path, images, seconds=SLOW)
+    assert federation.run(experiment()).report.status == "finished"
+    assert not any("portion" in task.model_dump_json() for task in federation.sent)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"rounds": {"quorum": 4}},
+        {"rounds": {"keep_latest": False}},
+        {"rounds": {"max_staleness": 0}},
+        {"sites": FOUR[:3], "secure_aggregation": True},
+        {"privacy": {"epsilon": 8, "delta": 1e-5}},
+        {"method": "logistic"},
+    ],
+    ids=str,
+)
+def test_synchronous_and_private_runs_keep_whole_tasks(changes):
+    assert not plan(experiment(**changes)).experiment.rounds.short_tasks
+    with pytest.raises(ConfigError, match=r"rounds\.short_tasks"):
+        plan(experiment(**changes | {"rounds": changes.get("rounds", {}) | {"short_tasks": True}}))
+
+
+def test_only_the_newest_defaults_turn_it_on_and_workers_do_not_get_the_key():
+    rounds = plan(experiment()).experiment.rounds
+    assert rounds.short_tasks
+    assert "short_tasks" not in rounds.for_workers().model_dump()
+    assert not plan(experiment(defaults="0.32")).experiment.rounds.short_tasks
+
+
+def test_a_worker_refuses_a_smaller_portion():
+    with pytest.raises(ValidationError):
+        Portion(share=SHORTEST_SHARE / 2)
+
+
+def state_with(**paces):
+    roster, commit = SimpleNamespace(sites=dict.fromkeys(paces)), SimpleNamespace(descriptions=())
+    spec = Rounds(short_tasks=True, grace_s=0, grace_factor=1)
+    return SimpleNamespace(spec=spec, paces=paces, roster=roster, commit=commit, offline=frozenset())
+
+
+def task_for(state, client):
+    (task,) = short_tasks.with_portions(
+        state, (OpenTask(task_id="t", kind="train", base=0, clients=(client,), asked_at=0),)
+    )
+    return task
+
+
+@pytest.mark.parametrize(
+    ("steps_s", "other_s", "share"),
+    [
+        (19, 1, 1),  # within the grace period
+        (30, 1, 0.3),  # 1 + 0.3 x 30 is the others' time
+        (900, 1, SHORTEST_SHARE),
+        (9, 100, 1),  # a slow line: fewer steps would not help
+        (48, 24, 0.25),  # the other work alone is too long
+    ],
+)
+def test_the_portion_makes_a_task_as_long_as_the_others(steps_s, other_s, share):
+    usual = Pace(steps_s=9, other_s=1)
+    state = state_with(a=usual, b=usual, slow=Pace(steps_s=steps_s, other_s=other_s))
+    assert task_for(state, "slow").portion.share == share
+    assert task_for(state, "a").portion.share == 1
+
+
+@pytest.mark.parametrize("count", [1, 3, 7, 50, 333])
+@pytest.mark.parametrize("steps_s", [30, 900])
+def test_a_slow_owner_goes_through_all_its_images(count, steps_s):
+    state = state_with(fast=Pace(steps_s=10), slow=Pace(steps_s=steps_s))
+    examples, seen, done = Examples(torch.zeros(count, 1), torch.zeros(count)), set(), 0.0
+    while done < 0.999:
+        task = task_for(state, "slow")
+        steps = LocalSteps(task.portion, seed=1)
+        (batches,) = steps.choose(lambda draw: epochs(examples, Recipe(batch=4), draw), torch.Generator())
+        seen |= set(torch.cat(batches).tolist())
+        done += task.portion.share
+        seconds = steps_s * task.portion.share
+        result = ClientResult(client="slow", steps=len(batches), training_s=seconds)
+        short_tasks.note_pace(state, task, result, seconds, is_simulated=False)
+        assert task.portion.share < 1
+    assert seen == set(range(count))
