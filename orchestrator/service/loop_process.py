@@ -1,6 +1,7 @@
 """The process that runs one submitted run for the service, and leaves its progress in the spool."""
 
 import contextlib
+import importlib
 import os
 import signal
 import sys
@@ -33,6 +34,8 @@ POLL_S = 0.5
 
 FINAL = (ConfigError, DataError, BlobCorrupt, BlobMissing)
 """Errors that no restart mends. But a run that has begun outlasts wrong settings: an operator can correct them."""
+
+_SLOW_TO_IMPORT = ("orchestrator.launching.launcher", "infra.queues.celery_bus", "infra.object_store.s3_blobs")
 
 
 class Feed:
@@ -135,5 +138,18 @@ def main(folder: str) -> int:
         return OUTAGE
 
 
+def _be_spare() -> int:
+    """Load what a loop needs, and then be the loop of the job whose folder arrives on stdin; the exit code."""
+    with loading_torch():
+        for module in _SLOW_TO_IMPORT:
+            importlib.import_module(f"quorate.{module}")
+    if not (folder := os.fsdecode(sys.stdin.buffer.readline().removesuffix(b"\n"))):
+        return 0
+    with Job(Path(folder)).log.open("ab") as log:
+        for standard in (1, 2):
+            os.dup2(log.fileno(), standard)
+    return main(folder)
+
+
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1]))
+    sys.exit(main(sys.argv[1]) if sys.argv[1:] else _be_spare())

@@ -1,6 +1,7 @@
 """The folder through which `submit`, `watch`, `finish`, `cancel` and `runs` talk to the service. It holds no secret.
 
 service.lock, service.json    locked while the service runs; what it says of itself
+spare.log                     the output of a loop before it has a run
 runs/<run>/submission.json    what was submitted last
 runs/<run>/cancelled          the id of a submission that is to stop
 runs/<run>/finishing          the id of one that is to score its last version and end

@@ -1,5 +1,6 @@
 """Keeps a loop running for each submitted run, each in a process of its own. Never imports torch."""
 
+import os
 import signal
 import subprocess
 import sys
@@ -18,7 +19,7 @@ from quorate.orchestrator.service.spool import Ending, Job, Need, Spool, Submiss
 from quorate.schemas.errors import ConfigError, QuorateError
 
 LOOP = (sys.executable, "-P", "-m", "quorate.orchestrator.service.loop_process")
-"""The command of a loop, before the folder of its job."""
+"""The command of a loop, before the folder of its job. Without a folder it is a spare loop."""
 
 OUTAGE = 75
 """The exit code of a loop that has lost its servers or its disk. It is restarted however often that happens."""
@@ -70,6 +71,7 @@ class Supervisor:
         self.loops: dict[Job, RunningLoop] = {}
         self.restarts: defaultdict[str, Restarts] = defaultdict(Restarts)
         self.warned: set[str] = set()
+        self.spare: Child | None = None
 
     def step(self, now: float) -> None:
         """Notice which loops have ended, and start those that are due, in the order of their submissions."""
@@ -84,8 +86,15 @@ class Supervisor:
             if is_due and (len(self.loops) < self.max_runs or job.is_cancelled()):  # that one only writes its result
                 self._start(job, submission)
 
+    def prepare(self) -> None:
+        """While no loop runs, start a spare one. It loads its libraries now, which saves the next run seconds."""
+        if not self.loops and self.spare is None:
+            self.spare = start("spare", self.command, self.spool.folder, stdin=subprocess.PIPE)
+
     def stop(self) -> None:
         """Stop all loops. Their runs go on when a service starts again."""
+        if self.spare:
+            _stop(self.spare)
         for loop in self.loops.values():
             loop.child.terminate()
         for job in list(self.loops):
@@ -116,16 +125,29 @@ class Supervisor:
         has_metrics = not any(loop.has_metrics for loop in self.loops.values())  # they cannot share the port
         without = {} if has_metrics else {"QUORATE_METRICS": "", "QUORATE_METRICS_FILE": ""}
         job.set_problem("")
-        child = start(job.log.stem, [*self.command, job.folder], job.folder, env=without, stdin=subprocess.PIPE)
+        child = self._give_to_spare(job) or start(
+            job.log.stem, [*self.command, job.folder], job.folder, env=without, stdin=subprocess.PIPE
+        )
         self.loops[job] = RunningLoop(replace(child, name="its loop"), submission.id, has_metrics)
         log.info("loop started", run=job.name, pid=child.process.pid)
+
+    def _give_to_spare(self, job: Job) -> Child | None:
+        """Return the spare loop, which now runs the job; None if there is none, or it has died."""
+        job.log.touch()
+        spare, self.spare = self.spare, None
+        if spare is None or spare.process.stdin is None:
+            return None
+        try:
+            os.write(spare.process.stdin.fileno(), os.fsencode(job.folder) + b"\n")
+        except BrokenPipeError:
+            _stop(spare)
+            return None
+        return replace(spare, log=job.log)
 
     def _remove(self, job: Job, now: float, *, is_wanted: bool) -> None:
         """Stop a loop if it still runs. is_wanted: its submission had not ended a moment ago."""
         loop = self.loops.pop(job)
-        loop.child.stop(STOPS_WITHIN_S)
-        if loop.child.process.stdin:
-            loop.child.process.stdin.close()
+        _stop(loop.child)
         log.info("loop ended", run=job.name, status=loop.child.process.returncode)
         if is_wanted and job.is_open():
             self._restart_later(job, loop, now)
@@ -149,6 +171,12 @@ class Supervisor:
         hint = f"see {job.log}, then submit the run again"
         error = f"run {job.name} crashed {MAX_CRASHES} times; {problem} ({hint})"
         job.end(Ending(submission=loop.submission, error=error))
+
+
+def _stop(loop: Child) -> None:
+    loop.stop(STOPS_WITHIN_S)
+    if loop.process.stdin:
+        loop.process.stdin.close()
 
 
 def _tell_sites_of_failure(job: Job) -> None:

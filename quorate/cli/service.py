@@ -59,6 +59,7 @@ def _serving_metrics(spool: Spool, environment: settings.Settings) -> contextlib
 def _step(supervisor: Supervisor) -> None:
     try:
         supervisor.step(time.monotonic())
+        supervisor.prepare()
     except OSError as e:  # a full disk must not stop the loops that run
         log.error("the spool cannot be used", error=str(e))
         time.sleep(10 * POLL_S)

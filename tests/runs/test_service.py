@@ -189,6 +189,42 @@ def test_runs_wait_for_their_turn_except_to_be_cancelled(spool):
     assert all(process.returncode is not None for process in processes) and first.is_open()
 
 
+@pytest.mark.parametrize("has_died", [False, True])
+def test_an_idle_service_keeps_one_spare_loop_for_the_next_run(spool, has_died):
+    supervisor = Supervisor(spool, 2, WAITS)
+    supervisor.prepare()
+    spare = supervisor.spare.process
+    if has_died:
+        spare.kill()
+        spare.wait()
+    supervisor.prepare()
+    assert supervisor.spare.process is spare
+    first, second = submitted(spool, "a", "b")
+    supervisor.step(0)
+    supervisor.prepare()
+    assert (supervisor.loops[first].child.process is spare) != has_died
+    assert supervisor.loops[second].child.process is not spare and supervisor.spare is None
+    supervisor.stop()
+    supervisor.prepare()
+    supervisor.stop()
+    assert supervisor.spare.process.returncode is not None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_job", [False, True])
+def test_a_spare_loop_writes_to_the_log_of_its_job_and_ends_with_the_service(spool, has_job):
+    (job,) = submitted(spool, "r")
+    program = f"import {loop_process.__name__} as p; p._SLOW_TO_IMPORT = (); p.main = print; p._be_spare()"
+    said = subprocess.run(
+        [sys.executable, "-c", program],
+        input=bytes(job.folder) + b"\n" if has_job else b"",
+        capture_output=True,
+        check=True,
+    )
+    assert said.stdout == b""
+    assert job.log.read_text() == f"{job.folder}\n" if has_job else not job.log.exists()
+
+
 def test_a_new_submission_replaces_the_loop_and_a_damaged_one_stops_no_other(spool):
     damaged, job = submitted(spool, "a", "r")
     (damaged.folder / "submission.json").write_text('{"experiment":')
