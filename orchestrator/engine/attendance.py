@@ -34,6 +34,10 @@ from quorate.schemas.errors import QuorumError
 from quorate.schemas.messages import STARTING, Manifest
 from quorate.schemas.run_records import OpenTask
 
+RETURN_S, RETURN_SHARE = 15.0, 1 / 4
+"""How long a run expects a site that has joined and died: so many seconds, in which a worker can be restarted, or this
+share of the time that the rounds had taken, but a deadline at most. A site that returns later gets the model."""
+
 
 class Attendance:
     """The sites of one run. A simulation has none: its clients are retried, and it fails if too few answer."""
@@ -124,7 +128,17 @@ class Attendance:
         self.seen |= {task.site for task in invited if task.site not in state.offline or task.attempt > 1}
         known = {found.site for found in state.commit.descriptions} | (self.seen & {task.site for task in invited})
         joining = {task.site for task in joining_tasks(state, now) if task in invited and task.site}
+        self.monitor.return_s = self._return_times()
         return self.monitor.expected(state.offline & known, now) | joining
+
+    def _return_times(self) -> dict[str, float]:
+        """How long each silent site that has joined is expected. With older defaults that is a whole deadline."""
+        if not self.plan.experiment.has_defaults_of("0.36"):
+            return {}
+        commit = self.state.commit
+        joined = {found.site for found in commit.descriptions}
+        silent = ((site, since) for site, since in self.monitor.silent_since.items() if site in joined)
+        return {site: max(RETURN_S, RETURN_SHARE * (since - commit.began)) for site, since in silent}
 
     def awaited_until(self, site: str | None) -> float:
         """Until when the run waits for a site if it stays silent."""

@@ -53,6 +53,7 @@ class SiteMonitor:
         self.answered: set[str] = set()
         self.claimed: set[str] = set()
         self.suspects: set[str] = set()
+        self.return_s: dict[str, float] = {}  # how long a site is expected, if that is less than the limit
         self.polled_at = -inf
 
     def hear(self, site: str | None) -> None:
@@ -102,7 +103,7 @@ class SiteMonitor:
 
     def given_up_at(self, site: str) -> float:
         """When a silent site is no longer expected."""
-        return self.silent_since.get(site, -inf) + self.limit_s
+        return self.silent_since.get(site, -inf) + min(self.limit_s, self.return_s.get(site, inf))
 
     def next_check(self, now: float) -> float:
         """When the next site may turn out to be offline, or is no longer expected."""

@@ -1,10 +1,11 @@
-"""A dead site delays the model by seconds, and keeps its place for one deadline. In virtual time."""
+"""A dead site delays the model by seconds, and keeps its place for one deadline at most. In virtual time."""
 
 from math import inf
 
 import pytest
 
 from quorate.infra.state_store.state import FileState
+from quorate.orchestrator.engine.attendance import RETURN_S, RETURN_SHARE
 from quorate.orchestrator.engine.site_monitor import GONE_S, SiteMonitor
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.schemas.decisions import ON_HOLD, ON_REQUEST, SETTLED
@@ -60,6 +61,27 @@ def test_a_site_that_dies_at_the_scoring_holds_up_only_its_own_score(seconds, si
     outcome, seen = away(sites, seconds, {"rounds": {"versions": 2}}, "evaluate", 2)
     assert events(seen, "delivered")[0].at < 15
     assert (outcome.report.accuracy.final["south"] is None) == (seconds == inf)
+
+
+@pytest.mark.parametrize("task_s", [0, 30, 200])
+def test_with_new_defaults_the_result_of_a_short_run_waits_only_briefly(task_s, sites):
+    sites.seconds = dict.fromkeys(("east", "north", "west"), task_s)
+    changes = {"defaults": "0.36", "rounds": {"versions": 2, "min_updates": 2}}
+    sites.troubles, seen = [Trouble("south", "evaluate", 2, inf)], []
+    outcome = sites.run(joint(**changes), watch=seen.append)
+    began, died, ended = (events(seen, name)[i].at for name, i in (("loaded", 0), ("closed", -1), ("finished", 0)))
+    waited_s = min(DEADLINE_S, max(RETURN_S, RETURN_SHARE * (died - began)))
+    assert ended - died == pytest.approx(max(waited_s, task_s), abs=1)
+    assert outcome.report.status == "finished" and outcome.report.accuracy.final["south"] is None
+
+
+@pytest.mark.parametrize("seconds", [RETURN_S - 2, RETURN_S + 2])
+def test_with_new_defaults_a_site_that_returns_trains_or_finds_the_model_in_its_queue(seconds, sites):
+    outcome, _ = away(sites, seconds, FIXED | {"defaults": "0.36"})
+    report, is_in_time = outcome.report, seconds < RETURN_S
+    assert (report.ledger["south"].accepted + report.ledger["south"].late >= 3) == is_in_time
+    left = [(task.kind, task.base) for task, _ in sites.queues["south"]]
+    assert (("evaluate", report.version) in left) != is_in_time
 
 
 def test_older_defaults_still_wait_a_deadline(sites):
