@@ -93,17 +93,19 @@ def fetch(grant: Grant, *, limit: int, progress: presigned.Progress | None = Non
     return presigned.get(grant, limit, progress)
 
 
-def put(target: UploadTarget, data: bytes, progress: presigned.Progress | None = None) -> BlobRef:
+def put(
+    target: UploadTarget, data: bytes, progress: presigned.Progress | None = None, patience_s: float = 0.0
+) -> BlobRef:
     """Write a blob by its grant. Raises BlobExists, GrantRefused, BlobError.
 
-    progress: called with the number of bytes sent so far, only over HTTP.
+    progress: called with the number of bytes sent so far, only over HTTP. patience_s: as in `presigned.put`.
     """
     url, sha256 = urlsplit(target.put.url.get_secret_value()), digest(data)
     if url.scheme == "file":
         _write_file(unquote(url.path), data, if_absent=True)
         _known.add(sha256, data)
     else:
-        presigned.put(target.put, data, progress)
+        presigned.put(target.put, data, progress, patience_s)
     return BlobRef(key=target.key, sha256=sha256, size=len(data))
 
 

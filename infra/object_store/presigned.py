@@ -20,6 +20,7 @@ from quorate.infra.network.tls import certificate_error, trusted
 from quorate.schemas.errors import BlobCorrupt, BlobError, BlobExists, BlobMissing, BlobUnavailable, GrantRefused
 from quorate.schemas.messages import Grant
 
+CONNECT_S = 3.0
 STILL_S = 30.0
 """Seconds without any data after which a transfer fails."""
 BLOCK = 64 * 1024
@@ -27,6 +28,8 @@ BLOCK = 64 * 1024
 UNSENT = 2 * BLOCK
 """Bytes that the kernel buffers. By default it buffers megabytes, which a slow connection could still be sending when
 the time for the server's answer is over."""
+PROXY_BUFFER, SLOWEST_RATE = 6_000_000, 20_000
+"""Bytes that a proxy may take at once, and the bytes per second at which it may pass them on."""
 
 RETRYABLE = frozenset((408, 409, 429, *range(500, 600))) - {501, 505}
 """Status codes after which a retry can succeed. S3 answers 409 during another conditional write to the same key, and
@@ -55,7 +58,7 @@ def pool(read_s: float = STILL_S, retries: int = 3) -> urllib3.PoolManager:
         raise_on_status=False,
         respect_retry_after_header=False,
     )
-    timeout = urllib3.Timeout(connect=3, read=read_s)
+    timeout = urllib3.Timeout(connect=CONNECT_S, read=read_s)
     manager = urllib3.PoolManager(maxsize=8, timeout=timeout, retries=retry, blocksize=BLOCK)
     manager.pool_classes_by_scheme = {"http": _Pool, "https": _TlsPool}
     return manager
@@ -82,11 +85,16 @@ def get(grant: Grant, limit: int, progress: Progress | None = None) -> bytes:
         raise BlobError(f"GET failed: {type(e).__name__}") from None
 
 
-def put(grant: Grant, data: bytes, progress: Progress | None = None) -> None:
-    """Store the bytes once. Raises BlobExists, GrantRefused, BlobUnavailable, BlobError."""
-    headers = {**grant.headers, "content-length": str(len(data))}
+def put(grant: Grant, data: bytes, progress: Progress | None = None, patience_s: float = 0.0) -> None:
+    """Store the bytes once. Raises BlobExists, GrantRefused, BlobUnavailable, BlobError.
+
+    patience_s: how long the answer may take if a proxy could still be sending the bytes.
+    """
+    url, headers = grant.url.get_secret_value(), {**grant.headers, "content-length": str(len(data))}
+    answer_s = max(STILL_S, min(patience_s, min(len(data), PROXY_BUFFER) / SLOWEST_RATE))
+    timeout = urllib3.Timeout(connect=CONNECT_S, read=answer_s)
     try:
-        answer = pool().request("PUT", grant.url.get_secret_value(), body=_Body(data, progress), headers=headers)
+        answer = pool().request("PUT", url, body=_Body(data, progress), headers=headers, timeout=timeout)
     except urllib3.exceptions.HTTPError as e:
         raise BlobUnavailable(f"PUT failed: {_why(e, grant)}") from None
     if answer.status == 400 and b"<Code>RequestTimeout</Code>" in answer.data:

@@ -73,6 +73,19 @@ def test_a_transfer_that_begins_again_is_measured_anew(clock: Clock) -> None:
     assert found.rate is None
 
 
+@pytest.mark.parametrize(("size", "fits"), [(12_000_000, True), (20_000_000, False), (38_000_000, False)])
+@pytest.mark.parametrize("buffered", [0, 1_000_000])
+def test_a_line_of_a_fifth_of_a_megabit_is_judged_within_two_minutes(clock, size, fits, buffered) -> None:
+    """The task has 600 s, which suffice for 15 MB. A buffer fills first, and then a block needs 2.6 s."""
+    found, block = BandwidthMeter(within_s=600.0), 65_536
+    done, end = clock.move(found, buffered / 2, 2.0), clock.now + 598.0
+    while done < size and found.can_transfer(size - done, end - clock.now):
+        clock.now, done = clock.now + block / (0.2 * MBIT), done + block
+        found.update(done)
+    assert done >= size if fits else end - clock.now > 480
+    assert found.rate == pytest.approx(0.2 * MBIT, rel=0.1)
+
+
 def test_what_is_said_names_the_reason_and_the_cure() -> None:
     said = too_slow(351_000_000, 10 * MBIT, 60.0, "rounds.deadline_s", other_s=281.0)
     assert str(said) == (

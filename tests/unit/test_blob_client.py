@@ -7,10 +7,12 @@ import time
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from pydantic import SecretStr
 
+from quorate.infra.object_store import presigned
 from quorate.schemas.base import digest
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, BlobUnavailable, ConnectionTooSlow, GrantRefused
 from quorate.schemas.messages import BlobRef, Grant, Ref, UploadTarget
@@ -160,6 +162,17 @@ def test_what_a_store_says_for_good_is_not_asked_again(
     with pytest.raises(error):
         client.get(store.ref())
     assert store.requests == 1
+
+
+@pytest.mark.parametrize(("size", "deadline_s", "answer_s"), [(1000, 600, 30), (3e6, 600, 150), (3e6, 60, 30)])
+def test_the_answer_to_an_upload_may_take_as_long_as_a_slow_proxy_needs_to_pass_it_on(
+    store: ObjectStore, client: BlobClient, monkeypatch: pytest.MonkeyPatch, *, size, deadline_s, answer_s
+) -> None:
+    request = Mock(return_value=SimpleNamespace(status=200))
+    monkeypatch.setattr(presigned, "pool", lambda: SimpleNamespace(request=request))
+    client.start_task(deadline_s)
+    client.upload(store.upload_target(), bytes(int(size)))
+    assert request.call_args.kwargs["timeout"].read_timeout == pytest.approx(answer_s)
 
 
 def test_wrong_bytes_are_not_asked_for_again(store: ObjectStore, client: BlobClient) -> None:

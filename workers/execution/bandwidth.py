@@ -9,37 +9,54 @@ import time
 from quorate.schemas.errors import ConnectionTooSlow
 
 MAX_PAUSE_S = 1.0
-"""A pause counts at most this long, because a stalled transfer says nothing about the bandwidth."""
-POSSIBLE_SPEEDUP = 2.0
-"""How many times faster than measured a connection may still become."""
-MIN_MEASURED_S, MIN_MEASURED_SHARE = 3.0, 0.1
-"""How long to measure before judging: at least this many seconds, and this share of the time available."""
+"""The longest pause counts only this long, because it may be a stall. Others count fully: a slow line has many."""
+POSSIBLE_SPEEDUP, DOUBT_S = 2.0, 6.0
+"""How many times faster a connection may still become, if it was measured for so many seconds. The doubt then fades."""
+MIN_MEASURED_S, MIN_MEASURED_SHARE, MAX_MEASURED_S = 3.0, 0.1, 30.0
+"""How long to measure before judging: this share of the time available, between these seconds."""
 MARGIN = 1.25
 """How much longer than the transfers alone a deadline should be: for the work between them, and varying bandwidth."""
 
 
 class BandwidthMeter:
-    """The bandwidth of one transfer, which has `within_s` seconds."""
+    """The bandwidth of one transfer, which has `within_s` seconds.
+
+    At first, bytes only fill the buffers on the way, and a proxy takes megabytes. So it sets a mark whenever the
+    measured time has doubled, and counts from the last mark but one.
+    """
 
     def __init__(self, within_s: float) -> None:
-        self._min_measured_s = max(MIN_MEASURED_S, MIN_MEASURED_SHARE * within_s)
-        self._updated_at, self._bytes, self._measured_s = time.monotonic(), 0, 0.0
+        self._min_measured_s = max(MIN_MEASURED_S, min(MIN_MEASURED_SHARE * within_s, MAX_MEASURED_S))
+        self._start(time.monotonic())
 
     def update(self, transferred: int) -> None:
         """Note how many bytes have been transferred in all. Fewer than before mean that the transfer restarted."""
         now = time.monotonic()
-        restarted = transferred < self._bytes
-        self._measured_s = 0.0 if restarted else self._measured_s + min(now - self._updated_at, MAX_PAUSE_S)
+        if transferred < self._bytes:
+            self._start(now)
+        if self._measured_s > 2 * self._marks[1][0]:
+            self._marks = self._marks[1], (self._measured_s, self._bytes)
+        self._stalled_s = max(self._stalled_s, now - self._updated_at - MAX_PAUSE_S)
         self._updated_at, self._bytes = now, transferred
 
     @property
     def rate(self) -> float | None:
         """Bytes per second; None while it is too early to tell."""
-        return self._bytes / self._measured_s if self._bytes and self._measured_s >= self._min_measured_s else None
+        seconds, moved = self._measured_s - self._marks[0][0], self._bytes - self._marks[0][1]
+        return moved / seconds if moved and seconds and self._measured_s >= self._min_measured_s else None
 
     def can_transfer(self, size: int, within_s: float) -> bool:
         """Whether `size` bytes might be transferred in that time, as far as is known."""
-        return self.rate is None or size <= POSSIBLE_SPEEDUP * self.rate * within_s
+        speedup = 1 + (POSSIBLE_SPEEDUP - 1) * DOUBT_S / max(DOUBT_S, self._measured_s)
+        return self.rate is None or size <= speedup * self.rate * within_s
+
+    @property
+    def _measured_s(self) -> float:
+        return self._updated_at - self._started_at - self._stalled_s
+
+    def _start(self, now: float) -> None:
+        self._started_at = self._updated_at = now
+        self._bytes, self._stalled_s, self._marks = 0, 0.0, ((0.0, 0), (0.0, 0))
 
 
 def too_slow(size: int, rate: float, deadline_s: float, key: str, other_s: float) -> ConnectionTooSlow:

@@ -51,6 +51,7 @@ class BlobClient:
         self.files, self._before_upload = files, before_upload
         self.started = self.retry_until = self.deadline = float("-inf")
         self.deadline_key, self.bandwidth = ROUND_DEADLINE, BandwidthMeter(0.0)
+        self.is_transferring = False
 
     def start_task(self, deadline_s: float, deadline_key: str = ROUND_DEADLINE) -> None:
         """Begin a task that has `deadline_s` seconds. deadline_key: the experiment's key for them."""
@@ -93,7 +94,7 @@ class BlobClient:
             activity.report("uploading", transferred, len(data))
             monitor(transferred)
 
-        return blobs.put(target, data, progress)
+        return blobs.put(target, data, progress, (self.deadline - self.started) / 2)
 
     def _monitor(self, size: int, *, afterwards: int = 0, later: FutureUpload | None = None) -> Progress:
         """A progress callback that raises ConnectionTooSlow as soon as the transfer cannot succeed.
@@ -129,10 +130,13 @@ class BlobClient:
         while True:
             activity.check()
             try:
+                self.is_transferring = True
                 return call()
             except BlobUnavailable as e:
                 if time.monotonic() + wait_s > self.retry_until:
                     raise
                 log.warning("the object store does not answer, retrying", error=str(e))
+            finally:
+                self.is_transferring = False
             time.sleep(wait_s)
             wait_s = min(2 * wait_s, MAX_WAIT_S)

@@ -17,6 +17,9 @@ from quorate.schemas.messages import Task, TaskReference
 INTERVAL_S, HEARTBEAT_S = 1.0, 3.0
 """Seconds between two heartbeats, and how long one is valid. Then the orchestrator sends the task again."""
 
+LONGEST_HEARTBEAT_S = 30.0
+"""On a slow line, heartbeats queue behind a transfer. Each is then valid for three of their intervals, up to this."""
+
 LOG_EVERY_S = 5.0
 """Seconds between two lines of the log that say what a task is busy with."""
 
@@ -64,17 +67,18 @@ class StallDetector:
 
     Only the thread of the heartbeats may ask, because it leaves out its own work. A GPU that hangs uses the
     processor too, so `gpu_watch` looks for that.
+    is_transferring: a slow transfer hardly uses the processor, and fails by itself if its bytes stop.
     """
 
-    def __init__(self, limit_s: float = inf) -> None:
-        self.limit_s = limit_s
+    def __init__(self, limit_s: float = inf, is_transferring: Callable[[], bool] = lambda: False) -> None:
+        self.limit_s, self._is_transferring = limit_s, is_transferring
         self._used_s, self._advanced_at = time.process_time() - _watching_s, time.monotonic()
 
     def is_stalled(self) -> bool:
         """Whether the task hangs, for example on a disk that does not answer."""
         used_s, now = time.process_time() - time.thread_time() - _watching_s, time.monotonic()
         self._used_s = min(self._used_s, used_s)  # a watcher is discounted only after its work
-        if used_s >= self._used_s + MIN_WORK_S:
+        if used_s >= self._used_s + MIN_WORK_S or self._is_transferring():
             self._used_s, self._advanced_at = used_s, now
         return now > self._advanced_at + self.limit_s
 
@@ -88,10 +92,10 @@ def beating(
 
     watch: called as often, in the same thread, also during a stall. sender: the version of the run's loop.
     """
-    began = logged_at = time.monotonic()
+    began = logged_at = sent_at = time.monotonic()
 
     def beat() -> None:
-        nonlocal logged_at
+        nonlocal logged_at, sent_at
         watch()
         if stall.is_stalled():
             return
@@ -99,7 +103,9 @@ def beating(
         if busy and now >= logged_at + LOG_EVERY_S:
             logged_at = now
             log.info("working", **logs.facts(task), **busy.model_dump(exclude_none=True), seconds=round(now - began))
-        state.beat(task.run, task.attempt_id, HEARTBEAT_S, busy.to_heartbeat(sender) if busy else "")
+        valid_s = min(HEARTBEAT_S * max(1.0, (now - sent_at) / INTERVAL_S), LONGEST_HEARTBEAT_S)
+        state.beat(task.run, task.attempt_id, valid_s, busy.to_heartbeat(sender) if busy else "")
+        sent_at = now
 
     with activity.tracking(), repeating(beat, INTERVAL_S):
         yield

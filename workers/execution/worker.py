@@ -120,7 +120,7 @@ class Worker:
         self._blobs.start_task(task.deadline_s, task.deadline_key)
         if self._gate:
             self._gate.begin(task)
-        self._stall, self._sender = StallDetector(), sender
+        self._stall, self._sender = StallDetector(is_transferring=lambda: self._blobs.is_transferring), sender
         self._gpu = GpuWatch(task.deadline_s / 2, self._give_up)  # in time for another worker to get the task
         mark = mark_id(self.site.name if self.site else None, text)
         self._withdrawal = Withdrawal(task, mark, self.state, self._gate, self.end_process)
@@ -241,6 +241,8 @@ class Worker:
             return self._refine(task, setting, method)
         if task.deadline_s > setting.experiment.rounds.deadline_s:  # the extra time is only for work that advances
             self._stall.limit_s = self._gpu.limit_s = setting.experiment.rounds.deadline_s
+            if task.kind == "train":
+                self._blobs.deadline_key = "rounds.task_s"
         run = self._by_variant if method.traits.mixed else self._clients
         output = run(task, setting, method) if task.clients else TaskOutput()  # such a task only brings the model
         if task.kind != "evaluate":
