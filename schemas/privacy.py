@@ -98,8 +98,8 @@ class SecureAggregation(Frozen):
     """The orchestrator sees only sums of at least `rounds.floor` updates.
 
     max_value: the largest absolute value in an update; numbers are rounded to a millionth of it. Leave it out with
-    `privacy`, which bounds the updates itself. The sums of `logistic` take 96 bits per number, and may be a million
-    times as large.
+    `privacy`, which bounds the updates itself. The sums of `logistic` take more bits, and may be about 2,000 times
+    as large for each image.
     running_sum: weigh the owners as without secure aggregation, and keep the sum of their latest updates, so that
     `rounds.keep_latest` works. It needs a method that simply averages models, and no `privacy`.
     """
@@ -120,11 +120,23 @@ class Enrolment(Frozen):
     threshold: int = Field(default=3, ge=2, le=MAX_SUMMANDS)
 
 
+class Packing(Frozen):
+    """The public scale of masked sums in 48 bits per number. Workers before 0.37 do not know it.
+
+    owners: the most in a sum. images: of the largest one. once: the tensors to which an image adds at most 1.
+    """
+
+    owners: int = Field(ge=1, le=MAX_SUMMANDS)
+    images: float = Field(ge=1, le=1e30)
+    once: tuple[str, ...] = ()
+
+
 class Protection(Frozen):
     """What a training task says about its updates, beyond the experiment.
 
     clip: the current clipping norm. noise_multiplier: of the whole sum. public_key: of the key holder.
     With a running sum, weight_unit: by what owners divide their weights; in_sum: those who have a share in it.
+    packing: for the sums of an incremental method; null if each number takes three words.
     """
 
     clip: float = Field(default=1.0, gt=0)
@@ -132,6 +144,7 @@ class Protection(Frozen):
     public_key: str = Field(default="", max_length=64)
     weight_unit: float | None = Field(default=None, ge=1, exclude_if=operator.not_)
     in_sum: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
+    packing: Packing | None = Field(default=None, exclude_if=operator.not_)
 
 
 class Terms(Frozen):

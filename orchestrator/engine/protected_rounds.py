@@ -14,15 +14,16 @@ import torch
 
 from quorate.compute.tensors import Tensors, norm, size
 from quorate.infra.runtime import Runtime
-from quorate.learning.method import State
+from quorate.learning.method import ONCE, State
 from quorate.learning.pipeline import Codec
 from quorate.learning.privacy import fixed_point
 from quorate.learning.privacy.share import STAMP
 from quorate.orchestrator.engine.increments import TOO_LATE, update_form, void_updates
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.running_sum import RESTARTED, SUM, UNIT, RunningSum
+from quorate.orchestrator.engine.running_sum import COARSE, OLD_UNIT, RESTARTED, SUM, UNIT, UNIT_SINCE, RunningSum
 from quorate.orchestrator.engine.update_checks import admit
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.privacy import packing_rule
 from quorate.orchestrator.privacy.masked_sum import MaskedCodec
 from quorate.orchestrator.privacy.mechanism import Mechanism
 from quorate.orchestrator.storage import keys
@@ -32,7 +33,7 @@ from quorate.schemas.base import canonical
 from quorate.schemas.errors import AggregationError, MaskRefused
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ClientResult, Rejected
-from quorate.schemas.privacy import Protection
+from quorate.schemas.privacy import Packing, Protection
 from quorate.schemas.run_records import Accepted, OpenTask
 
 MAX_SKIPPED = 5
@@ -52,10 +53,11 @@ class ProtectedRounds:
         self.codec: Codec = MaskedCodec() if masked else plan.codec
         self.dtype = torch.int32 if masked else torch.float32
         self.blobs, self.skipped, self.key_holder_bytes = runtime.blobs, 0, 0
+        self.has_warned_of_rounding = False
         self.running_sum: RunningSum | None = None
         if masked and masked.running_sum:
             read_model = Commits(lease.run, self.blobs).get_model
-            self.running_sum = RunningSum(state, read_model, masked.max_value / fixed_point.LEVELS)
+            self.running_sum = RunningSum(plan, state, read_model, masked.max_value / fixed_point.LEVELS)
 
     def protection(self, clients: Collection[str] = ()) -> Protection:
         """What a training task tells these clients now."""
@@ -69,9 +71,14 @@ class ProtectedRounds:
         """What the client has sent, or why it does not count. Raises BlobError, StoreError."""
         if rejected := self._rejection(result, task):
             return rejected
-        client, form = result.client, self.mechanism.sent_form(self.widened(form))
+        client, packing = result.client, self._packing
+        if packing and len(self.state.accepted_clients()) >= packing.owners:  # a site was added during round 1
+            return Rejected(reason="counted", detail=f"the sum has room for {packing.owners} owners")
+        form = self.mechanism.sent_form(form if packing else self.widened(form), packing)
         sent = admit(result, task, self.lease.run, form=form, blobs=self.blobs, codec=self.codec, dtype=self.dtype)
-        return sent if isinstance(sent, Rejected) else self.mechanism.rejection(client, task.task_id, sent) or sent
+        if isinstance(sent, Rejected):
+            return sent
+        return self.mechanism.rejection(client, task.task_id, sent, packing) or sent
 
     def _rejection(self, result: ClientResult, task: OpenTask) -> Rejected | None:
         client, ledger = result.client, self.state.ledger
@@ -90,13 +97,13 @@ class ProtectedRounds:
     def merge(self, counted: list[Accepted], read: Callable[[Accepted], Tensors]) -> State:
         """The next model; the same one, with a warning, if the masks cannot be removed. Raises StoreError."""
         state, before, group = self.state, self.state.model, counted[0].group
-        form = self.widened(update_form(self.plan.method, before.tensors[group], is_first=state.is_first_round))
+        form = update_form(self.plan.method, before.tensors[group], is_first=state.is_first_round)
         before = replace(before, server={name: t for name, t in before.server.items() if not name.startswith(SUM)})
         received = self.mechanism.received
         try:
             if self.mechanism.key_holder and (self.mechanism.client_noise or self._sums_constants):
                 self._unmask_once(counted)
-            with self.lease.keep_alive(len(counted) * size(form)):
+            with self.lease.keep_alive(len(counted) * size(self.widened(form))):
                 step, changed = self._step(counted, read, form)
         except MaskRefused as e:
             self._skip(e.message)
@@ -105,18 +112,25 @@ class ProtectedRounds:
             self.key_holder_bytes = self.mechanism.received - received
         self.skipped = 0
         merged = self.plan.method.merge(before, {group: step}, state.spec.server_lr)
-        return replace(merged, server=merged.server | changed)
+        server = merged.server | changed
+        if state.joint_start and state.is_first_round:
+            server.pop(packing_rule.PACKING, None)
+            owners = {a.client for a in counted}
+            server |= packing_rule.for_later_rounds(self.plan.experiment, state.commit.descriptions, owners)
+        return replace(merged, server=server)
 
     def void_unusable(self, at: float) -> None:
         """After a version, give up the updates on their way that no later sum can take."""
         state = self.state
         if state.version == state.first_version + 1 and self._has_constants_once:
             void_updates(state, state.roster.sites, TOO_LATE, at)
+        elif self.running_sum and self.running_sum.unit_since == state.version:
+            void_updates(state, state.roster.sites, OLD_UNIT, at)
         elif self.running_sum and not state.latest:
             void_updates(state, state.commit.table, RESTARTED, at)
 
     def widened(self, form: Tensors) -> Tensors:
-        """The form under the masks, where some numbers have several digits."""
+        """The form under the masks, where some numbers have several digits. Packed updates are smaller."""
         wide = {name: t.expand(len(fixed_point.PLACES), *t.shape) for name, t in form.items() if self._has_digits(name)}
         return form | wide | ({STAMP: torch.zeros(1)} if self.running_sum else {})
 
@@ -125,6 +139,10 @@ class ProtectedRounds:
 
     def _has_digits(self, name: str) -> bool:
         return fixed_point.has_digits(name, incremental=self.plan.method.traits.incremental)
+
+    @property
+    def _packing(self) -> Packing | None:
+        return packing_rule.stored(self.state.model.server)
 
     @cached_property
     def _has_constants_once(self) -> bool:
@@ -142,10 +160,14 @@ class ProtectedRounds:
     ) -> tuple[Tensors, Tensors]:
         """What the method merges, and the server tensors that change. Raises MaskRefused."""
         updates, server = ((a.client, a.task_id, read(a)) for a in counted), self.state.model.server
+        if packing := self._packing:
+            return self.mechanism.packed_total(updates, packing, form), {}
+        form = self.widened(form)
         if self.running_sum:
             total = self.mechanism.total(updates, self.running_sum.bound(counted), form)
             mean, kept = self.running_sum.add(self._joined(total), counted)
-            return self._discounted(mean, counted), kept | {UNIT: server[UNIT]}
+            unit = {name: server[name] for name in (UNIT, UNIT_SINCE) if name in server}
+            return self._discounted(mean, counted), unit | kept
         mean, changed = self.mechanism.step(updates, len(counted), form, server)
         if self.mechanism.is_per_unit:
             return mean, changed
@@ -160,17 +182,25 @@ class ProtectedRounds:
         return {name: (discount * t).float() for name, t in mean.items()}
 
     def _check_rounding(self, mean: Tensors, count: int) -> None:
-        """Warn if the first step is not much larger than the error of rounding updates to integers."""
-        masks = self.plan.experiment.secure_aggregation
-        if masks is None or self.budget or self.state.version:
+        """Warn if a step is not much larger than the error of rounding updates to integers.
+
+        Steps shrink as a run converges. So a later step is only checked if a running sum rounds it coarsely.
+        """
+        state, masks = self.state, self.plan.experiment.secure_aggregation
+        if masks is None or self.budget or self.has_warned_of_rounding or self._sums_constants:
             return
-        unit, length = masks.max_value / fixed_point.LEVELS, sum(t.numel() for t in mean.values())
-        if unit * sqrt(length / (12 * count)) > MAX_ROUNDING * norm(mean):  # a uniform error has variance unit^2 / 12
+        coarseness = self.running_sum.coarseness if self.running_sum else 1.0
+        if state.version != state.first_version + self._has_constants_once and coarseness <= COARSE:
+            return
+        step = {name: t for name, t in mean.items() if not name.startswith(ONCE)}
+        unit, length = coarseness * masks.max_value / fixed_point.LEVELS, sum(t.numel() for t in step.values())
+        if unit * sqrt(length / (12 * count)) > MAX_ROUNDING * norm(step):  # a uniform error has variance unit^2 / 12
             reason = (
                 f"masked updates are rounded to multiples of {unit:.1g}, which distorts updates as small as these "
                 "(lower secure_aggregation.max_value)"
             )
-            self.state.journal.record("warned", self.clock.now(), 0, reason=reason)
+            state.journal.record("warned", self.clock.now(), state.version, reason=reason)
+            self.has_warned_of_rounding = True
 
     def _unmask_once(self, counted: list[Accepted]) -> None:
         """Record whose updates this version unmasks. Raises MaskRefused if it has unmasked others before.

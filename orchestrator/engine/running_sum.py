@@ -5,9 +5,12 @@ updates, the *shares*. An owner masks the difference between its new share and i
 least `rounds.floor` such differences, and a slow owner's share stays where it is. `RunState.latest` lists the shares.
 
 Nobody can take a single share out of the sum. To drop one, the sum restarts, and the others send whole shares again.
+
+Owners divide their weights by a *unit*, so that shares are as large as updates. If the owners in the sum turn out to be
+much smaller than that, their shares would be lost in the rounding. The sum then restarts with a new unit.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from statistics import fmean
 
@@ -19,24 +22,37 @@ from quorate.learning.privacy.share import REPLACES, STAMP, stamp
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.straggler_policy import Reason
+from quorate.orchestrator.privacy import packing_rule
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.messages import BlobRef, ClientResult, Description, Rejected
 from quorate.schemas.run_records import Accepted, OpenTask
 
-SUM, UNIT = "running_sum/", "weight_unit"
-"""Server tensors: the prefix of the sum, and the number by which owners divide their weights."""
+SUM, UNIT, UNIT_SINCE = "running_sum/", "weight_unit", "weight_unit_since"
+"""Server tensors: the prefix of the sum, the unit, and the first version with that unit, if it has changed."""
+
+COARSE = 4
+"""A unit is too coarse if it is so many times the mean weight in the sum."""
+
+MOST_UNITS = 1000
+"""The weights of all owners in units, with which their largest changes still fit into 32 bits."""
 
 RESTARTED = Rejected(reason="sum restarted", detail="the running sum no longer holds the share that it replaces")
+OLD_UNIT = Rejected(reason="sum restarted", detail="the running sum has another unit since this share was asked for")
 
 
-def first_tensors(plan: Plan, descriptions: Iterable[Description]) -> Tensors:
-    """Return the server tensors of version 0. The unit is a typical weight, so that shares are as large as updates."""
+def first_tensors(plan: Plan, descriptions: Collection[Description]) -> Tensors:
+    """Return the server tensors of version 0 that set the scale of masked sums."""
     if not plan.experiment.has_running_sum:
-        return {}
+        return packing_rule.for_first_round(plan.experiment, descriptions)
+    weights = _announced_weights(plan, descriptions)
+    return {UNIT: torch.tensor(max(fmean(weights), sum(weights) / MOST_UNITS))}
+
+
+def _announced_weights(plan: Plan, descriptions: Iterable[Description]) -> list[float]:
     settings = (plan.method.params, getattr(plan.method, "recipe", None))
     is_uniform = any(getattr(of, "weight", None) == "uniform" for of in settings)
     images = [split.train for site in descriptions for split in site.clients.values() if split.train]
-    return {UNIT: torch.tensor(1.0 if is_uniform or not images else fmean(images))}
+    return [1.0 if is_uniform else count for count in images] or [1.0]
 
 
 def warnings(plan: Plan, descriptions: Iterable[Description]) -> Iterator[str]:
@@ -50,17 +66,27 @@ def warnings(plan: Plan, descriptions: Iterable[Description]) -> Iterator[str]:
 
 @dataclass(eq=False)
 class RunningSum:
-    """step: what a masked 1 stands for. facts: of the last version, for the journal and the audit."""
+    """step: what a masked 1 stands for. facts: of the last version, for the journal and the audit.
 
+    coarseness: the unit of the last version, divided by the mean weight of its shares.
+    """
+
+    plan: Plan
     state: RunState
     read_model: Callable[[BlobRef], Tensors]
     step: float
     facts: dict[str, object] = field(default_factory=dict)
+    coarseness: float = 1.0
 
     @property
     def unit(self) -> float:
         """The weight that counts as 1."""
         return float(self.state.model.server[UNIT])
+
+    @property
+    def unit_since(self) -> int:
+        """The first version whose tasks have this unit."""
+        return int(self.state.model.server.get(UNIT_SINCE, 0))
 
     def rejection(self, task: OpenTask, result: ClientResult) -> Rejected | None:
         """Return why the update would put the sum out of step with its owner, or None."""
@@ -68,6 +94,8 @@ class RunningSum:
             return Rejected(reason="counted", detail=f"another update of {result.client} has replaced its share")
         if result.private is None or result.weight < 1:
             return Rejected(reason="weight", detail="a share needs a weight of at least 1, and a private state")
+        if task.base < self.unit_since:
+            return OLD_UNIT
         return RESTARTED if result.metrics.get(REPLACES) and result.client not in self.state.latest else None
 
     def bound(self, counted: list[Accepted]) -> float:
@@ -86,15 +114,26 @@ class RunningSum:
         stamps = round(float(total[STAMP]) / self.step)
         if stamps != sum(stamp(share.base) for share in shares):
             raise MaskRefused("one of the masked updates does not fit the running sum")
+        self.coarseness = self.unit / fmean(share.weight for share in shares)
         restarts = self._should_restart(counted, staying)
+        new_unit = self._new_unit(counted if restarts else shares)
+        restarts = restarts or bool(new_unit)
         self.facts = {"stand_ins": [share.client for share in staying], "stamps": stamps, "restarts": restarts}
         state.latest = {} if restarts else {share.client: share for share in shares}
         kept = {} if restarts else {SUM + name: t for name, t in total.items() if not name.startswith(ONCE)}
-        return self._towards_mean(total, shares), kept
+        return self._towards_mean(total, shares), kept | new_unit
 
     def give_up(self) -> None:
         """Restart, because the owners have changed their shares by a sum that cannot be used."""
         self.state.latest, self.facts = {}, {"restarts": True}
+
+    def _new_unit(self, shares: list[Accepted]) -> Tensors:
+        """The server tensors of another unit, if this one is too coarse for these owners, or too fine for any."""
+        finest = sum(_announced_weights(self.plan, self.state.commit.descriptions)) / MOST_UNITS
+        unit = torch.tensor(max(fmean(share.weight for share in shares), finest))
+        if 0.999 * finest <= self.unit <= COARSE * float(unit):  # the unit is stored in float32
+            return {}
+        return {UNIT: unit, UNIT_SINCE: torch.tensor(self.state.version + 1.0)}
 
     def _towards_mean(self, total: Tensors, shares: list[Accepted]) -> Tensors:
         state, group = self.state, shares[0].group

@@ -48,7 +48,7 @@ def of_simulation(plan: Plan, owners: Owners, environment: Settings) -> Fit:
     if fold_rules.against_auto(plan.experiment, splits, classes, starting_model.earlier_run(plan.experiment)):
         plan = replace(plan, experiment=plan.experiment.with_all_labels(False))
     try:
-        shapes = Shapes.for_classes(plan, classes, tower)
+        shapes = Shapes.for_classes(plan, classes, tower).among(plan, splits)
         needs = estimate(plan, shapes, tower, [splits], environment.key_holder)
     except Exception:  # a plugin may need the real classes or the backbone, and must run without an estimate
         return Fit()

@@ -35,11 +35,13 @@ from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.learning.method import ONCE, Method, State
 from quorate.learning.methods.lora import FederatedLora
 from quorate.learning.privacy.fixed_point import PLACES
+from quorate.learning.privacy.packing import words_for
 from quorate.learning.setting import Setting
 from quorate.models._clip import Clip
 from quorate.models._inner_blocks import inner_blocks
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy.key_holder_client import answer_bytes
+from quorate.orchestrator.privacy.packing_rule import PACKING, among
 from quorate.orchestrator.storage.commits import KEEP_EVERY
 from quorate.schemas.messages import Split
 from quorate.workers.execution.private_state import KEPT_VERSIONS
@@ -106,6 +108,7 @@ class Shapes:
     """The sizes in float32 of a model, of an owner's first and later updates, and of its targets for one image.
 
     once: of the moments in the first update and in version 0, which `model` leaves out.
+    is_packed: under a mask, its numbers take 48 bits each.
     """
 
     model: int
@@ -113,6 +116,7 @@ class Shapes:
     later: int
     targets: int
     once: int = 0
+    is_packed: bool = False
 
     @classmethod
     def of(cls, method: Method, state: State) -> Self:
@@ -122,18 +126,23 @@ class Shapes:
         later = {name: t for name, t in form.items() if name not in method.traits.once}
         targets = sum(4 * t.shape[:-1].numel() for name, t in form.items() if name.endswith(PRODUCTS))
         once = size({name: t for name, t in form.items() if name.startswith(ONCE)})
-        return cls(size(model) - once, size(form), size(later) - once, targets, once)
+        return cls(size(model) - once, size(form), size(later) - once, targets, once, PACKING in state.server)
+
+    def among(self, plan: Plan, owners: Sequence[Split]) -> Self:
+        """Those of a run with these simulated owners."""
+        images = [split.train for split in owners if split.train]
+        return replace(self, is_packed=bool(among(plan.experiment, images, plan.experiment.rounds.floor)))
 
     def first_sent(self, plan: Plan) -> int:
         """The size of the first update as it travels. Under a mask, each moment takes several words."""
         more = (len(PLACES) - 1) * self.once if plan.experiment.secure_aggregation else 0
-        return sent_bytes(plan, self.first) + more
+        return sent_bytes(plan, self.first, is_packed=self.is_packed) + more
 
     @classmethod
     def for_classes(cls, plan: Plan, classes: int, tower: Tower) -> Self:
         """Those of version 0. They grow linearly with the classes, so two small models tell those of a huge one."""
         two, three = (astuple(cls.of(plan.method, plan.method.init(_blank(plan, n, tower)))) for n in (2, 3))
-        model, *others = (a + (classes - 2) * (b - a) for a, b in zip(two, three, strict=True))
+        model, *others = (a + (classes - 2) * (b - a) for a, b in zip(two[:-1], three[:-1], strict=True))
         outline = 4 * OUTLINE_ROWS * tower.used_by(plan).width if plan.has_outline else 0
         return cls(model + outline, *others)
 
@@ -191,7 +200,8 @@ def estimate(
     owners = sum(split.train > 0 for machine in machines for split in machine)
     asked = min(owners, experiment.rounds.in_flight) if plan.versions else 0
     each_round = min(asked, experiment.rounds.quorum) if experiment.rounds.refill == "at_arrival" else asked
-    rounds, first, later = _rounds(plan), shapes.first_sent(plan), sent_bytes(plan, shapes.later)
+    rounds, first = _rounds(plan), shapes.first_sent(plan)
+    later = sent_bytes(plan, shapes.later, is_packed=shapes.is_packed)
     updates = max(asked, each_round * rounds)
     here = max(machines, key=lambda machine: sum(split.images for split in machine))
     images, backbone = sum(split.images for split in here), WEIGHT_COPIES * tower.weights
@@ -215,8 +225,10 @@ def estimate(
     )
 
 
-def sent_bytes(plan: Plan, raw: int) -> int:
+def sent_bytes(plan: Plan, raw: int, *, is_packed: bool = False) -> int:
     """The size of an update under its mask or after its codec. raw: that in float32."""
+    if is_packed:
+        return 4 * words_for(raw // 4)
     if plan.experiment.secure_aggregation:
         return raw * len(PLACES) if plan.method.traits.incremental else raw
     if plan.codec.lossless:

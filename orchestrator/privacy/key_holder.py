@@ -73,7 +73,7 @@ class KeyHolder:
         self._use(seeds)
         total = np.zeros(terms.length, dtype="<i4")
         for seed in seeds:
-            total += masks.mask(seed, terms.length)
+            masks.add_mask(total, seed)
         return total.tobytes()
 
     def _open(self, request: MaskRequest) -> list[bytes]:

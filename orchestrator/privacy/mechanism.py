@@ -14,13 +14,14 @@ import torch
 from quorate.compute.tensors import Tensors, flatten, unflatten
 from quorate.learning.method import NOISE
 from quorate.learning.privacy import clipping, fixed_point, noise
-from quorate.orchestrator.privacy import key_holder_client
+from quorate.learning.privacy.packing import Packer, words_for
+from quorate.orchestrator.privacy import key_holder_client, packing_rule
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.orchestrator.privacy.masked_sum import Sent, masked_form, sealed_seed, unmasked_sum
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Description, Rejected
-from quorate.schemas.privacy import MaskRequest, Protection, Terms
+from quorate.schemas.privacy import MaskRequest, Packing, Protection, Terms
 from quorate.workers.privacy.protected_update import MASKED, client_noise, mask_terms, max_value
 
 CLIP = "privacy/clip"
@@ -50,18 +51,23 @@ class Mechanism:
     def protection(self, server: Tensors) -> Protection:
         """What training tasks tell their clients. server: the server tensors of the current version."""
         clip = float(server.get(CLIP, self.privacy.clip)) if self.privacy else 1.0
-        return Protection(clip=clip, noise_multiplier=self.noise_multiplier, public_key=self.public_key)
+        packing = packing_rule.stored(server)
+        return Protection(
+            clip=clip, noise_multiplier=self.noise_multiplier, public_key=self.public_key, packing=packing
+        )
 
-    def sent_form(self, form: Tensors) -> Tensors:
+    def sent_form(self, form: Tensors, packing: Packing | None = None) -> Tensors:
         """Names and shapes of what a client sends for an update of this form."""
+        if packing:
+            return masked_form(words_for(_length(form)))
         return masked_form(_length(self._summed_form(form))) if self.key_holder else self._summed_form(form)
 
-    def rejection(self, client: str, task_id: str, tensors: Tensors) -> Rejected | None:
+    def rejection(self, client: str, task_id: str, tensors: Tensors, packing: Packing | None = None) -> Rejected | None:
         """Why an update would spoil the whole sum, as one does whose mask cannot be removed. Raises StoreError."""
         if self.key_holder:
             seeds = (sealed_seed(client, task_id, tensors),)
             try:
-                self.key_holder.check(MaskRequest(terms=self._terms(len(tensors[MASKED])), seeds=seeds))
+                self.key_holder.check(MaskRequest(terms=self._terms(len(tensors[MASKED]), packing), seeds=seeds))
             except MaskRefused as e:
                 return Rejected(reason="key holder", detail=e.message)
         elif self.is_per_unit and not self._is_possible(flatten(tensors), 1):
@@ -89,6 +95,16 @@ class Mechanism:
         """Without privacy, the sum in float64. Raises MaskRefused if it is above `bound` times `max_value`."""
         return unflatten(self._noisy_sum(updates, bound, _length(form)), form)
 
+    def packed_total(self, updates: Iterable[Sent], packing: Packing, form: Tensors) -> Tensors:
+        """The sum of packed updates in float64. Raises MaskRefused, StoreError."""
+        return Packer(packing).total(self._unmasked(updates, self._terms(words_for(_length(form)), packing)), form)
+
+    def _unmasked(self, updates: Iterable[Sent], terms: Terms) -> fixed_point.Words:
+        assert self.key_holder is not None, "only a run with secure aggregation has masks"
+        words = unmasked_sum(updates, terms, self.key_holder)
+        self.received += key_holder_client.answer_bytes(self._url, words.nbytes)
+        return words
+
     def _noisy_sum(self, updates: Iterable[Sent], count: float, length: int) -> torch.Tensor:
         if self.key_holder is None and self.is_per_unit:
             return sum((flatten(tensors) for *_, tensors in updates), start=torch.zeros(length))
@@ -96,8 +112,7 @@ class Mechanism:
             bounded = (flatten(clipping.clipped(tensors, 1.0)) for *_, tensors in updates)
             return sum(bounded, start=noise.gaussian(length, self.server_noise))
         largest = max_value(self.experiment, self.noise_multiplier)
-        words = unmasked_sum(updates, self._terms(length), self.key_holder)
-        self.received += key_holder_client.answer_bytes(self._url, words.nbytes)
+        words = self._unmasked(updates, self._terms(length))
         if self.server_noise:  # before decoding: a client could make the sum overflow, and so learn its exact sign
             words += fixed_point.quantise(noise.gaussian(length, self.server_noise), largest)
         total = fixed_point.dequantise(words, largest)
@@ -118,8 +133,8 @@ class Mechanism:
     def _summed_form(self, form: Tensors) -> Tensors:
         return form | {clipping.UNCLIPPED: torch.zeros(1)} if self.privacy and self.privacy.adaptive_clip else form
 
-    def _terms(self, length: int) -> Terms:
-        return mask_terms(self.experiment, self.run, length)
+    def _terms(self, length: int, packing: Packing | None = None) -> Terms:
+        return mask_terms(self.experiment, self.run, length, packing)
 
 
 def tried_at_key_holder(found: Description, experiment: Experiment, run: str, key_holder: str) -> Description | str:

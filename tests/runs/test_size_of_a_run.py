@@ -65,7 +65,8 @@ def test_a_run_takes_what_was_estimated(changes):
     planned = plan(read_experiment(file))
     owners, tower = preflight.read_owners(planned.experiment, settings.read()), Tower.of(planned)
     splits = [split_of(owner) for owner in owners.clients.values()]
-    expected = estimate(planned, Shapes.for_classes(planned, len(owners.classes), tower), tower, [splits])
+    shapes = Shapes.for_classes(planned, len(owners.classes), tower).among(planned, splits)
+    expected = estimate(planned, shapes, tower, [splits])
     report = quorate.run(file, verbose=False).details
     assert report.bytes_up == pytest.approx(expected.up, rel=0.15)
     assert report.bytes_down == pytest.approx(expected.down, rel=0.15)

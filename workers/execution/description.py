@@ -37,7 +37,7 @@ def describe(
         stacks=not site and experiment.rounds.clients_per_task > 1 and _is_since(sender, 7),
         client_classes=_classes_by_client(owners) if lists_classes else {},
         flags=_is_since(sender, 9),
-        release=int(__version__.split(".")[1]) if site and _is_since(sender, 36) else 0,
+        release=int(__version__.split(".")[1]) if _is_since(sender, 36 if site else 37) else 0,
         recorded=recorded_by_client(owners) if has_labels else None,
         shares_lone_labels=bool(has_labels and site and site.data.policy.share_lone_labels),
         review=test.review if test else None,

@@ -10,12 +10,14 @@ import torch
 from quorate.compute.tensors import Tensors, flatten, is_finite, unflatten
 from quorate.learning.pipeline import Transform
 from quorate.learning.privacy import clipping, fixed_point, masks, noise
+from quorate.learning.privacy.packing import Packer
 from quorate.learning.privacy.share import Share
 from quorate.old_paths import keep_released_names
+from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Task
-from quorate.schemas.privacy import Enrolment, Protection, SealedSeed, Terms
+from quorate.schemas.privacy import Enrolment, Packing, Protection, SealedSeed, Terms
 from quorate.workers.privacy.answers import Answers
 
 MASKED, SEALED = "masked", "sealed_seed"
@@ -52,6 +54,9 @@ class Protect(Transform):
             raise CodecError("the update is not finite", hint="lower the method's lr")
         if self.experiment.privacy and self.experiment.privacy.is_per_unit:
             return self._answer(tensors), {}
+        if self.incremental and self.experiment.secure_aggregation and (packing := self._protection.packing):
+            words, owed = Packer(packing).words(tensors, kept)
+            return self._masked(words, secrets.token_bytes(masks.SEED_BYTES), packing), owed
         share: Tensors = {}
         if privacy := self.experiment.privacy:
             tensors = clipping.to_contribution(tensors, self._protection.clip, privacy.adaptive_clip)
@@ -80,7 +85,7 @@ class Protect(Transform):
         answer = self.answers.once(self.task.question, multiplier, make) if self.answers else make()
         if not self.experiment.secure_aggregation:
             return answer
-        return self._masked(answer[WORDS].numpy(), answer[SEED].numpy().tobytes())
+        return self._masked(answer[WORDS].numpy().copy(), answer[SEED].numpy().tobytes())
 
     def _noised(self, sums: Tensors) -> Tensors:
         vector, multiplier = flatten(sums), self._protection.noise_multiplier
@@ -106,13 +111,14 @@ class Protect(Transform):
             vector += noise.gaussian(len(vector), std)
         return fixed_point.quantise(vector, largest)
 
-    def _masked(self, words: fixed_point.Words, seed: bytes) -> Tensors:
+    def _masked(self, words: fixed_point.Words, seed: bytes, packing: Packing | None = None) -> Tensors:
+        """The tensors to send. It overwrites the words."""
         public_key = self._protection.public_key
         token = _token(self.enrolment, self.client)
-        terms = mask_terms(self.experiment, self.task.run, len(words))
+        terms = mask_terms(self.experiment, self.task.run, len(words), packing)
         sealed = masks.seal(seed, token, public_key, terms=terms, client=self.client, task_id=self.task.task_id)
         return {
-            MASKED: torch.from_numpy(words + masks.mask(seed, len(words))),
+            MASKED: torch.from_numpy(masks.add_mask(words, seed)),
             SEALED: torch.frombuffer(bytearray(sealed), dtype=torch.int32),
         }
 
@@ -129,8 +135,14 @@ def trial_seed(experiment: Experiment, task: Task, client: str, enrolment: Enrol
     return SealedSeed(client=client, task_id=task.task_id, sealed=sealed.hex())
 
 
-def mask_terms(experiment: Experiment, run: str, length: int) -> Terms:
-    """The terms on which the masks of a run may be removed."""
+def mask_terms(experiment: Experiment, run: str, length: int, packing: Packing | None = None) -> Terms:
+    """The terms on which the masks of a run may be removed.
+
+    A packing becomes a part of the run's name, so a key holder of any release adds only updates of the same scale.
+    Otherwise an orchestrator could name such a coarse one to all owners but one that they send zeros.
+    """
+    if packing:
+        run = f"{run[:31]}.{digest(canonical([run, packing.model_dump()]))[:32]}"
     noised = bool(experiment.privacy and experiment.privacy.is_per_unit)
     return Terms(run=run, length=length, threshold=experiment.rounds.floor, noised=noised)
 

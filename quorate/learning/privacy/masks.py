@@ -20,13 +20,24 @@ SEED_BYTES = TOKEN_BYTES = 32
 SEALED_BYTES = 32 + SEED_BYTES + TOKEN_BYTES + 16
 """The sender's ephemeral key, the content, and the tag."""
 
+_CHUNK = 2**14
+"""Words of a mask that are made at a time. A whole mask would take new pages, which costs more than the cipher."""
+
 _SUITE = hpke.Suite(hpke.KEM.X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.CHACHA20_POLY1305)
 
 
 def mask(seed: bytes, length: int) -> NDArray[np.int32]:
-    """Uniform 32-bit integers. The nonce is fixed, because each seed is used once."""
-    stream = Cipher(algorithms.ChaCha20(seed, bytes(16)), mode=None).encryptor()
-    return np.frombuffer(stream.update(bytes(4 * length)), dtype="<i4")
+    """Uniform 32-bit integers."""
+    return add_mask(np.zeros(length, dtype=np.int32), seed)
+
+
+def add_mask(words: NDArray[np.int32], seed: bytes) -> NDArray[np.int32]:
+    """Add the mask to the words in place, and return them. The nonce is fixed, because each seed is used once."""
+    stream, zeros = Cipher(algorithms.ChaCha20(seed, bytes(16)), mode=None).encryptor(), bytes(4 * _CHUNK)
+    for start in range(0, len(words), _CHUNK):
+        some = words[start : start + _CHUNK]
+        some += np.frombuffer(stream.update(zeros[: some.nbytes]), dtype="<i4")
+    return words
 
 
 def seal(seed: bytes, token: bytes, public_key: str, *, terms: Terms, client: str, task_id: str) -> bytes:
