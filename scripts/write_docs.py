@@ -4,6 +4,7 @@ from pathlib import Path
 
 from benchmarks import page
 from benchmarks.photos import page as photos
+from benchmarks.stragglers import picture
 from scripts import experiment_page, feature_table, name_lists, plugin_pages, reference_pages
 
 DOCS = Path(__file__).parent.parent / "docs"
@@ -18,6 +19,7 @@ def main() -> None:
         (DOCS / path).parent.mkdir(exist_ok=True)
         (DOCS / path).write_text(text, encoding="utf-8")
     page.write()
+    picture.write()
     photos.PAGE.write_text(photos.text(photos.RESULTS), encoding="utf-8")
 
 

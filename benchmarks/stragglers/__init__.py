@@ -1,1 +1,1 @@
-"""What a slow or dead site costs a run of three real sites, beside another release. It needs Linux and HAProxy."""
+"""What a slow or dead site costs four masked sites, beside synchronous rounds. It needs Linux and HAProxy."""

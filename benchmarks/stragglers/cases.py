@@ -1,86 +1,66 @@
-"""What happens to the sites, and how long the run may take then."""
+"""What happens to the sites, and the goals."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
-Trouble = Literal["healthy", "slow", "dies-in-training", "dies-at-scoring", "off", "slow-lines", "encodes", "left-out"]
+Trouble = Literal["healthy", "slow", "random", "encodes", "slow-line", "dies-in-training"]
 
-DEATHS: tuple[Trouble, ...] = ("dies-in-training", "dies-at-scoring", "off")
-"""`off` comes last, because the site is dead by then and needs no restart."""
+SITES, SLOWER_BY, SLOW_CHANCE, DIES_AFTER_VERSION, LINE_BITS_PER_S = 4, 6, 0.25, 2, 2e6
+DEFAULT_METHOD = "logistic"
+BACKBONES = {"lora": "small"}
+"""For the methods that would take hours on a CPU with the backbone of `quorate init`."""
 
-SITES, SLOWER_BY, DIES_AFTER_VERSION, LINE_BITS_PER_S = 3, 6, 2, 10e6
-GOAL_DEADLINES, LIMIT_DEADLINES = 2, 3
-"""What a dead site may add to the healthy time, and after how much its run is cancelled."""
+SLOW_GOALS = {"fedclip": 0.6, "logistic": 0.7, "lora": 0.4}
+"""With a slow site: the time to the final model, as a share of the synchronous one."""
+HEALTHY_GOAL = 0.7
+"""The time to the report, as a share of that of the other release."""
 
 
 @dataclass(frozen=True)
 class Case:
-    """method: empty for that of `quorate init`. time_share, bytes_share: the goals, as shares of the other release.
+    """is_synchronous: a baseline, whose rounds wait for whole tasks of all live sites."""
 
-    masked_sites: the number of sites, in a case that measures secure aggregation.
-    is_synchronous: a baseline, whose rounds wait for all live sites. is_first: no site has cached features.
-    """
-
+    method: str
     trouble: Trouble
-    method: str = ""
-    time_share: float | None = None
-    bytes_share: float | None = None
-    masked_sites: int = 0
     is_synchronous: bool = False
-    is_first: bool = False
 
     @property
     def overrides(self) -> tuple[str, ...]:
         """The floor stays, so a synchronous round gives up a dead site instead of waiting for ever."""
-        return (f"rounds.quorum={self.sites}",) if self.is_synchronous else ()
-
-    @property
-    def sites(self) -> int:
-        return self.masked_sites or SITES
-
-    @property
-    def is_compared(self) -> bool:
-        """Whether the other release runs too. With masks, a dead site could pause it for a week."""
-        return not self.masked_sites or self.time_share is not None
+        return (f"rounds.quorum={SITES}",) if self.is_synchronous else ()
 
     @property
     def name(self) -> str:
-        masks = f"masked{self.masked_sites}" if self.masked_sites else ""
-        ending = "synchronous" if self.is_synchronous else "first" if self.is_first else ""
-        return "-".join(filter(None, (masks, self.method, self.trouble, ending)))
+        method = "" if self.method == DEFAULT_METHOD else f"{self.method}-"
+        return f"masked{SITES}-{method}{self.trouble}" + ("-synchronous" if self.is_synchronous else "")
 
     @property
-    def healthy(self) -> str:
-        """The name of the case with the same method and no trouble."""
-        return Case("healthy", self.method, masked_sites=self.masked_sites).name
+    def baseline(self) -> "Case":
+        return replace(self, is_synchronous=True)
+
+
+def _pair(method: str, trouble: Trouble) -> tuple[Case, Case]:
+    return Case(method, trouble), Case(method, trouble).baseline
 
 
 CASES = {
     case.name: case
     for case in (
-        Case("healthy", time_share=0.5, bytes_share=0.5),
-        Case("slow", time_share=0.4),
-        *(Case(death) for death in DEATHS),
-        Case("healthy", "fedclip"),
-        Case("slow", "fedclip", time_share=0.4),
-        *(Case(death, "fedclip") for death in DEATHS),
-        Case("slow", "fedclip", time_share=0.6, masked_sites=3),  # from here on, the key holder and masks stay
-        Case("healthy", "fedclip", masked_sites=4),
-        Case("slow", "fedclip", time_share=0.6, masked_sites=4),
-        Case("slow", "fedclip", masked_sites=4, is_synchronous=True),
-        Case("dies-in-training", "fedclip", masked_sites=4),
-        Case("dies-in-training", "fedclip", masked_sites=4, is_synchronous=True),
-        Case("healthy", masked_sites=4),
-        Case("slow", masked_sites=4),
-        Case("slow", masked_sites=4, is_synchronous=True),
-        Case("dies-in-training", masked_sites=4),
-        Case("dies-in-training", masked_sites=4, is_synchronous=True),
-        Case("left-out", "fedclip", masked_sites=4),
-        Case("encodes", "fedclip", masked_sites=4),
-        Case("left-out", masked_sites=4),
-        Case("encodes", masked_sites=4),
-        Case("left-out", masked_sites=4, is_first=True),
-        Case("encodes", masked_sites=4, is_first=True),
-        Case("slow-lines", time_share=0.5),  # last, because its lines stay too
+        *_pair("lora", "slow"),
+        *_pair("fedclip", "slow"),
+        *_pair("logistic", "slow"),
+        Case("fedclip", "healthy"),
+        Case("logistic", "healthy"),
+        *_pair("fedclip", "random"),
+        *_pair("logistic", "random"),
+        Case("fedclip", "dies-in-training"),
+        *_pair("fedclip", "encodes"),
+        Case("logistic", "dies-in-training"),
+        *_pair("logistic", "encodes"),
+        *_pair("fedclip", "slow-line"),
+        *_pair("logistic", "slow-line"),
+        Case("fedclip", "dies-in-training").baseline,
+        Case("logistic", "dies-in-training").baseline,
     )
 }
+"""In the order of measuring, with the most important first. An empty cache follows a death, which saves a warm-up."""

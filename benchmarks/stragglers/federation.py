@@ -1,13 +1,15 @@
 """The coordinator and the sites of one release, driven by that release's own commands."""
 
 import json
+import math
 import os
 import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack
 from itertools import count
 from pathlib import Path
 
@@ -15,14 +17,16 @@ import click
 
 from benchmarks.peers import processes
 from benchmarks.stragglers import signals
-from benchmarks.stragglers.cases import LINE_BITS_PER_S, Case
+from benchmarks.stragglers.cases import BACKBONES, LINE_BITS_PER_S, Case
 from benchmarks.stragglers.line import Line
 from quorate.infra import settings
 from quorate.infra.local.child_process import Child, start, wait_for
 from quorate.infra.local.free_ports import free_port
 
 QUORATE = (sys.executable, "-m", "quorate")
-KEY_HOLDER, EXPERIMENT, HANGS_S = "keys", "joint.yaml", 3600.0
+KEY_HOLDER, STARTS_WITHIN_S = "keys", 180.0
+QUIET_CORES, QUIET_WITHIN_S = 0.3, 15.0
+"""A run begins when all processes together use less than this, or after this time."""
 
 
 def sites_in(images: Path) -> list[str]:
@@ -44,22 +48,28 @@ def with_largest_split(images: Path, to: Path) -> Path:
 
 
 class Federation:
-    """Its processes start when a case needs them, and end with `cleanup`. troubled: the site that is slow or dies."""
+    """Its processes start when a case needs them, and end with `close`.
 
-    def __init__(self, checkout: Path, images: Path, root: Path, overrides: Sequence[str], cleanup: ExitStack) -> None:
-        self.images, self.root, self.overrides, self.cleanup = images, root, overrides, cleanup
+    troubled: the site that is slow or dies. It always connects through `line`, so that a slow line needs no restart.
+    limit_s: for each run and command.
+    """
+
+    def __init__(self, checkout: Path, images: Path, root: Path, overrides: Sequence[str], limit_s: float) -> None:
+        self.images, self.root, self.overrides, self.limit_s = images, root, overrides, limit_s
         self.folder, self.sites, self.port = root / "coordinator", sites_in(images), free_port()
         self.troubled = self.sites[-1]
         cache = settings.read().cache.absolute()
         self.env = {"PYTHONPATH": str(checkout), "QUORATE_CACHE": str(cache), "COLUMNS": "300"}
         self.coordinator: Child | None = None
         self.members: dict[str, Child] = {}
-        self._lines: dict[str, Line] = {}
-        self._warm_methods: set[str] = set()
-        self._numbers = count(1)
+        self._warm_method, self._is_frozen, self._numbers, self._cleanup = "", False, count(1), ExitStack()
         self.folder.mkdir(parents=True)
-        self._copy = Path(shutil.copytree(images, root / "images"))
         self.version, self.commit = self._identify(checkout)
+        self.line = Line(self.port)
+        self._cleanup.callback(self.line.shut)
+
+    def close(self) -> None:
+        self._cleanup.close()
 
     def command(self, *words: str) -> str:
         """The output of a command at the coordinator. Raises ClickException."""
@@ -69,47 +79,45 @@ class Federation:
         """Submit the experiment; the name of its run."""
         name = f"{label}-{next(self._numbers)}"
         changes = (f"--set={change}" for change in (*self.overrides, *overrides))
-        self.command("submit", _experiment(method), "--name", name, *changes)
+        self.command("submit", f"{method}.yaml", "--name", name, *changes)
         return name
 
     def watch(self, run: str) -> Child:
         """A process that ends when it has printed the result."""
         child = start(run, [*QUORATE, "watch", run, "--verbose"], self.root / "logs", env=self.env, cwd=self.folder)
-        self.cleanup.callback(signals.kill, child)
+        self._cleanup.callback(signals.kill, child)
         return child
 
     def kill(self, site: str) -> None:
         if child := self.members.pop(site, None):
             signals.kill(child)
 
-    @contextmanager
-    def ready_for(self, case: Case) -> Iterator[None]:
-        """Within the block the sites are warm, with empty queues. After it all processes are frozen, and use no CPU."""
-        self._send(signal.SIGCONT)
+    def prepare(self, case: Case) -> None:
+        """Return when the sites are warm and idle, and the troubled one has the cache and the line of the case."""
+        self.line.bits_per_s = math.inf
+        if self._is_frozen:
+            self._send(signal.SIGCONT)
+            self._is_frozen = False
         self.coordinator = self.coordinator or self._start_coordinator()
-        if case.trouble == "slow-lines" and not self._lines:
-            self._add_lines()
-        if (case.masked_sites or self._lines) and KEY_HOLDER not in self.members:
-            self._add_key_holder()
-        if case.trouble != "off" or case.method not in self._warm_methods:
-            self._join([site for site in self.sites if site not in self.members])
-        if case.method not in self._warm_methods:
-            self._warm_up(case.method)
-        if case.trouble == "off":
+        warm_method = case.method if case.method in BACKBONES else "fedclip"  # the fastest with the same features
+        missing = [name for name in (*self.sites, KEY_HOLDER) if name not in self.members]
+        if self._warm_method != warm_method or (missing and case.trouble != "encodes"):
+            self._join(missing)
+            self._warm_up(warm_method)
+        if case.trouble == "encodes":
             self.kill(self.troubled)
-        for site in self.sites if case.is_first else [self.troubled] if case.trouble == "encodes" else []:
-            self._change_files(site)
-        for line in self._lines.values():
-            line.bits_per_s = LINE_BITS_PER_S
+            self._join([self.troubled], QUORATE_CACHE=str(self.root / f"cache-{next(self._numbers)}"))
+        self._write_experiment(case.method)
         self._wait_until_idle()
-        yield
-        self._wait_until_idle()
-        self._send(signal.SIGSTOP)
+        if case.trouble == "slow-line":
+            self.line.bits_per_s = LINE_BITS_PER_S
 
-    def _change_files(self, site: str) -> None:
-        """Append random bytes to a site's images, so that no cache knows them. Decoders ignore these."""
-        for file in filter(Path.is_file, (self._copy / site).rglob("*")):
-            file.write_bytes(file.read_bytes() + os.urandom(8))
+    def freeze(self) -> None:
+        """Use no CPU until the next case."""
+        if self.coordinator and not self._is_frozen:
+            self._wait_until_idle()
+            self._send(signal.SIGSTOP)
+            self._is_frozen = True
 
     def _identify(self, checkout: Path) -> tuple[str, str]:
         """The version and the commit of what a child process imports. Raises ClickException if it is other code."""
@@ -128,7 +136,7 @@ class Federation:
     def _output(self, *command: str) -> str:
         done = subprocess.run(
             command, cwd=self.folder, env=os.environ | self.env, stdin=subprocess.DEVNULL, capture_output=True,
-            encoding="utf-8", timeout=HANGS_S, check=False,
+            encoding="utf-8", timeout=self.limit_s, check=False,
         )  # fmt: skip
         if done.returncode:
             raise click.ClickException(f"{' '.join(command)} failed:\n{done.stderr[-2000:]}{done.stdout[-2000:]}")
@@ -138,59 +146,61 @@ class Federation:
         words = ["up", "--public", f"127.0.0.1:{self.port}", "--listen", "127.0.0.1", "--key-holder", KEY_HOLDER]
         words += [f"--site={site}" for site in self.sites]
         child = start("up", [*QUORATE, *words], self.root / "logs", env=self.env, cwd=self.folder)
-        self.cleanup.callback(signals.stop, child)
+        self._cleanup.callback(signals.stop, child)
         _wait_for_text(child, "Ctrl-C")
         return child
 
-    def _add_lines(self) -> None:
-        """Sites read their proxy only when they start."""
-        for name in self.sites:
-            self.kill(name)
-            self._lines[name] = Line(self.port)
-            self.cleanup.callback(self._lines[name].shut)
-
-    def _add_key_holder(self) -> None:
-        """With a key holder, `quorate init` turns masks on."""
-        self._join([name for name in (*self.sites, KEY_HOLDER) if name not in self.members])
-        for file in self.folder.glob("*.yaml"):
-            file.unlink()
-
-    def _join(self, names: Sequence[str]) -> None:
+    def _join(self, names: Sequence[str], **env: str) -> None:
         for name in names:
-            self.members[name] = self._start_member(name)
-            self.cleanup.callback(signals.kill, self.members[name])
-            self._warm_methods.clear()
+            self.members[name] = self._start_member(name, env)
+            self._cleanup.callback(signals.kill, self.members[name])
         for name in names:
             _wait_for_text(self.members[name], "is connected" if name == KEY_HOLDER else '"event": "ready"')
+        processes.wait_for(self._are_online_without_tasks, "the sites are online", STARTS_WITHIN_S)
 
-    def _start_member(self, name: str) -> Child:
+    def _start_member(self, name: str, env: dict[str, str]) -> Child:
         folder, words = self.root / "sites" / name, ["join"]
         if not folder.exists():
             folder.mkdir(parents=True)
             words.append(str(shutil.copy(self.folder / ".quorate/up/sites" / f"{name}.invitation", folder)))
-            words += [] if name == KEY_HOLDER else [str(self._copy / name)]
-        line = self._lines.get(name)
-        env = self.env | {"QUORATE_PROXY": f"http://127.0.0.1:{line.port}" if line else ""}
+            words += [] if name == KEY_HOLDER else [str(self.images / name)]
+        env = self.env | env | {"QUORATE_PROXY": f"http://127.0.0.1:{self.line.port}" if name == self.troubled else ""}
         return start(f"{name}-{next(self._numbers)}", [*QUORATE, *words], self.root / "logs", env=env, cwd=folder)
 
+    def _write_experiment(self, method: str) -> None:
+        """With a key holder, `quorate init` turns masks on."""
+        if not (self.folder / f"{method}.yaml").exists():
+            backbone = [f"--backbone={BACKBONES[method]}"] if method in BACKBONES else []
+            self.command("init", f"--to={method}.yaml", f"--method={method}", *backbone)
+
     def _warm_up(self, method: str) -> None:
-        """Run one round that cannot do without a site that is still loading."""
-        self._wait_until_idle()
-        if not (self.folder / _experiment(method)).exists():
-            self.command("init", "--to", _experiment(method), *(["--method", method] if method else []))
-        rounds = {"versions": 1, "quorum": len(self.sites), "floor": len(self.sites), "deadline_s": 600}
+        """Let every site encode and train once. `lora` trains from its second round on."""
+        self._write_experiment(method)
+        everybody = {"quorum": len(self.sites), "floor": len(self.sites), "deadline_s": 600}
+        rounds = everybody | {"versions": 2 if method == "lora" else 1}
         self.command("watch", self.submit("warm-up", method, *(f"rounds.{key}={n}" for key, n in rounds.items())))
-        self._warm_methods.add(method)
+        self._warm_method = method
 
     def _wait_until_idle(self) -> None:
-        processes.wait_for(self._is_idle, "live sites are online without tasks, and dead ones offline", 600)
+        """A run leaves work behind, such as the delivery of its model to the sites."""
+        pids = [pid for child in self._children() for pid in signals.processes_of(child)]
+        until = time.monotonic() + QUIET_WITHIN_S
 
-    def _is_idle(self) -> bool:
+        def is_idle() -> bool:
+            began, used_s = time.monotonic(), signals.cpu_seconds(pids)
+            are_free, now = self._are_online_without_tasks(), time.monotonic()
+            return are_free and (signals.cpu_seconds(pids) - used_s < QUIET_CORES * (now - began) or now > until)
+
+        processes.wait_for(is_idle, "live sites are online without tasks", STARTS_WITHIN_S)
+
+    def _are_online_without_tasks(self) -> bool:
         for child in self._children():
             if ending := child.ended():
                 raise click.ClickException(ending)
-        online = [site for site in json.loads(self.command("site", "list", "--json")) if site["state"] == "online"]
-        return {site["name"] for site in online} == set(self.members) and not any(site["waiting"] for site in online)
+        sites = json.loads(self.command("site", "list", "--json"))
+        return set(self.members) <= {
+            site["name"] for site in sites if site["state"] == "online" and not site["waiting"]
+        }
 
     def _children(self) -> list[Child]:
         return [self.coordinator, *self.members.values()] if self.coordinator else []
@@ -200,10 +210,5 @@ class Federation:
             signals.send(signals.processes_of(child), number)
 
 
-def _experiment(method: str) -> str:
-    """The file that `quorate init` writes for a method; an empty one is the default."""
-    return f"{method}.yaml" if method else EXPERIMENT
-
-
 def _wait_for_text(child: Child, text: str) -> None:
-    wait_for(lambda: text.encode() in child.log.read_bytes(), child, HANGS_S)
+    wait_for(lambda: text.encode() in child.log.read_bytes(), child, STARTS_WITHIN_S)

@@ -1,165 +1,242 @@
-"""The results as a Markdown table, with their goals."""
+"""The results as a Markdown table, and the sentences that follow from them."""
 
-from collections.abc import Mapping
-from dataclasses import replace
-from statistics import fmean
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from statistics import fmean, median
+from textwrap import fill
 
-from benchmarks.markdown import by_commit, place, table, verdict
-from benchmarks.stragglers.cases import CASES, GOAL_DEADLINES, LIMIT_DEADLINES, SLOWER_BY, Case
+from benchmarks.markdown import by_commit, table, verdict
+from benchmarks.stragglers import cases
+from benchmarks.stragglers.cases import CASES, SLOWER_BY, Case
 from benchmarks.stragglers.results import Measured, Trial
 
-HEADS = [
-    "case",
-    "time",
-    "run",
-    "versions",
-    "MB",
-    "accuracy",
-    "names the site",
-    "load",
-    "time ratio",
-    "bytes ratio",
-    "goal",
-]
-IN_WORDS = {
-    "healthy": "nothing",
+IN_WORDS: dict[cases.Trouble, str] = {
     "slow": "one site is slow",
-    "dies-in-training": "one site dies in the training",
+    "random": "tasks are slow at random",
+    "encodes": "one site has an empty cache",
+    "slow-line": "one site has a slow line",
+    "dies-in-training": "one site dies",
+    "healthy": "nothing",
 }
-"""The troubles in the table of docs/benchmarks.md."""
-LEGEND = (
-    "The time is from `submit` to the printed result; `run` is the time in the report, without starting Python. "
-    "Each cell has the median run of this checkout, and in brackets that of the other release. With a dead site, the "
-    f"goal is the healthy time plus {GOAL_DEADLINES} deadlines, and a run is cancelled after {LIMIT_DEADLINES}."
-)
+"""In the order of the table."""
+MEANINGS = {
+    "slow": f"A slow site is stopped for {SLOWER_BY - 1}/{SLOWER_BY} of the time.",
+    "random": f"At random, each training task is slowed like that with a chance of {cases.SLOW_CHANCE:g}, with the "
+    "same draws in both runs.",
+    "encodes": "The site with the empty cache has just started, and is not slowed.",
+    "slow-line": f"The slow line carries {cases.LINE_BITS_PER_S / 1e6:g} Mbit/s in each direction.",
+    "dies-in-training": f"A site dies at version {cases.DIES_AFTER_VERSION}, and the mean accuracy then lacks it.",
+}
+CLEAR_SHARE = 0.1
+"""A smaller difference of two times counts as none."""
 
 
-def page(results: Mapping[str, Measured]) -> str:
-    found = {name: results[name] for name in CASES if name in results}
-    origins: dict[str, list[str]] = {}
-    for name, measured in found.items():
-        releases = " beside ".join(f"{release.version} ({release.commit})" for release in measured.releases)
-        setting = ", ".join((releases, measured.images, *measured.overrides))
-        origins.setdefault(f"{setting}. {place(measured.where)}", []).append(name)
-    notes = [f"- {', '.join(names)}: {origin}" for origin, names in origins.items()]
-    return "\n".join([table(HEADS, [row(CASES[name], m) for name, m in found.items()]), LEGEND, "", *notes])
+@dataclass(frozen=True)
+class Row:
+    """An asynchronous case. baseline: its synchronous run, if that was measured in the same setting."""
+
+    case: Case
+    measured: Measured
+    baseline: Trial | None
+
+    @property
+    def trial(self) -> Trial:
+        return self.measured.typical
+
+    @property
+    def arms(self) -> list[Trial]:
+        return [self.trial, self.baseline] if self.baseline else [self.trial]
+
+    @property
+    def ratio(self) -> float | None:
+        """Of the times to the final model; None unless both runs are valid."""
+        if self.baseline and self.baseline.is_valid and self.trial.is_valid:
+            return self.trial.final_seconds / self.baseline.final_seconds
+        return None
+
+    def own_accuracy(self, trial: Trial) -> float | None:
+        """That of the site with the trouble, if there is one."""
+        return None if self.case.trouble in ("healthy", "random") else trial.accuracies.get(self.measured.troubled)
+
+    def accuracy_of_others(self) -> float:
+        scores = self.trial.accuracies.items()
+        return fmean(score for site, score in scores if site != self.measured.troubled and score is not None)
+
+
+def rows(results: Mapping[str, Measured]) -> list[Row]:
+    """Those of the cases that were measured."""
+    found = []
+    for case in (Case(method, trouble) for trouble in IN_WORDS for method in cases.SLOW_GOALS):
+        if case.name in CASES and (measured := results.get(case.name)):
+            other = results.get(case.baseline.name)
+            found.append(Row(case, measured, other.typical if other and other.is_like(measured) else None))
+    return found
 
 
 def section(results: Mapping[str, Measured]) -> str:
     """The section of docs/benchmarks.md."""
-    origins = dict.fromkeys(_origin(results[case.name]) for case in _shown(results))
+    shown = rows(results)
+    meanings = [text for trouble, text in MEANINGS.items() if any(row.case.trouble == trouble for row in shown)]
+    used = {row.case.method for row in shown}
+    backbones = [f"`{method}` has the backbone `{name}`." for method, name in cases.BACKBONES.items() if method in used]
+    findings = (*_comparison(shown), *_slowness(shown), *_early_models(shown), *_deaths(shown), *_beside(shown))
+    lacking = any(trial.bytes_key_holder is None for row in shown for trial in row.arms)
+    legend = (
+        "Times are seconds from `submit`. The first two are those to the final model, and the ratio is theirs. In the "
+        "later columns, the synchronous figure is in parentheses. The *first model* is the first trained version. "
+        + ("MB with a + lack the key holder's." if lacking else "MB include the key holder's.")
+    )
     return f"""## Real sites
 
-`python -m benchmarks.stragglers SETS/blood-cells --split --repeats 3` runs a coordinator, a key holder and four
-invited sites on one machine. The largest of the three laboratories is split into two sites, and all features are
-cached. The experiment is what `init` writes, so it uses secure aggregation. Times are measured from `submit`.
+`python -m benchmarks.stragglers SETS/blood-cells --split` runs a coordinator, a key holder and four invited sites,
+which share one machine. The largest of the three laboratories is split into two sites, and features are cached. The
+experiment is what `init` writes, so it uses secure aggregation. The *synchronous* run only adds `rounds.quorum: 4`, so
+that each round waits for a whole task of every live site.
 
-The *synchronous* baseline only adds `rounds.quorum: 4`, so that each round waits for all live sites. It still drops
-a dead one. The last column leaves out the slow or dead site, so it has the same test images in every row.
+{_wrapped(" ".join([*meanings, *backbones]))}
 
 {summary(results)}
-Each row is {" or ".join(origins)}.
-The column *report after* decides which run is the median, and the row has all figures of that run.
+{_wrapped(f"{legend} {_origins(shown)}")}
 
-- The slow site gets 1/{SLOWER_BY} of its processor time.
-- **Asynchronous rounds were about as fast as synchronous ones.** A run waits for `min_updates`
-  updates from every site, and these methods need only a few rounds more than that. All sites also shared two cores.
-  Asynchrony paid off in a [simulation with many owners](#stragglers).
-- The report waits one `rounds.deadline_s` for a dead site. The model is ready before that.
-{_encoding(results)}"""
-
-
-def _encoding(results: Mapping[str, Measured]) -> str:
-    """The section on a site with an empty cache; empty if that was not measured."""
-    cases = [case for case in CASES.values() if case.trouble == "encodes" and case.name in results]
-    if not cases:
-        return ""
-    heads = ["method", "the others' caches", "without that site", "early model", "ratio", "final model"]
-    rows = [_encoding_row(case, results) for case in cases]
-    origins = dict.fromkeys(_origin(results[case.name]) for case in cases)
-    return f"""
-### A site that still encodes
-
-Here the slow site also has an empty cache, and the others get an [early model](rounds.md#a-site-that-is-not-ready).
-*Without that site* is the time to the model in a run of the three others alone. The start costs a few seconds more,
-because it waits for the slow site's list of images, and then sees whether that site will be ready soon.
-
-{table(heads, rows)}
-Each time is {" or ".join(origins)}.
-"""
-
-
-def _encoding_row(case: Case, results: Mapping[str, Measured]) -> list[str]:
-    trial, alone = (results[c.name].releases[0].typical for c in (case, replace(case, trouble="left-out")))
-    alone_s, early_s = alone.model_seconds or alone.seconds, trial.model_seconds or trial.seconds
-    final_s = trial.final_seconds if trial.final_seconds and trial.final_seconds > early_s else trial.seconds
-    name = f"`{case.method or 'logistic'}`" + "".join(f" (not valid: {flaw})" for flaw in (*trial.flaws, *alone.flaws))
-    times = [f"{alone_s:.0f} s", f"{early_s:.0f} s", f"{early_s / alone_s:.2f}", f"{final_s:.0f} s"]
-    return [name, "empty" if case.is_first else "full", *times]
+""" + "".join(f"{_wrapped(f'- {finding}', '  ')}\n" for finding in findings)
 
 
 def summary(results: Mapping[str, Measured]) -> str:
     """The table in docs/benchmarks.md."""
-    heads = ["method", "what happens", "model after", "report after", "versions", "MB", "accuracy", "at three sites"]
-    return table(heads, [_summary_row(case, results[case.name]) for case in _shown(results)])
+    heads = ["what happens", "method", "asynchronous", "synchronous", "ratio", "first model", "report", "MB"]
+    return table([*heads, "mean accuracy, %", "at that site, %"], [_cells(row) for row in rows(results)])
 
 
-def _summary_row(case: Case, measured: Measured) -> list[str]:
-    trial = measured.releases[0].typical
-    what = "the same, synchronous" if case.is_synchronous else IN_WORDS[case.trouble]
-    what += "".join(f" (not valid: {flaw})" for flaw in trial.flaws)
-    names = [f"`{case.method or 'logistic'}`", what]
-    if not trial.has_result:
-        return [*names, "", duration(trial), "", "", "", ""]
-    scores = {owner: score for owner, score in trial.accuracies.items() if score is not None}
-    others = [score for owner, score in scores.items() if owner != measured.troubled]
-    of_all = f"{100 * fmean(scores.values()):.1f} %" if len(scores) == case.sites else ""
-    times = [f"{seconds:.0f} s" for seconds in (trial.model_seconds or trial.seconds, trial.seconds)]
-    return [*names, *times, str(trial.version), f"{trial.bytes / 1e6:.0f}", of_all, f"{100 * fmean(others):.1f} %"]
-
-
-def _shown(results: Mapping[str, Measured]) -> list[Case]:
-    return [
-        case for case in CASES.values() if case.name in results and case.masked_sites == 4 and case.trouble in IN_WORDS
-    ]
-
-
-def _origin(measured: Measured) -> str:
-    trials = measured.releases[0].trials
-    runs = f"the median of {len(trials)} runs" if len(trials) > 1 else "a single run"
-    return f"{runs} {by_commit(measured.where)}"
-
-
-def row(case: Case, measured: Measured) -> list[str]:
-    ours, *others = (release.typical for release in measured.releases)
-    cells, ratios, goals = _cells(case, ours), ["-", "-"], []
-    if (goal_s := measured.releases[0].goal_s) is not None:
-        goals.append(f"{goal_s:.0f} s: {verdict(ours.seconds, goal_s) if ours.has_result else 'missed'}")
-    for other in others:
-        cells = [f"{left} ({right})" for left, right in zip(cells, _cells(case, other), strict=True)]
-        if ours.has_result and other.is_over:
-            ratios[0] = f"under {ours.seconds / other.seconds:.2f}"
-        elif ours.has_result and other.has_result:
-            shares = (ours.seconds / other.seconds, ours.bytes / other.bytes)
-            ratios = [f"{share:.2f}" for share in shares]
-            wanted = zip(("time", "bytes"), shares, (case.time_share, case.bytes_share), strict=True)
-            goals += [f"{most:g} of the {what}: {verdict(share, most)}" for what, share, most in wanted if most]
-    flaws = sorted({f"**not valid: {flaw}**" for trial in (ours, *others) for flaw in trial.flaws})
-    return [case.name + (", masks" if ours.is_masked else ""), *cells, *ratios, "; ".join(flaws or goals) or "-"]
+def goals(results: Mapping[str, Measured]) -> Iterator[str]:
+    """A line for each goal that the results can judge."""
+    for row in rows(results):
+        if row.case.trouble == "slow" and row.ratio:
+            most = cases.SLOW_GOALS[row.case.method]
+            yield f"{row.case.name}: {row.ratio:.2f} of the synchronous time; goal {most:g} {verdict(row.ratio, most)}"
+        if other := _other_release(row):
+            share, most = row.trial.seconds / other.seconds, cases.HEALTHY_GOAL
+            yield f"{row.case.name}: {share:.2f} of the other release's time; goal {most:g} {verdict(share, most)}"
 
 
 def duration(trial: Trial) -> str:
-    before = "over " if trial.is_over else "" if trial.has_result else f"{trial.status} after "
-    model = f", the model after {trial.model_seconds:.0f} s" if trial.model_seconds else ""
-    return f"{before}{trial.seconds:.0f} s{model}"
+    if not trial.has_result:
+        return f"over {trial.seconds:.0f} s" if trial.is_over else f"{trial.status} after {trial.seconds:.0f} s"
+    facts = f"{trial.version} versions, {_megabytes(trial)} MB, {_percent(trial.accuracy)} %"
+    return f"the model after {trial.final_seconds:.0f} s, the report after {trial.seconds:.0f} s, {facts}"
 
 
-def _cells(case: Case, trial: Trial) -> list[str]:
-    accuracy = named = "-"
-    run_s = f"{trial.report_seconds:.0f} s" if trial.has_result and trial.report_seconds else "-"
-    if trial.has_result and trial.accuracy is not None:
-        owners = sum(score is not None for score in trial.accuracies.values())
-        accuracy = f"{100 * trial.accuracy:.1f} % of {owners} owners"
-    if trial.has_result and case.trouble not in ("healthy", "slow-lines"):
-        named = "yes" if trial.naming else "no"
-    return [duration(trial), run_s, str(trial.version), f"{trial.bytes / 1e6:.0f}", accuracy, named, f"{trial.load:g}"]
+def _cells(row: Row) -> list[str]:
+    def both(figure: Callable[[Trial], str]) -> str:
+        ours, *others = (figure(trial) if trial.has_result else "" for trial in row.arms)
+        return " ".join(filter(None, [ours, *(f"({other})" for other in others if other)]))
+
+    return [
+        IN_WORDS[row.case.trouble],
+        f"`{row.case.method}`",
+        _final(row.trial),
+        _final(row.baseline) if row.baseline else "",
+        f"**{row.ratio:.2f}**" if row.ratio else "",
+        both(lambda trial: f"{trial.first_seconds:.0f}" if trial.first_seconds else ""),
+        both(lambda trial: f"{trial.seconds:.0f}"),
+        both(_megabytes),
+        both(lambda trial: _percent(trial.accuracy)),
+        both(lambda trial: _percent(row.own_accuracy(trial))),
+    ]
+
+
+def _final(trial: Trial) -> str:
+    seconds = f"{trial.final_seconds:.0f} s" if trial.has_result else duration(trial)
+    return seconds + "".join(f" (not valid: {flaw})" for flaw in trial.flaws)
+
+
+def _megabytes(trial: Trial) -> str:
+    return f"{(trial.bytes + (trial.bytes_key_holder or 0)) / 1e6:.0f}" + "+" * (trial.bytes_key_holder is None)
+
+
+def _percent(share: float | None) -> str:
+    return "" if share is None else f"{100 * share:.1f}"
+
+
+def _origins(shown: list[Row]) -> str:
+    names: dict[str, list[str]] = {}
+    for row in shown:
+        runs = len(row.measured.releases[0].trials)
+        which = f"the run with the median report of {runs}" if runs > 1 else "a single run"
+        name = f"`{row.case.method}` with *{IN_WORDS[row.case.trouble]}*"
+        names.setdefault(f"{which} {by_commit(row.measured.where)}", []).append(name)
+    if not names:
+        return ""
+    usual, *others = sorted(names, key=lambda origin: -len(names[origin]))
+    return " ".join([f"Each figure is from {usual}.", *(f"For {', '.join(names[o])}, it is from {o}." for o in others)])
+
+
+def _comparison(shown: list[Row]) -> Iterator[str]:
+    pairs = [(row, row.baseline, row.ratio) for row in shown if row.baseline and row.ratio]
+    if not pairs:
+        return
+    faster = sum(ratio <= 1 - CLEAR_SHARE for _, _, ratio in pairs)
+    slower = sum(ratio >= 1 + CLEAR_SHARE for _, _, ratio in pairs)
+    yield (
+        f"Asynchronous rounds were at least {100 * CLEAR_SHARE:.0f} % faster in {faster or 'none'} of {len(pairs)} "
+        f"comparisons, and that much slower in {slower or 'none'}."
+    )
+    means = _changes([(row.trial.accuracy, baseline.accuracy) for row, baseline, _ in pairs])
+    own = _changes([(row.own_accuracy(row.trial), row.own_accuracy(baseline)) for row, baseline, _ in pairs])
+    if means:
+        yield f"They changed the mean accuracy by {means}" + (f", and that site's by {own}." if own else ".")
+
+
+def _changes(pairs: list[tuple[float | None, float | None]]) -> str:
+    points = sorted(100 * (ours - theirs) for ours, theirs in pairs if ours is not None and theirs is not None)
+    ends = dict.fromkeys(f"{point:+.1f}" if round(point, 1) else "0" for point in points[:1] + points[-1:])
+    return f"{' to '.join(ends)} points" if ends else ""
+
+
+def _slowness(shown: list[Row]) -> Iterator[str]:
+    factors = []
+    for row in shown:
+        seconds = dict(row.baseline.training_s) if row.baseline and row.case.trouble == "slow" else {}
+        if (own := seconds.pop(row.measured.troubled, None)) and seconds:
+            factors.append(f"{own / median(seconds.values()):.1f} for `{row.case.method}`")
+    if factors:
+        yield (
+            "The sites share the cores, so the slow one gains while the others wait. In synchronous rounds, its tasks "
+            f"were longer than theirs by a factor of {', '.join(factors)}."
+        )
+
+
+def _early_models(shown: list[Row]) -> Iterator[str]:
+    early = [row for row in shown if row.case.trouble == "encodes" and row.trial.early_seconds]
+    if early:
+        after = " and ".join(f"{row.trial.early_seconds:.0f} s with `{row.case.method}`" for row in early)
+        yield f"The ready sites got an [early model](rounds.md#a-site-that-is-not-ready) after {after}."
+
+
+def _deaths(shown: list[Row]) -> Iterator[str]:
+    valid = {row.case: row for row in shown if row.trial.is_valid}
+    for case, dead in valid.items():
+        healthy = valid.get(Case(case.method, "healthy"))
+        if case.trouble == "dies-in-training" and healthy and healthy.measured.is_like(dead.measured):
+            after, before = (_percent(row.accuracy_of_others()) for row in (dead, healthy))
+            yield f"After a death, the other sites had {after} % with `{case.method}`, instead of {before} %."
+
+
+def _beside(shown: list[Row]) -> Iterator[str]:
+    for row in shown:
+        if other := _other_release(row):
+            yield (
+                f"With `--beside`, the report of a healthy `{row.case.method}` run took "
+                f"{row.trial.seconds / other.seconds:.2f} of the time of {row.measured.releases[1].version}: "
+                f"{row.trial.seconds:.0f} s against {other.seconds:.0f} s. Their accuracies were "
+                f"{_percent(row.trial.accuracy)} % and {_percent(other.accuracy)} %."
+            )
+
+
+def _other_release(row: Row) -> Trial | None:
+    """Its run, if both are valid."""
+    others = (release.typical for release in row.measured.releases[1:])
+    return next((other for other in others if other.is_valid and row.trial.is_valid), None)
+
+
+def _wrapped(text: str, indent: str = "") -> str:
+    return fill(text, 120, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)

@@ -1,6 +1,8 @@
 """What is kept of each case, in one file for all invocations."""
 
+import re
 from pathlib import Path
+from typing import NamedTuple
 
 from pydantic import TypeAdapter
 
@@ -11,49 +13,71 @@ from quorate.schemas.base import Frozen
 FILE = Path(__file__).with_name("results.json")
 
 
-class Trial(Frozen):
-    """One run. seconds: from submission to the result; if `is_over`, the limit at which it was cancelled.
+class Task(NamedTuple):
+    """A training task whose update has arrived, in seconds from submission. share: its part of a whole task."""
 
-    load: over its last minute. naming: the lines of its summary about the troubled site. flaws: why it does not show
-    what its case says. bytes: up and down. counted: updates by owner. training_s: the median task of each site.
-    model_seconds: from submission until the model could be used, if that was before the result.
-    final_seconds: the same for the last model of a run that has delivered several.
+    start: float
+    end: float
+    share: float = 1.0
+    steps: int | None = None
+
+
+class Timeline(Frozen):
+    """tasks: by site. versions: the seconds from submission to each version after 0."""
+
+    tasks: dict[str, list[Task]] = {}
+    versions: list[float] = []
+
+
+class Trial(Frozen, extra="ignore"):
+    """One run. seconds: from submission to the printed report; if `is_over`, the limit at which it was cancelled.
+
+    first_seconds, early_seconds, model_seconds: to the first trained version, and until the early and the final
+    model were announced. The final one is not announced if the report comes with it.
+    load: over its last minute. flaws: why it does not show what its case says.
+    bytes: up and down. bytes_key_holder: None if the release does not count them. counted: updates by owner.
+    training_s: the median task of each site. slowed_tasks: in the case `random`.
     """
 
     run: str
     seconds: float
     is_over: bool = False
     load: float = 0.0
-    naming: list[str] = []
     flaws: list[str] = []
     status: str = "cancelled"
-    report_seconds: float | None = None
+    first_seconds: float | None = None
+    early_seconds: float | None = None
     model_seconds: float | None = None
-    final_seconds: float | None = None
     version: int = 0
     bytes: int = 0
+    bytes_key_holder: int | None = None
     accuracy: float | None = None
     accuracies: dict[str, float | None] = {}
     counted: dict[str, int] = {}
     training_s: dict[str, float] = {}
-    deadline_s: float = 0.0
-    is_masked: bool = False
+    slowed_tasks: int = 0
+    timeline: Timeline = Timeline()
 
     @property
     def has_result(self) -> bool:
         return self.status == "finished" and not self.is_over
 
-    def plus_deadlines(self, number: int) -> float:
-        return self.seconds + number * self.deadline_s
+    @property
+    def is_valid(self) -> bool:
+        return self.has_result and not self.flaws
+
+    @property
+    def final_seconds(self) -> float:
+        """Until the final model could be used."""
+        return self.model_seconds or self.seconds
 
 
-class Release(Frozen):
-    """The runs of one release. goal_s: with a dead site, from the healthy time that was known then."""
+class Release(Frozen, extra="ignore"):
+    """The runs of one release."""
 
     version: str
     commit: str
     trials: list[Trial]
-    goal_s: float | None = None
 
     @property
     def typical(self) -> Trial:
@@ -70,8 +94,19 @@ class Measured(Frozen):
     troubled: str
     releases: list[Release]
 
+    @property
+    def typical(self) -> Trial:
+        return self.releases[0].typical
+
+    def is_like(self, other: "Measured") -> bool:
+        """Whether both are of one commit, machine and setting, so that their figures may be compared."""
+        ours, theirs = ((m.where.commit, m.where.cpu, m.where.cores, m.images, m.overrides) for m in (self, other))
+        return ours == theirs
+
 
 _BY_CASE = TypeAdapter(dict[str, Measured])
+_NUMBERS = re.compile(rb"\[\n(?:[\d\s.,]|null)+\]")
+"""A list that is written on one line."""
 
 
 def read(path: Path) -> dict[str, Measured]:
@@ -81,4 +116,5 @@ def read(path: Path) -> dict[str, Measured]:
 def keep(path: Path, case: str, measured: Measured) -> None:
     """Replace the results of this case only."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    write_whole(path, _BY_CASE.dump_json(read(path) | {case: measured}, indent=1) + b"\n")
+    text = _BY_CASE.dump_json(read(path) | {case: measured}, indent=1, exclude_defaults=True)
+    write_whole(path, _NUMBERS.sub(lambda found: b"".join(found[0].split()), text) + b"\n")

@@ -5,6 +5,7 @@ import signal
 import threading
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
+from pathlib import Path
 
 from benchmarks.peers.processes import descendants, slay
 from quorate.infra.local.child_process import Child
@@ -16,6 +17,15 @@ PERIOD_S = 0.3
 def processes_of(child: Child) -> dict[int, str]:
     """As `descendants`; none once it has ended, because another process may have its number then."""
     return descendants(child.process.pid) if child.process.poll() is None else {}
+
+
+def cpu_seconds(pids: Iterable[int]) -> float:
+    """What those that still exist have used so far."""
+    ticks = 0
+    for pid in pids:
+        with suppress(OSError):
+            ticks += sum(map(int, Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[11:13]))
+    return ticks / os.sysconf("SC_CLK_TCK")
 
 
 def send(pids: Iterable[int], number: signal.Signals) -> None:

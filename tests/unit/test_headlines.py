@@ -8,8 +8,7 @@ from benchmarks.machine import ROOT
 from benchmarks.page import sprint
 from benchmarks.peers import measurement
 from benchmarks.photos import page, results
-from benchmarks.stragglers.cases import CASES
-from benchmarks.stragglers.page import IN_WORDS, summary
+from benchmarks.stragglers.page import rows as compared
 from benchmarks.stragglers.results import read
 from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.orchestrator.experiment.shipped import shipped_files
@@ -60,11 +59,11 @@ def test_the_figures_beside_the_paper_are_those_of_its_table():
 
 
 def test_the_times_of_whole_runs_are_the_stored_ones():
-    cases = ("healthy", "slow", "slow-synchronous", "dies-in-training")
-    trials = (WHOLE_RUNS[f"masked4-fedclip-{case}"].releases[0].typical for case in cases)
-    healthy, slow, synchronous, dead = (f"{trial.model_seconds:.0f}" for trial in trials)
-    assert figures("benchmarks.md#real-sites") == [[dead, healthy], [slow, synchronous]]
-    assert summary(WHOLE_RUNS) in (ROOT / "docs" / "benchmarks.md").read_text(encoding="utf-8")
+    found = {(row.case.method, row.case.trouble): row for row in compared(WHOLE_RUNS)}
+    death = [found["fedclip", trouble].trial for trouble in ("dies-in-training", "healthy")]
+    slow = [found[method, "slow"].arms for method in ("fedclip", "lora") if (method, "slow") in found]
+    seconds = [[f"{trial.final_seconds:.0f}" for trial in pair] for pair in (death, *slow)]
+    assert figures("benchmarks.md#real-sites") == seconds
 
 
 def test_the_simulated_round_is_the_stored_one():
@@ -75,8 +74,7 @@ def test_the_simulated_round_is_the_stored_one():
 
 def test_the_headlines_and_the_table_of_all_methods_are_of_one_commit():
     tables = [results.newest(name, page.RESULTS) for name in ("default", "methods")]
-    headlines = [name for name in WHOLE_RUNS if name.startswith("masked4") and CASES[name].trouble in IN_WORDS]
-    sites = [WHOLE_RUNS[name] for name in headlines]
+    sites = [row.measured for row in compared(WHOLE_RUNS)]
     (commit,) = {found.where.commit for found in (SIMULATION, *tables, *sites)}
     assert not commit.endswith("+")
     assert f"commit {commit[:8]}" in (ROOT / "docs" / "data-sets.md").read_text(encoding="utf-8")
