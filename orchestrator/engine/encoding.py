@@ -7,6 +7,7 @@ run can take a site in later (`early_start`), it waits for that site only if it 
 from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import count
+from math import ceil
 
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.engine.startup_tasks import StartupTasks
@@ -16,6 +17,9 @@ from quorate.schemas.run_records import OpenTask
 
 TASKS = 8
 """Tasks that a site or the pool gets at a time, so that as many processes can share the work."""
+
+IMAGES_PER_TASK = 64
+"""A small site gets only one task for so many images. If all are cached, more tasks would just delay it."""
 
 MOST_PUBLIC = 100_000
 """Public images that the pool's allowance provides for. Only its workers can count them."""
@@ -44,6 +48,7 @@ class Batches:
         self.allowance = {d.site: passes * _images(d) for d in descriptions}
         if has_public:
             self.allowance[None] = self.allowance.get(None, 0) + TASKS * MOST_PUBLIC
+        self._sizes = {site: _batch_size(most // TASKS) for site, most in self.allowance.items() if site}
         self.silent: set[str | None] = set()
         self._asked: dict[str | None, list[str]] = {}
         self._answers: dict[str, Manifest | str] = {}
@@ -52,7 +57,8 @@ class Batches:
     def next_tasks(self, now: float) -> list[OpenTask]:
         """Return a new batch for each site that has none, and is not done."""
         idle = [site for site in self.allowance if site not in self._asked]
-        batches = {site: [_task(site, next(self._numbers), now) for _ in range(TASKS)] for site in idle}
+        sizes = {site: self._sizes[site] if site else TASKS for site in idle}
+        batches = {site: [_task(site, next(self._numbers), now) for _ in range(n)] for site, n in sizes.items()}
         self._asked |= {site: [task.task_id for task in tasks] for site, tasks in batches.items()}
         return [task for tasks in batches.values() for task in tasks]
 
@@ -127,6 +133,10 @@ class Encoding:
         """Sites wait only briefly for a pool without workers."""
         sites = {task.site for task in self.tasks.open.values() if task.site}
         return bool(self.tasks.plan.experiment.sites) and sites <= self.tasks.offline
+
+
+def _batch_size(images: int) -> int:
+    return min(TASKS, max(1, ceil(images / IMAGES_PER_TASK)))
 
 
 def _images(description: Description) -> int:

@@ -9,11 +9,15 @@ import quorate
 from quorate.compat.functions import encode_images
 from quorate.infra.clock import VirtualClock
 from quorate.learning.method import Method
-from quorate.orchestrator.engine.encoding import MOST_PUBLIC, TASKS
+from quorate.orchestrator.engine.encoding import IMAGES_PER_TASK, MOST_PUBLIC, TASKS, Batches
 from quorate.schemas.messages import Description, Manifest, Split
 from quorate.schemas.run_records import OpenTask
 from tests.support.toys import experiment, paint
 from tests.support.worker_bench import Bench
+
+
+def with_images(site: str | None, images: int) -> Description:
+    return Description.model_construct(site=site, clients={"owner": Split(train=images)}, held_out={})
 
 
 def test_a_site_is_asked_while_it_makes_progress_that_its_images_explain() -> None:
@@ -27,9 +31,15 @@ def test_a_site_is_asked_while_it_makes_progress_that_its_images_explain() -> No
         asked.update({str(task.site) for task in tasks})
         return {task.task_id: answer(str(task.site)) for task in tasks if task.site != "silent"}
 
-    sites = [Description.model_construct(site=site, clients={site: Split(train=20)}, held_out={}) for site in left]
-    encode_images(sites, ask, VirtualClock())
-    assert asked == {"working": 3, "endless": 20, "old": 1, "silent": 1}
+    images = TASKS * IMAGES_PER_TASK
+    encode_images([with_images(site, images) for site in left], ask, VirtualClock())
+    assert asked == {"working": 3, "endless": images, "old": 1, "silent": 1}
+
+
+def test_a_small_site_gets_few_tasks() -> None:
+    images = {"empty": 0, "small": IMAGES_PER_TASK + 1, "large": 10**6, None: 1}
+    tasks = Batches(with_images(site, count) for site, count in images.items()).next_tasks(0.0)
+    assert Counter(task.site for task in tasks) == {"empty": 1, "small": 2, "large": TASKS, None: TASKS}
 
 
 def test_in_one_process_no_deadline_ends_the_encoding(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -61,6 +71,6 @@ def test_the_pool_is_asked_for_public_images_and_each_image_counts_again_for_its
         asked.update({task.site for task in tasks})
         return {task.task_id: Manifest.model_construct(encodes=1 if task.site else MOST_PUBLIC // 4) for task in tasks}
 
-    site = Description.model_construct(site="endless", clients={"endless": Split(train=20)}, held_out={})
-    encode_images([site], ask, VirtualClock(), has_captions=True, has_public=True)
-    assert asked == {"endless": 2 * 20, None: 4}
+    images = TASKS * IMAGES_PER_TASK
+    encode_images([with_images("endless", images)], ask, VirtualClock(), has_captions=True, has_public=True)
+    assert asked == {"endless": 2 * images, None: 4}
