@@ -84,9 +84,18 @@ def canonical(value: Any) -> bytes:
     return _CANONICAL.encode(value).encode()
 
 
+_MOST_REMEMBERED = 64 * 2**20
+_last_hashed: tuple[bytes | None, str] = None, ""
+
+
 def digest(data: bytes) -> str:
-    """Hex sha256 of the bytes."""
-    return hashlib.sha256(data).hexdigest()
+    """Hex sha256 of the bytes. The last result is remembered: a blob is hashed for its key, and again when stored."""
+    global _last_hashed  # noqa: PLW0603
+    last, sha256 = _last_hashed
+    if data is not last:
+        sha256 = hashlib.sha256(data).hexdigest()
+        _last_hashed = (data if isinstance(data, bytes) and len(data) <= _MOST_REMEMBERED else None), sha256
+    return sha256
 
 
 def derive(seed: int, *purpose: str | int) -> int:

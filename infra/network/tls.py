@@ -5,6 +5,7 @@ A retry cannot solve such an error, unless the certificate is only out of date.
 
 import ssl
 from datetime import UTC, datetime
+from functools import lru_cache
 
 _TIMES = (9, 10)
 """OpenSSL's codes for certificates that are not valid yet, and that have expired."""
@@ -25,6 +26,7 @@ def trusted() -> str | None:
     return _ca
 
 
+@lru_cache(maxsize=1)  # a worker reads its settings for every task
 def ca_certificate(text: str) -> str:
     """The text, if it is empty or a certificate in PEM format. Raises ValueError."""
     try:

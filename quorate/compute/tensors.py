@@ -92,6 +92,8 @@ def fingerprint(tensors: Tensors) -> str:
 
 def is_finite(tensor: torch.Tensor) -> bool:
     """Whether the tensor holds neither nan nor infinity. A nan would be both its minimum and its maximum."""
+    if tensor.dtype == torch.int32:  # as masked updates are; their sum would take a copy in int64
+        return True
     if math.isfinite(tensor.sum().item()):  # faster, but finite numbers may also have an infinite sum
         return True
     return all(math.isfinite(float(end)) for end in tensor.aminmax())

@@ -1,8 +1,11 @@
 """A process does not hash its own upload twice, but still finds damage in the store."""
 
+import hashlib
+
 import pytest
 
 from quorate.infra.object_store import blobs, known_hashes
+from quorate.schemas.base import digest
 from quorate.schemas.errors import BlobCorrupt
 
 DATA = bytes(known_hashes.MIN_BYTES)
@@ -17,6 +20,20 @@ def test_an_upload_is_not_hashed_again(tmp_path, monkeypatch):
     store, ref = uploaded(tmp_path)
     monkeypatch.setattr(blobs, "digest", lambda _: pytest.fail("hashed again"))
     assert store.get(ref) == DATA
+
+
+def test_a_blob_is_hashed_once_for_its_key_and_its_reference(tmp_path, monkeypatch):
+    hashed, sha256, data = [], hashlib.sha256, bytes(100)
+    monkeypatch.setattr(hashlib, "sha256", lambda data: hashed.append(data) or sha256(data))
+    ref = blobs.FileBlobs(tmp_path).put(digest(data), data)
+    assert ref.key == ref.sha256 == sha256(data).hexdigest() and len(hashed) == 1
+
+
+def test_a_buffer_that_has_changed_is_hashed_again():
+    buffer = bytearray(1)
+    before = digest(buffer)
+    buffer[0] = 1
+    assert digest(buffer) != before
 
 
 def test_a_changed_byte_is_found(tmp_path):
