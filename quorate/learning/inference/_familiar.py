@@ -11,12 +11,14 @@ A blank image can lie within the outline of a broad set, so the features of a bl
 """
 
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import torch
 from torch import nn
 from torch.nn import functional
 
+from quorate.compute.lasting_threads import side_by_side
 from quorate.compute.tensors import Tensors, below
 from quorate.data.encoding._statistics import UnitParts, image_features
 from quorate.learning.method import _FAMILIAR
@@ -57,7 +59,7 @@ def outline(grams: Sequence[torch.Tensor]) -> Tensors:
     if images < FEWEST_IMAGES:
         return _no_outline(widths)
     step = STEP * (sum(widths) / STEP_WIDTH) ** 0.5 * max(1.0, STEP_IMAGES / images)
-    parts = zip(*(_outline_of_part(gram, images, step) for gram in grams), strict=True)
+    parts = zip(*side_by_side(partial(_outline_of_part, gram, images, step) for gram in grams), strict=True)
     names = ("mean", "directions", "spreads")
     return {_FAMILIAR + name: torch.cat(part, dim=-1).float() for name, part in zip(names, parts, strict=True)}
 

@@ -96,17 +96,24 @@ class Regression:
         for penalty in penalties:
             rho, pull = penalty.rho / step, penalty.matrix(gram, standardised=standardised)
             matrix = rho * gram + pull + BIAS_PENALTY * torch.outer(mean, mean)
-            self._systems.append((rho, start @ pull, torch.linalg.lu_factor_ex(matrix)))
+            self._systems.append((rho, start @ pull, _factored(matrix)))
 
     def heads(self, products: torch.Tensor, priors: Sequence[float]) -> torch.Tensor:
         """The W of each pair of a penalty and a prior, from its Z^T T. Both are (K, C, D + 1)."""
         heads, weights = [], torch.tensor(priors, dtype=torch.float64)
-        for (rho, pulled, factors), some in zip(self._systems, torch.split(products, len(priors), 1), strict=True):
+        for (rho, pulled, solve), some in zip(self._systems, torch.split(products, len(priors), 1), strict=True):
             wanted = rho * some + weights[:, None] * pulled[:, None]
-            heads.append(
-                torch.linalg.lu_solve(factors.LU, factors.pivots, wanted.flatten(0, 1).T).T.reshape(wanted.shape)
-            )
+            heads.append(solve(wanted.flatten(0, 1).T).T.reshape(wanted.shape))
         return torch.cat(heads, dim=1)
+
+
+def _factored(matrix: torch.Tensor) -> Callable[[torch.Tensor], torch.Tensor]:
+    """What solves equations with a symmetric matrix. Cholesky is twice as fast as LU, but fails if it is indefinite."""
+    lower, failed = torch.linalg.cholesky_ex(matrix)
+    if failed:
+        return partial(torch.linalg.lu_solve, *torch.linalg.lu_factor_ex(matrix)[:2])
+    solve = torch.linalg.solve_triangular
+    return lambda wanted: solve(lower.T, solve(lower, wanted, upper=False), upper=True)
 
 
 @dataclass(frozen=True)
