@@ -77,11 +77,20 @@ def feature_points(*features: Rows) -> torch.Tensor:
     sampled = (part[own.nonzero()[:, 0]] for part, own in zip(features, torch.split(is_sampled, sizes), strict=True))
     sample = functional.normalize(torch.cat(list(sampled)), dim=1).double()
     centre = sample.mean(dim=0)
-    variances, axes = torch.linalg.eigh((sample - centre).T @ (sample - centre))
-    variances, axes = variances.flip(0)[:AXES].clamp(min=1e-9), axes.flip(1)[:, :AXES]
+    variances, axes = _principal_axes(sample - centre)
+    variances, axes = variances[:AXES].clamp(min=1e-9), axes[:, :AXES]
     projection = (axes / (variances + variances[:DAMPED_AXES][-1]).sqrt()).float()
     chunks = (functional.normalize(rows, dim=1) - centre.float() for part in features for rows in in_chunks(part))
     return torch.cat([functional.normalize(rows @ projection, dim=1) for rows in chunks])
+
+
+def _principal_axes(centred: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+    """The sums of squares, largest first, and their axes as columns. Few images have few, which are found faster."""
+    if 0 < 2 * len(centred) < centred.shape[1]:
+        axes, lengths, _ = torch.linalg.svd(centred.T, full_matrices=False)
+        return lengths.square(), axes
+    squares, axes = torch.linalg.eigh(centred.T @ centred)
+    return squares.flip(0), axes.flip(1)
 
 
 def pixel_points(grey: torch.Tensor) -> torch.Tensor:

@@ -66,6 +66,13 @@ def test_the_search_finds_the_same_in_blocks_of_points(monkeypatch):
     assert len(labels) > 50 and (at_once >= 0).any() and torch.equal(near_copies(*search), at_once)
 
 
+@pytest.mark.parametrize("images", [3, 30])
+def test_the_distances_of_few_images_do_not_depend_on_unused_dimensions(images):
+    narrow = 1 + noise(images, 2 * images)
+    points = feature_points(narrow), feature_points(torch.nn.functional.pad(narrow, (0, 100)))
+    torch.testing.assert_close(points[0] @ points[0].T, points[1] @ points[1].T, atol=1e-3, rtol=0)
+
+
 def test_too_few_or_equal_images_have_no_near_copies():
     features, _, labels = videos(6, 4)
     assert found_share(features, labels) == 0
