@@ -55,12 +55,11 @@ CASES = {
         *_pair("logistic", "random"),
         Case("fedclip", "dies-in-training"),
         *_pair("fedclip", "encodes"),
-        Case("logistic", "dies-in-training"),
         *_pair("logistic", "encodes"),
         *_pair("fedclip", "slow-line"),
         *_pair("logistic", "slow-line"),
+        *_pair("logistic", "dies-in-training"),
         Case("fedclip", "dies-in-training").baseline,
-        Case("logistic", "dies-in-training").baseline,
     )
 }
-"""In the order of measuring, with the most important first. An empty cache follows a death, which saves a warm-up."""
+"""In the order of measuring, with the most important first. After each death, a warm-up follows."""

@@ -101,10 +101,11 @@ class Federation:
         self.coordinator = self.coordinator or self._start_coordinator()
         warm_method = case.method if case.method in BACKBONES else "fedclip"  # the fastest with the same features
         missing = [name for name in (*self.sites, KEY_HOLDER) if name not in self.members]
-        if self._warm_method != warm_method or (missing and case.trouble != "encodes"):
+        if missing or self._warm_method != warm_method:
             self._join(missing)
             self._warm_up(warm_method)
         if case.trouble == "encodes":
+            self._wait_until_idle()  # a task of an earlier run would fill the new cache
             self.kill(self.troubled)
             self._join([self.troubled], QUORATE_CACHE=str(self.root / f"cache-{next(self._numbers)}"))
         self._write_experiment(case.method)
@@ -182,16 +183,18 @@ class Federation:
         self._warm_method = method
 
     def _wait_until_idle(self) -> None:
-        """A run leaves work behind, such as the delivery of its model to the sites."""
-        pids = [pid for child in self._children() for pid in signals.processes_of(child)]
+        """A run leaves work behind, such as the start of a spare loop."""
         until = time.monotonic() + QUIET_WITHIN_S
 
         def is_idle() -> bool:
-            began, used_s = time.monotonic(), signals.cpu_seconds(pids)
+            began, used_s = time.monotonic(), self._cpu_seconds()
             are_free, now = self._are_online_without_tasks(), time.monotonic()
-            return are_free and (signals.cpu_seconds(pids) - used_s < QUIET_CORES * (now - began) or now > until)
+            return are_free and (self._cpu_seconds() - used_s < QUIET_CORES * (now - began) or now > until)
 
         processes.wait_for(is_idle, "live sites are online without tasks", STARTS_WITHIN_S)
+
+    def _cpu_seconds(self) -> float:
+        return signals.cpu_seconds(pid for child in self._children() for pid in signals.processes_of(child))
 
     def _are_online_without_tasks(self) -> bool:
         for child in self._children():
