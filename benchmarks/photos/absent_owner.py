@@ -21,6 +21,7 @@ from benchmarks import markdown
 from benchmarks.photos.experiments import Changes
 from benchmarks.photos.late_site import run_sites
 from benchmarks.photos.sets import split_copy, split_option
+from benchmarks.stragglers.federation import sites_in
 from quorate.compute.tensors import Tensors, flatten
 from quorate.data.encoding.half_features import dense
 from quorate.infra import logs, settings
@@ -50,11 +51,14 @@ def main(images: Path, owner: str, methods: tuple[str, ...], split: bool) -> Non
     troubles: dict[str, Changes] = {
         "is in every sum": {"latency": {"name": "trace"}},
         "is slow": {"latency": {"name": "trace", "params": {"file": "trace.json"}}},
+        "is fast beside two slow ones": {"latency": {"name": "trace", "params": {"file": "others.json"}}},
         "leaves": {"latency": {"name": "trace"}, "presence": leaving},
     }
     rows, site = [], owner.removesuffix("-0")
     with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
         Path("trace.json").write_text(json.dumps({owner: SLOW_S}), encoding="utf-8")
+        others = [f"{other}-0" for other in sites_in(images) if other != site][:2]
+        Path("others.json").write_text(json.dumps(dict.fromkeys(others, SLOW_S)), encoding="utf-8")
         for method in methods:
             experiment = quorate.init(images, method=method, defaults=NEWEST_DEFAULTS, verbose=False)
             cosines = [best_cosine(experiment | {"simulate": trouble}, owner) for trouble in troubles.values()]
@@ -67,6 +71,7 @@ def main(images: Path, owner: str, methods: tuple[str, ...], split: bool) -> Non
 def best_cosine(experiment: Changes, owner: str) -> float:
     """The highest cosine between an update of the owner and any combination of the versions that owners train."""
     changes: Changes = {"secure_aggregation": True, "use_all_labels": False, "evaluate": {"every": 0, "final": False}}
+    changes["rounds"] = {"short_tasks": True, "grace_s": 0.1, "grace_factor": 1.0}  # as with sites
     with patch("quorate.workers.execution.client_tasks.encode_update", wraps=encode_update) as encoding:
         quorate.run(experiment | changes, verbose=False)
     return max(_cosines([call.args for call in encoding.call_args_list], owner))

@@ -333,8 +333,9 @@ def fit(
     optimiser, batch_loss = optimiser or recipe.optimise(module.parameters()), loss_by(module, recipe, penalty)
     losses: list[torch.Tensor] = []
     module.train()
-    with one_thread(), _training_on(batch_loss, examples) as prepared:
-        for own in (steps or LocalSteps()).choose(partial(epochs, examples, recipe), generator):
+    steps = steps or LocalSteps()
+    with one_thread(), steps.stretching(module), _training_on(batch_loss, examples) as prepared:
+        for own in steps.choose(partial(epochs, examples, recipe), generator):
             losses = []
             for chosen in own:
                 optimiser.zero_grad()

@@ -9,7 +9,7 @@ from pydantic import ValidationError
 
 from quorate.learning.local_steps import LocalSteps
 from quorate.learning.method import Examples
-from quorate.learning.training import Recipe, epochs
+from quorate.learning.training import Recipe, epochs, fit
 from quorate.orchestrator.engine import short_tasks
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.errors import ConfigError
@@ -191,3 +191,14 @@ def test_a_slow_owner_goes_through_all_its_images(count, steps_s):
         short_tasks.note_pace(state, task, result, seconds, is_simulated=False)
         assert task.portion.share < 1
     assert seen == set(range(count))
+
+
+def test_a_quarter_of_the_steps_moves_the_model_half_as_far_as_all():
+    examples, recipe = Examples(torch.ones(8, 1), torch.zeros(8, dtype=torch.int64)), Recipe(batch=1, lr=1e-4)
+    moved = []
+    for share in (1, 0.25):
+        model = torch.nn.Linear(1, 2, bias=False)
+        torch.nn.init.zeros_(model.weight)
+        fit(model, examples, recipe, torch.Generator(), steps=LocalSteps(Portion(share=share)))
+        moved.append(float(model.weight.detach().norm()))
+    assert moved[1] == pytest.approx(moved[0] / 2, rel=0.01)

@@ -115,7 +115,8 @@ class FederatedLora(Method):
         if self.params.fast_attention:
             faster = with_faster_attention(image_tower(client.setting))
             cast(LowRank, model).tower = lambda: faster
-        loss = self._fit(model, client)
+        with client.steps.stretching(model):
+            loss = self._fit(model, client)
         changed = {name: t - client.incoming[name] for name, t in model.state_dict().items()}
         return Update(unchanged | changed, images, {"loss": loss} if math.isfinite(loss) else {})
 
