@@ -7,7 +7,7 @@ from typing import Any
 from benchmarks import gpu, hostile, race, race_page
 from benchmarks.intervals import SEEDS
 from benchmarks.markdown import by_commit, stamp, table
-from benchmarks.peers import failures
+from benchmarks.peers import failures, slow_site
 from benchmarks.peers.comparison import QUORATE, summary
 from benchmarks.peers.measurement import Peers
 from benchmarks.stragglers import page as sites_page
@@ -31,6 +31,7 @@ def page(results: Mapping[str, Any]) -> str:
     """The page. results: of all benchmarks, by their names."""
     parts = [
         _peers(results["peers"]),
+        slow_site.section(results["peers"].slow_site, "####") if results["peers"].slow_site else "",
         _recovery(results),
         _stragglers(results["race"]),
         _hostile(results["hostile"]),

@@ -5,7 +5,8 @@ import os
 import subprocess
 import sys
 import sysconfig
-from collections.abc import Collection, Mapping
+import tempfile
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from types import MappingProxyType
@@ -38,6 +39,15 @@ PEERS = {
     "pfl": Peer("pfl", "0.6.0", torch=True),
     "peft": Peer("peft", "0.21.2", torch=True),
 }
+APPFL = Peer("appfl", "1.12.0", torch=True)
+"""Only `compass.py` installs it."""
+
+ALONE = (
+    "setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--pid", "--fork", "--kill-child", "--mount", "--mount-proc",
+    "sh", "-c", 'ip link set lo up && mount --bind "$0" /etc/resolv.conf && exec "$@"',
+)  # fmt: skip
+"""Before a resolv.conf and a command: it sees loopback alone, and ends with this process and with all that it has
+started."""
 
 
 def installed(folder: Path, only: Collection[str] = ()) -> dict[str, Path]:
@@ -50,6 +60,18 @@ def ran(python: Path, *command: str | Path, env: Mapping[str, str] = MappingProx
     found = {**os.environ, "PYTHONPATH": str(ROOT), **env}
     done = subprocess.run([python, *command], cwd=ROOT, env=found, stdout=subprocess.PIPE, check=True, encoding="utf-8")
     return json.loads(done.stdout.splitlines()[-1])
+
+
+def ran_alone(command: Sequence[str], given: str = "") -> str:
+    """What a command prints for this input. It reaches loopback alone, and asks no other machine for names.
+
+    Some peers look for a cloud or for the way out as they start.
+    """
+    with tempfile.NamedTemporaryFile("w", encoding="utf-8", suffix=".conf") as names:
+        names.write("nameserver 127.0.0.1\n")
+        names.flush()
+        words = [*ALONE, names.name, *command]
+        return subprocess.run(words, cwd=ROOT, input=given, stdout=subprocess.PIPE, encoding="utf-8", check=True).stdout
 
 
 def python_of(peer: Peer, folder: Path) -> Path:

@@ -1,37 +1,28 @@
 """Measures the parts of the comparison, each in a process that has no network but loopback."""
 
 import json
-import os
-import subprocess
 import sys
-import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 from statistics import StatisticsError
 
 import click
 
-from benchmarks.machine import ROOT, here
-from benchmarks.peers import failures, lora, rounds, simulation
+from benchmarks.machine import here
+from benchmarks.peers import failures, lora, rounds, simulation, slow_site
 from benchmarks.peers.comparison import Part, Row, goals
-from benchmarks.peers.environments import OURS, PEERS, installed
+from benchmarks.peers.environments import OURS, PEERS, installed, ran_alone
 from benchmarks.peers.failures import Failures
 from benchmarks.peers.lora import LoraTraining
 from benchmarks.peers.rounds import Rounds
 from benchmarks.peers.simulation import Simulation
+from benchmarks.peers.slow_site import SlowSite
 from quorate.schemas.base import Frozen
 
 PARTS: dict[str, type[Part]] = {
     "rounds": Rounds, "failures": Failures, "simulation": Simulation, "lora": LoraTraining,
 }  # fmt: skip
 """By the name of the module that measures it."""
-
-ALONE = (
-    "setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--pid", "--fork", "--kill-child", "--mount", "--mount-proc",
-    "sh", "-c", 'ip link set lo up && mount --bind "$0" /etc/resolv.conf && exec "$@"',
-)  # fmt: skip
-"""Before a resolv.conf and a command: it sees loopback alone, and ends with this process and with all that it has
-started."""
 
 
 class Peers(Frozen):
@@ -41,6 +32,7 @@ class Peers(Frozen):
     failures: Failures | None = None
     simulation: Simulation | None = None
     lora: LoraTraining | None = None
+    slow_site: SlowSite | None = None
 
     def rows(self) -> list[Row]:
         """The lines of the table with which the full report opens."""
@@ -66,7 +58,7 @@ def measure(
         result = {"where": where.model_copy(update={"versions": versions}), "runs": [*before, *runs]}
         found = found.model_copy(update={part: PARTS[part].model_validate(result)})
         _check_comparable(found, part)
-        path.write_text(found.model_dump_json(indent=1) + "\n", encoding="utf-8")
+        write(path, found)
     return read(path)
 
 
@@ -82,6 +74,11 @@ def read(path: Path) -> Peers:
     return Peers.model_validate_json(path.read_text(encoding="utf-8")) if path.exists() else Peers()
 
 
+def write(path: Path, found: Peers) -> None:
+    """Replace the file of results."""
+    path.write_text(found.model_dump_json(indent=1) + "\n", encoding="utf-8")
+
+
 def section(found: Peers) -> str:
     """Its part of the full report."""
     parts = "\n".join(
@@ -90,6 +87,7 @@ def section(found: Peers) -> str:
             *([failures.section(found.failures)] if found.failures else []),
             *([simulation.section(found.simulation)] if found.simulation else []),
             *([lora.section(found.lora)] if found.lora else []),
+            *([slow_site.section(found.slow_site)] if found.slow_site else []),
         ]
     )
     return f"""## Beside other products
@@ -104,17 +102,7 @@ Measure on an idle machine: other work slows the products unequally.
 
 
 def _alone(command: Sequence[str], pythons: dict[str, Path]) -> list[object]:
-    """What a command prints as JSON. It reaches loopback alone, and asks no other machine for names.
-
-    Some peers look for a cloud or for the way out as they start.
-    """
-    with tempfile.NamedTemporaryFile("w", encoding="utf-8", suffix=".conf") as names:
-        names.write("nameserver 127.0.0.1\n")
-        names.flush()
-        done = subprocess.run(
-            [*ALONE, names.name, *command], cwd=ROOT, env=dict(os.environ),
-            input=json.dumps({name: str(python) for name, python in pythons.items()}), stdout=subprocess.PIPE,
-            encoding="utf-8", check=True,
-        )  # fmt: skip
-    found: list[object] = json.loads(done.stdout.splitlines()[-1])
+    """What a command prints as JSON, where there is only loopback."""
+    said = ran_alone(command, json.dumps({name: str(python) for name, python in pythons.items()}))
+    found: list[object] = json.loads(said.splitlines()[-1])
     return found

@@ -8,8 +8,11 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from benchmarks import overview, page
+from benchmarks.peers import measurement
 from benchmarks.peers.comparison import Row, goals
 from benchmarks.peers.processes import descendants, slay
+from benchmarks.peers.slow_site import Run, SlowSite, section
 from benchmarks.peers.work import add_one
 from tests.support.capabilities import needs_proc
 
@@ -27,6 +30,40 @@ def test_another_set_up_of_quorate_is_no_peer() -> None:
     seconds = {"Quorate": [1.0], "Quorate with S3": [2.0], "A": [8.0]}
     assert Row.of("work", "s", seconds, 1).ratio == 1 / 8
     assert Row.of("work", "s", seconds, 1, "Quorate with S3").figures == {"Quorate": 2.0, "A": 8.0}
+
+
+def slow_site(appfl_s: float) -> SlowSite:
+    """`fedclip` ends lowest, at 80 %. `logistic` has 79 % from 7 s on."""
+    rounds = measurement.read(page.RESULTS / "peers.json").rounds
+    assert rounds
+    curves = {
+        "APPFL": [(0.1, 0.5), (appfl_s, 0.9)],
+        "logistic": [(4, 0.4), (5, 0.85), (6, 0.78), (7, 0.795), (9, 0.9)],
+        "fedclip": [(4, 0.4), (20, 0.8)],
+    }
+    runs = [Run.model_validate({"product": name, "curve": curve}) for name, curve in curves.items()]
+    where = rounds.where.model_copy(update={"versions": rounds.where.versions | {"appfl": "1"}})
+    return SlowSite(where=where, images="cells", tested=100, slower_by=6, runs=tuple(runs))
+
+
+def test_an_accuracy_counts_from_the_version_after_which_it_is_never_lost() -> None:
+    found = slow_site(1)
+    assert found.target == pytest.approx(0.79)
+    assert (found.of("logistic")[0].reaches(found.target), found.seconds("logistic")) == (5, 7)
+    assert found.of("APPFL")[0].keeps(0.5) == 0.1
+
+
+@pytest.mark.parametrize(("appfl_s", "winner"), [(6, "APPFL"), (8, "Quorate")])
+def test_the_page_names_whoever_wins_with_a_slow_site(appfl_s: float, winner: str) -> None:
+    assert section(slow_site(appfl_s)).split("**")[1].startswith(winner)
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+def test_the_pages_mention_appfl_only_with_a_stored_result(is_stored: bool) -> None:
+    results = page._results() | {"race": page.sprint()}
+    results["peers"] = results["peers"].model_copy(update={"slow_site": slow_site(1) if is_stored else None})
+    for text in (overview.page(results), measurement.section(results["peers"])):
+        assert ("FedCompass" in text.partition("Beside other products")[2]) == is_stored
 
 
 def test_a_client_adds_one_notes_its_task_and_sleeps_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

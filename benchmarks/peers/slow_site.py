@@ -1,0 +1,96 @@
+"""The time to the same accuracy with a slow site, beside APPFL's FedCompass. `compass.py` measures it."""
+
+from statistics import median
+
+from benchmarks.markdown import stamp, table
+from benchmarks.peers.comparison import Part
+from quorate.infra.terminal.formatting import counted
+from quorate.schemas.base import Frozen
+
+APPFL, METHODS = "APPFL", ("logistic", "fedclip")
+APPFL_S = 10.0
+"""How long FedCompass runs. It has no rule for when to end."""
+TOLERANCE = 0.01
+"""How far the target is below the lowest final accuracy."""
+
+
+class Run(Frozen):
+    """product: APPFL, or a method of Quorate. curve: seconds and test accuracy, where it changes and at the end."""
+
+    product: str
+    curve: tuple[tuple[float, float], ...]
+
+    @property
+    def accuracy(self) -> float:
+        """That of the last version."""
+        return self.curve[-1][1]
+
+    def reaches(self, target: float) -> float:
+        """The seconds until the first version with this accuracy."""
+        return next(seconds for seconds, accuracy in self.curve if accuracy >= target)
+
+    def keeps(self, target: float) -> float:
+        """The seconds until the first version from which on all have this accuracy."""
+        last_below = max((i for i, (_, accuracy) in enumerate(self.curve) if accuracy < target), default=-1)
+        return self.curve[last_below + 1][0]
+
+
+class SlowSite(Part):
+    """images: the name of the set. tested: the number of test images."""
+
+    images: str
+    tested: int
+    slower_by: float
+    runs: tuple[Run, ...]
+
+    @property
+    def target(self) -> float:
+        """The accuracy that every run keeps in the end."""
+        return min(run.accuracy for run in self.runs) - TOLERANCE
+
+    def of(self, product: str) -> list[Run]:
+        return [run for run in self.runs if run.product == product]
+
+    def seconds(self, product: str) -> float:
+        """The median time from which on it keeps the target."""
+        return median(run.keeps(self.target) for run in self.of(product))
+
+
+def section(found: SlowSite, level: str = "###") -> str:
+    """Its subsection. level: the marks of its heading."""
+    heads = ["", "final accuracy", "first version", f"reaches {100 * found.target:.1f} %", "stays there from"]
+    runs, version = counted(len(found.of(APPFL)), "run"), found.where.versions["appfl"]
+    return f"""{level} A slow site, beside APPFL
+
+APPFL's FedCompass (arXiv 2309.14675) is built for stragglers. Both products train on four real sites without masks, and
+one site is {found.slower_by:g} times slower. {_winner(found)}
+
+{table(heads, [_row(found, product) for product in (APPFL, *METHODS)])}
+- Accuracy is the owners' mean on {found.tested} images that neither product has trained or tuned on. The target is a
+  point below the lowest final accuracy. A point is about one image, so small differences mean little.
+- APPFL {version} trains a linear head for {APPFL_S:g} s over gRPC. It gets Quorate's SigLIP features with the inner
+  blocks, scaled beforehand by the statistics of all sites. We tuned it by cross-validation (`--tune`), and turned off
+  its logs and most of its garbage collection. Quorate runs what `init` writes.
+- All processes are up and warm, and the features are cached. APPFL's clock starts when its clients ask for the first
+  model. They have their settings and features in memory, and it stores nothing. Quorate's clock starts with
+  `quorate submit`. It includes starting the run, reading the features, and storing each update and version.
+  Its first version is the zero-shot model.
+
+`python -m benchmarks.peers.compass {found.images} --split` (Linux, root) measures this.
+Each figure is the median of {runs}. {stamp(found.where)}
+"""
+
+
+def _row(found: SlowSite, product: str) -> list[str]:
+    runs = found.of(product)
+    first, reached = median(run.curve[0][0] for run in runs), median(run.reaches(found.target) for run in runs)
+    name = "APPFL, FedCompass" if product == APPFL else f"Quorate, `{product}`"
+    times = (f"{seconds:.1f} s" for seconds in (first, reached, found.seconds(product)))
+    return [name, f"{100 * median(run.accuracy for run in runs):.1f} %", *times]
+
+
+def _winner(found: SlowSite) -> str:
+    ours, theirs = min(map(found.seconds, METHODS)), found.seconds(APPFL)
+    if theirs < ours:
+        return f"**APPFL gets to the same accuracy sooner:** in {theirs:.1f} s, against Quorate's {ours:.1f} s."
+    return f"**Quorate gets to the same accuracy sooner:** in {ours:.1f} s, against APPFL's {theirs:.1f} s."
