@@ -1,7 +1,7 @@
 """The section `rounds` of an experiment."""
 
 import operator
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from math import ceil
 from typing import Annotated, Any, Literal, Self
 
@@ -29,6 +29,11 @@ Without `min_updates`, training gets no extra time, because that would change wh
 def stretched(deadline_s: float, deadlines: float = SLOW_DEADLINES) -> float:
     """The seconds of so many deadlines, as far as a broker waits, but at least those of one."""
     return max(deadline_s, min(deadlines * deadline_s, LONGEST_TASK_S))
+
+
+def contraction(changes: Sequence[float]) -> float:
+    """How fast a solver converges: the change of its second version as a share of that of its first, at most 1."""
+    return changes[1] / changes[0] if len(changes) > 1 and changes[1] < changes[0] else 1.0
 
 
 def counts_for(clients: int, least: int = 1, *, spares_one: bool = True) -> dict[str, int]:
@@ -74,8 +79,9 @@ class Rounds(Frozen):
     clients_per_task: the most owners in one task. They share a variant and a site, and a worker may train them
     together. In a file with `device: cuda` the default is a quarter of in_flight, if the method trains them together.
     tolerance: end when the model has converged: the version with each live owner's last update has changed the model
-    by less than this. For FedCLIP's preset `narrow`, it bounds the error on the training images instead. Methods other
-    than this and `logistic` make all versions.
+    by less than this. With `defaults: "0.36"`, `logistic` ends sooner beside a slow owner if it converges fast
+    (docs/how-logistic-works.md). For FedCLIP's preset `narrow`, it bounds the error on the training images instead.
+    Methods other than this and `logistic` make all versions.
     min_updates: how often each live owner must contribute to the run. If set, a slow owner has ten deadlines for a
     task, and unset `in_flight`, `quorum` and `floor` follow the number of sites, so that the others go on without it.
     keep_latest: while a slow owner works, its latest model stays in the mean of every version. Late updates then get no

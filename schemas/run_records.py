@@ -233,6 +233,7 @@ class Commit(Frozen):
     earlier_models: in version 0, the model of `start_from` by `<input>/<group>`; before release 0.25 by group.
     offline: sites that show no sign of life. failures: by client, its tasks in a row without an update that counts.
     changes: by client, how much the version with its last update has changed the model (see `Method.model_change`).
+    first_changes: those of versions 1 and 2, if the run ends by them (see `rounds.contraction`).
     restart: null unless the run has started early with `rounds.restart`. paces: with `rounds.short_tasks`.
     since: only in the store: the version of the complete commit that this one is a difference from; null if it is
     complete itself (quorate.orchestrator.storage.commits).
@@ -270,6 +271,7 @@ class Commit(Frozen):
     offline: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
     failures: dict[Name, int] = Field(default={}, exclude_if=operator.not_)
     changes: dict[Name, float] = Field(default={}, exclude_if=operator.not_)
+    first_changes: tuple[float, ...] = Field(default=(), max_length=2, exclude_if=operator.not_)
     restart: Restart | None = Field(default=None, exclude_if=lambda restart: restart is None)
     paces: dict[Name, Pace] = Field(default={}, exclude_if=operator.not_)
     validation: Validation = Field(default=Validation(), exclude_if=lambda validation: validation.last < 0)

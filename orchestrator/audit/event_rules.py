@@ -17,6 +17,7 @@ from quorate.schemas.events import ClosedEvent, DeferredEvent
 from quorate.schemas.experiment import Experiment, Rounds
 from quorate.schemas.messages import ALL
 from quorate.schemas.privacy import Privacy, PrivacySpent
+from quorate.schemas.rounds import contraction
 from quorate.schemas.run_records import Event, LedgerEntry
 
 Key = tuple[str, str]
@@ -48,7 +49,7 @@ class History:
     last: the updates in the last version; entered: their weights, by client. counted: the version in which an update
     of (client, base, group) counts. postponed: pending updates that the round now closing does not count.
     voided: clients whose update in this round became void because a merge ended their group.
-    refusing: sites that do not take part. change: how far the last version has moved the model.
+    refusing: sites that do not take part. changes: how far each version has moved the model, since the first one.
     deferred: how the run has started early. first_version: the one from which the training has started anew.
 
     By group, tried: clients asked since its round was opened or retried; merges: versions at which its model changed.
@@ -85,7 +86,7 @@ class History:
     entered: dict[str, float] = field(default_factory=dict)
     offline: set[str] = field(default_factory=set)
     is_protected: bool = False
-    change: float | None = None
+    changes: list[float] = field(default_factory=list)
     sums: MaskedSums | None = None
     deferred: DeferredEvent | None = None
     first_version: int = 0
@@ -272,7 +273,8 @@ class History:
             self._check_budget(self.privacy, PrivacySpent.model_validate(event.facts["privacy"]))
         for changed in event.facts.get("changed", [group]):
             self.merges[changed].append(event.version)
-        self.version, self.change = event.version, event.facts.get("change")
+        self.version = event.version
+        self.changes = [] if (change := event.facts.get("change")) is None else [*self.changes, change]
         for of in (self.asked, self.retries, self.tried):
             of.pop(group, None)
         self.postponed.clear()
@@ -331,6 +333,11 @@ class History:
                 self.report(f"{client} with base {base} is replaced in version {event.version}, but by no newer update")
         return replaced
 
+    def _has_settled(self) -> bool:
+        """After a late update, the change that another version is expected to bring may count instead."""
+        share = contraction(self.changes) if any(self.lags) else 1.0
+        return bool(self.changes) and share * self.changes[-1] < (self.spec.tolerance or 0)
+
     def _finished(self, event: Event) -> None:
         self.end = event
         if event.version != self.version:
@@ -338,8 +345,7 @@ class History:
         status, reason = event.facts["status"], event.facts["reason"]
         if status not in ("finished", "failed", "cancelled") or (status != "finished" and not reason):
             self.report(f"the run ended with status {status!r} and reason {reason!r}")
-        has_settled = self.change is not None and self.change < (self.spec.tolerance or 0)
-        has_stopped = reason == ON_REQUEST or (reason and (self.may_stop or has_settled))
+        has_stopped = reason == ON_REQUEST or (reason and (self.may_stop or self._has_settled()))
         last = self.first_version + self.spec.versions
         if status == "finished" and self.tasks and self.version != last and not has_stopped:
             self.report(f"the run finished at version {self.version} of {last}")

@@ -43,7 +43,7 @@ class RunState(TaskState):
     model: the tensors of the open version. model_blobs: where the models lie that tasks may start from, by version and
     group. latest: the last counted update of each client, for aggregators and methods that need it.
     stopped: why the run ends at the current version, before its last one; else empty.
-    own_models: those that sites have sent, by client (`_comparisons`). changes, paces: as in a commit.
+    own_models: those that sites have sent, by client (`_comparisons`). changes, first_changes, paces: as in a commit.
     journal: the events since the last commit.
     """
 
@@ -53,6 +53,7 @@ class RunState(TaskState):
     private: dict[str, BlobRef] = field(default_factory=dict)
     own_models: dict[str, BlobRef] = field(default_factory=dict)
     changes: dict[str, float] = field(default_factory=dict, kw_only=True)
+    first_changes: tuple[float, ...] = field(default=(), kw_only=True)
     paces: dict[str, Pace] = field(default_factory=dict, kw_only=True)
     validation: Validation = field(default_factory=Validation)
     stopped: str = ""
@@ -87,6 +88,7 @@ class RunState(TaskState):
         self.version, self.seq, self.validation, self.stopped = commit.version, commit.seq, commit.validation, ""
         self.private, self.refused, self.pause, self.excuses = dict(commit.private), dict(commit.refused), None, {}
         self.own_models, self.changes, self.paces = dict(commit.own_models), dict(commit.changes), dict(commit.paces)
+        self.first_changes = commit.first_changes
         self.offline, self.has_newcomers, self.restart = frozenset(commit.offline), False, commit.restart
         self.closing = {refining.group: refining for refining in commit.refining}
         self.roster = groups.Roster.of(commit.descriptions, commit.assignment, models)
@@ -113,6 +115,7 @@ class RunState(TaskState):
             "staleness": self.ledger.staleness, "revealed": self.ledger.revealed, "refused": self.refused,
             "accepted": tuple(self.accepted.values()), "refining": tuple(self.closing.values()),
             "validation": self.judged(), "own_models": self.own_models, "changes": self.changes,
+            "first_changes": self.first_changes,
             "offline": tuple(sorted(self.offline)), "failures": failures, "restart": self.restart, "paces": self.paces,
         }  # fmt: skip
 
@@ -409,7 +412,7 @@ class RunState(TaskState):
         self.commit = self.commit.model_copy(update={"setting": setting})
         self.private, self.latest, self.changes, self.ledger.failures = {}, {}, {}, {}
         self.expired = {name: task for name, task in self.expired.items() if task.kind != "train"}
-        self.validation = Validation(last=self.version - 1)
+        self.validation, self.first_changes = Validation(last=self.version - 1), ()
 
     def invite(self, site: str, at: float) -> None:
         """Let a site take part again. One that has not described its data is asked to."""

@@ -20,7 +20,7 @@ from quorate.orchestrator.engine.task_state import WORKER_GONE
 from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.schemas.experiment import START_S
 from quorate.schemas.messages import STILL_ENCODING
-from quorate.schemas.rounds import LONGEST_TASK_S
+from quorate.schemas.rounds import LONGEST_TASK_S, contraction
 from quorate.schemas.run_records import OpenTask
 
 MAX_ENCODING_ATTEMPTS = 200
@@ -300,8 +300,21 @@ def _versions_left(state: RunState) -> int:
 
 
 def _are_done(state: RunState, clients: Iterable[str]) -> bool:
-    tolerance = state.spec.tolerance or 0.0
-    return all(not _lacking(state, client) and state.changes.get(client, inf) < tolerance for client in clients)
+    """Beside a slow owner, one more round is expensive. So what counts is the change that it is expected to bring.
+
+    A larger tolerance would not do: a set that needs ten rounds may have the same last change as one that needs two.
+    """
+    tolerance, is_slow = state.spec.tolerance or 0.0, _has_slow_owner(state)
+    share = contraction(state.first_changes) if is_slow else 1.0
+    if state.first_changes and not is_slow and state.version <= state.first_version + 2:
+        tolerance = 0.0  # after a good start, the first two changes are small even if the solver is far from done
+    return all(not _lacking(state, c) and share * state.changes.get(c, inf) < tolerance for c in clients)
+
+
+def _has_slow_owner(state: RunState) -> bool:
+    """Whether the last version has a late update, or lacks that of a site that is online."""
+    is_late = (accepted.base < state.version - 1 for accepted in state.commit.counted)
+    return any(is_late) or any(state.lag(task) for task in state.training_tasks() if task.site not in state.offline)
 
 
 keep_released_names(__name__)

@@ -188,7 +188,11 @@ class Versions:
         change = self.aggregation.change(before, counted) if self.spec.tolerance else None
         if change is None:
             return {}
-        self.state.changes |= {a.client: change for a in counted}
+        state, is_solver = self.state, self.plan.method.traits.incremental
+        if is_solver and self.plan.experiment.has_defaults_of("0.36"):
+            state.first_changes = (*state.first_changes, change)[:2]
+        if not (is_solver and state.is_first_round):  # nobody has scored the candidates of version 1
+            state.changes |= {a.client: change for a in counted}
         return {"change": change}
 
     def _waited(self, closed: Closed, at: float) -> dict[str, float]:

@@ -16,6 +16,9 @@ from quorate.schemas.rounds import FLOOR, LONGEST_TASK_S, counts_for
 TOLERANCE, MIN_UPDATES = 0.05, 3
 """When `logistic` has converged."""
 
+FEWER_UPDATES = {"rounds.min_updates": 2}
+"""Since the defaults of 0.36. A set that needs more converges slowly, which the run notices (`rounds.contraction`)."""
+
 NARROW_GATE = {f"method.params.{name}": value for name, value in NARROW_PARAMS.items()}
 NARROW_ENDING = {"rounds.tolerance": 0.015, "rounds.min_updates": 6}
 """What FedCLIP's preset `narrow` adds since the defaults of 0.31: it ends when it has learned its training images."""

@@ -9,6 +9,7 @@ from quorate.infra import settings
 from quorate.infra.terminal.formatting import counted
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.best_settings import (
+    FEWER_UPDATES,
     MASKS_FROM,
     NARROW_ENDING,
     NARROW_GATE,
@@ -88,6 +89,7 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
     if experiment.has_defaults_of("0.36"):
         best["rounds.restart"] = True  # `unused_keys` takes it back from the runs that do not need it
         best |= {"rounds.short_tasks": True} if experiment.sites else {}
+        best |= FEWER_UPDATES if experiment.method.name == "logistic" and not experiment.privacy else {}
     if experiment.start_from:
         best = _after_earlier_model(best, experiment.start_from)
     if draft.is_written(key := "model.backbone.params.reduced_decoding"):

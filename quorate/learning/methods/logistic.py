@@ -254,14 +254,18 @@ class Logistic(Method):
         return replace(state, tensors={ALL: model | {CLASS_WEIGHTS: server_lr * weights}}, server=sums)
 
     def model_change(self, before: State, after: State) -> float:
-        """How far the average candidate has turned, in the solver where that is most. No score has a part in it."""
+        """How far the average candidate has turned, in the solver where that is most. No score has a part in it.
+
+        The candidates of version 0 are their priors. One that is zero has no direction, and does not count.
+        """
         old, new = ModelTensors(before.tensors[ALL]), ModelTensors(after.tensors[ALL])
         grams = moments.grams(after.server, new.widths)
-        angles = (
-            admm.turned(old.candidates(solver), new.candidates(solver), grams, are_labels=new.has_several_labels)
-            for solver in self._solvers_of(new)
-        )
-        return max(float(of_solver.mean()) for of_solver in angles)
+        changes, is_first = [], START not in before.server
+        for solver in self._solvers_of(new):
+            heads = solver.first_heads(starts(solver, old)) if is_first else old.candidates(solver)
+            angles = admm.turned(heads, new.candidates(solver), grams, are_labels=new.has_several_labels)
+            changes.append(float((angles[angles < 1] if is_first else angles).mean().nan_to_num()))
+        return max(changes)
 
     def memory_of(self, earlier: State | None, places: Sequence[int | None], classes: int) -> Tensors:
         """The server's tensors at version 0, with which a run keeps the classes of the model that it starts from.

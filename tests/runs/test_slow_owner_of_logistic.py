@@ -1,0 +1,43 @@
+"""Beside a slow site, `logistic` ends by the change that another round is expected to bring. In virtual time."""
+
+import pytest
+
+from quorate.learning.methods.logistic import Logistic
+from quorate.schemas.decisions import SETTLED
+from tests.support.four_sites import images, joint  # noqa: F401
+from tests.support.hospitals import Federation
+
+FAST = (0.7, 0.2, 0.12, 0.06, 0.04)
+SLUGGISH = (0.25, 0.2, 0.12, 0.06, 0.04)
+"""The change of each version. They differ only in the first, so no tolerance could tell them apart at the third."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("changes", "seconds", "defaults", "versions", "answers"),
+    [
+        pytest.param(FAST, 20, "0.36", 4, 2, id="a fast solver needs two answers"),
+        pytest.param(SLUGGISH, 4, "0.36", 5, 3, id="a sluggish one goes on"),
+        pytest.param(FAST, 0, "0.36", 5, 5, id="nobody is slow"),
+        pytest.param((0.02,) * 3, 0, "0.36", 3, 3, id="a good start"),
+        pytest.param((*FAST, 0.03, 0.02), 20, "0.32", 7, 3, id="older defaults"),
+    ],
+)
+def test_a_run_ends_sooner_only_beside_a_slow_site_and_if_it_converges_fast(
+    images,
+    tmp_path,
+    monkeypatch,
+    *,
+    changes,
+    seconds,
+    defaults,
+    versions,
+    answers,  # noqa: F811
+):
+    left = iter(changes)
+    monkeypatch.setattr(Logistic, "model_change", lambda *_: next(left))
+    evaluate = {"every": 0, "final": False, "alone": False}
+    experiment = joint(method="logistic", defaults=defaults, secure_aggregation=True, evaluate=evaluate)
+    report = Federation(tmp_path, images, seconds={"west": seconds}).run(experiment).report
+    entry = report.ledger["west"]
+    assert (report.reason, report.version, entry.accepted + entry.late) == (SETTLED, versions, answers)
