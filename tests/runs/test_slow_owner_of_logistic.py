@@ -24,7 +24,7 @@ SLUGGISH = (0.25, 0.2, 0.12, 0.06, 0.04)
     ],
 )
 def test_a_run_ends_sooner_only_beside_a_slow_site_and_if_it_converges_fast(
-    images,
+    images,  # noqa: F811
     tmp_path,
     monkeypatch,
     *,
@@ -32,7 +32,7 @@ def test_a_run_ends_sooner_only_beside_a_slow_site_and_if_it_converges_fast(
     seconds,
     defaults,
     versions,
-    answers,  # noqa: F811
+    answers,
 ):
     left = iter(changes)
     monkeypatch.setattr(Logistic, "model_change", lambda *_: next(left))
