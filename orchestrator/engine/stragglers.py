@@ -3,7 +3,7 @@
 A client is live unless its site is offline or its tasks keep failing. It is done when it has counted
 `rounds.min_updates` times, and the version with its last update has changed the model by less than `rounds.tolerance`.
 
-A run that goes on at once *expects* a site that is still encoding, and a dead one for one deadline. The others train
+A run that goes on at once *expects* a site that is still encoding, and a dead one for a while. The others train
 until the model has settled, or until only the versions are left that the absent site would need. The run is then *on
 hold*: it scores and delivers its current version as if that were the last. When the site answers or its time is over,
 the run goes on, starts anew (`early_start`), or ends for good.

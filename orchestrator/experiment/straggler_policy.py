@@ -47,8 +47,8 @@ class StragglerPolicy:
 
     against_reuse: why an owner's latest model cannot replace its update; empty if it can.
     reuses_shares: the latest models are kept in a masked running sum, from which no single one can be taken.
-    goes_on_at_once: a silent site is offline within seconds, and its place is kept for one deadline. Otherwise the
-    rounds wait that deadline for it.
+    goes_on_at_once: a silent site is offline within seconds, and its place is kept for up to one deadline.
+    Otherwise the rounds wait that deadline for it.
     opening: why round 1 needs every owner, so that the run can only begin without one if it starts anew later.
     why_start_waits: why the rounds do not begin without a site that is still encoding; None if they do.
     """
