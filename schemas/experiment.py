@@ -288,7 +288,7 @@ class Experiment(Frozen):
         rounds, evaluate = self.rounds, with_default(self.evaluate, "tuning_images", stored.evaluate.tuning_images)
         is_weakly_masked = self.secure_aggregation and stored.rounds.floor == 2  # keeping that must be a choice
         at_sites = () if is_weakly_masked else stored.protected_counts
-        for key in COUNTS if self.data else (*at_sites, "restart"):
+        for key in COUNTS if self.data else (*at_sites, "restart", "short_tasks"):
             rounds = with_default(rounds, key, getattr(stored.rounds, key))
         kept = with_default(kept, "use_all_labels", stored.use_all_labels)
         kept = kept.model_copy(update={"rounds": rounds, "evaluate": evaluate})

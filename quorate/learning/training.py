@@ -277,8 +277,9 @@ def loss_by(module: nn.Module, recipe: Recipe, penalty: Penalty | None) -> Batch
         return BatchLoss(module, recipe, penalty)
     if recipe.optimiser == "sgd" and isinstance(module, conditioning.LinearModel):
         return WhitenedLoss(module, recipe, penalty)
-    centres = recipe.optimiser != "sgd" and isinstance(module, conditioning.HiddenLayerModel)
-    return (CentredLoss if centres else ConditionedLoss)(module, recipe, penalty)
+    if recipe.optimiser != "sgd" and isinstance(module, conditioning.HiddenLayerModel):
+        return CentredLoss(module, recipe, penalty)
+    return ConditionedLoss(module, recipe, penalty) if recipe.cautious else BatchLoss(module, recipe, penalty)
 
 
 def kept_share(recipe: Recipe, examples: Examples) -> float:

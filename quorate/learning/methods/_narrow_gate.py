@@ -51,7 +51,7 @@ FIXED = "fixed/"
 class Member(nn.Module):
     """Two layers that turn standardised numbers into a score for each number of the embedding. At first all are 0."""
 
-    def __init__(self, setting: Setting, inputs: int, hidden: int, generator: torch.Generator) -> None:
+    def __init__(self, setting: Setting, inputs: int, hidden: int, generator: torch.Generator | None) -> None:
         super().__init__()
         self.hidden, self.gate = random_linear(inputs, hidden, generator), random_linear(hidden, setting.dim, generator)
         for parameter in self.gate.parameters():
@@ -79,7 +79,7 @@ class NarrowGate(nn.Module):
     mean: torch.Tensor
     deviation: torch.Tensor
 
-    def __init__(self, setting: Setting, widths: Sequence[int], hidden: int, generator: torch.Generator) -> None:
+    def __init__(self, setting: Setting, widths: Sequence[int], hidden: int, generator: torch.Generator | None) -> None:
         super().__init__()
         self.widths = list(widths)
         self.members = nn.ModuleList(Member(setting, sum(widths), hidden, generator) for _ in range(MEMBERS))
@@ -113,7 +113,7 @@ class NarrowGates:
     setting: Setting
     hidden: int
 
-    def gate(self, prefix: str, generator: torch.Generator) -> NarrowGate:
+    def gate(self, prefix: str, generator: torch.Generator | None) -> NarrowGate:
         """An untrained gate: on the embedding, or with the prefix INNER on all parts of a feature."""
         return NarrowGate(self.setting, self._widths(prefix), self.hidden, generator)
 
@@ -134,7 +134,7 @@ class NarrowGates:
     def restore(self, model: Tensors) -> NarrowGate:
         """The gate of the owners. Until that on the inner blocks has trained, that on the embedding answers."""
         prefix = INNER if self.setting.statistics and model[INNER + "deviation"].any() else ""
-        gate = self.gate(prefix, torch.Generator()).to(self.setting.texts.device)
+        gate = self.gate(prefix, None).to(self.setting.texts.device)
         gate.load_state_dict({name: model[prefix + name] for name in gate.state_dict()})
         return gate
 
@@ -147,7 +147,7 @@ class NarrowGates:
             moments, examples = self._prepared(client, prefix)
             trained |= _first_moments(client, prefix, moments) if is_once else _named(prefix, moments)
             for name, start, chosen in self._members(client, prefix):
-                member = Member(self.setting, len(moments["mean"]), self.hidden, torch.Generator())
+                member = Member(self.setting, len(moments["mean"]), self.hidden, None)
                 member.to(examples.x.device).load_state_dict(start)
                 own = Examples(examples.x[chosen], examples.y[chosen])
                 found = _fit_member(member, own, recipe, client, name) if len(own) else 0.0
