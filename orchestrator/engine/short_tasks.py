@@ -26,21 +26,19 @@ def with_portions(state: RunState, tasks: tuple[OpenTask, ...]) -> tuple[OpenTas
     online = (pace for client, pace in state.paces.items() if state.roster.sites.get(client) not in state.offline)
     usual_s = median_low([pace.whole_s for pace in online] or [0.0])
     return tuple(
-        task
-        if task.site in older or len(task.clients) > 1
-        else task.model_copy(update={"portion": _portion(state, task.clients[0], usual_s)})
-        for task in tasks
+        task if task.site in older or len(task.clients) > 1 else _shortened(state, task, usual_s) for task in tasks
     )
 
 
-def _portion(state: RunState, client: str, usual_s: float) -> Portion:
-    """A whole task, unless the owner would miss the grace period with it. usual_s: what the others need for one."""
-    pace = state.paces.get(client)
-    if pace is None or not pace.steps_s or pace.whole_s <= usual_s + state.spec.grace_after(usual_s):
-        return Portion()
+def _shortened(state: RunState, task: OpenTask, usual_s: float) -> OpenTask:
+    """The task is whole, unless its owner would then miss the grace period. usual_s: what the others need for one."""
+    pace, limit_s = state.paces.get(task.clients[0]), usual_s + state.spec.grace_after(usual_s)
+    if pace is None or not pace.steps_s or pace.whole_s <= limit_s:
+        return task.model_copy(update={"portion": Portion()})
     seconds = max(usual_s - pace.other_s, LEAST_TRAINING * pace.other_s)
     share = round(min(1.0, max(SHORTEST_SHARE, seconds / pace.steps_s)), 2)
-    return Portion(start=pace.position, share=share) if share < 1 else Portion()
+    portion = Portion(start=pace.position, share=share) if share < 1 else Portion()
+    return task.model_copy(update={"portion": portion, "will_be_late": pace.other_s + share * pace.steps_s > limit_s})
 
 
 def note_pace(state: RunState, task: OpenTask, result: ClientResult, seconds: float, *, is_simulated: bool) -> None:
