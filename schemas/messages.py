@@ -109,9 +109,9 @@ SHORTEST_SHARE = 0.2
 
 
 class Portion(Frozen):
-    """The local steps that a task asks for. start, share: where they begin and how many, as shares of a whole task."""
+    """The local steps that a task asks for. start, share: those before them, and their own, in whole tasks."""
 
-    start: float = Field(default=0.0, ge=0, lt=1)
+    start: float = Field(default=0.0, ge=0, le=1e9)
     share: float = Field(default=1.0, ge=SHORTEST_SHARE, le=1)
 
 

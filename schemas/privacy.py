@@ -1,6 +1,7 @@
 """Differential privacy and secure aggregation (docs/privacy.md): their settings, messages and results."""
 
 import operator
+import re
 from collections.abc import Mapping
 from math import ceil
 from typing import Annotated, Any, Literal, Self
@@ -98,8 +99,7 @@ class SecureAggregation(Frozen):
     """The orchestrator sees only sums of at least `rounds.floor` updates.
 
     max_value: the largest absolute value in an update; numbers are rounded to a millionth of it. Leave it out with
-    `privacy`, which bounds the updates itself. The sums of `logistic` take more bits, and may be about 2,000 times
-    as large for each image.
+    `privacy`, which bounds the updates itself. The sums of `logistic` take more bits, and may be far larger.
     running_sum: weigh the owners as without secure aggregation, and keep the sum of their latest updates, so that
     `rounds.keep_latest` works. It needs a method that simply averages models, and no `privacy`.
     """
@@ -157,6 +157,11 @@ class Terms(Frozen):
     length: int = Field(ge=0, le=MAX_LENGTH)
     threshold: int = Field(ge=2, le=MAX_SUMMANDS)
     noised: bool = Field(default=False, exclude_if=operator.not_)
+
+    @property
+    def run_name(self) -> str:
+        """For logs: `run` without the hash of a `Packing`. A run that has one shows only 31 characters."""
+        return re.sub(r"\.[0-9a-f]{32}$", "", self.run)
 
 
 class SealedSeed(Frozen):

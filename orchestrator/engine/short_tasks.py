@@ -53,5 +53,5 @@ def note_pace(state: RunState, task: OpenTask, result: ClientResult, seconds: fl
     state.paces[result.client] = Pace(
         steps_s=training_s / task.portion.share,
         other_s=seconds - training_s,
-        position=round(before.position + task.portion.share, 2) % 1,
+        position=round(before.position + task.portion.share, 2),
     )

@@ -32,16 +32,11 @@ class LocalSteps:
     def choose(self, draw: Callable[[torch.Generator], list[Batches]], fresh: torch.Generator) -> list[Batches]:
         """Return the epochs of this task. draw: makes those of a whole task, which takes them from `fresh`.
 
-        Short tasks all cut their steps from the same whole task, and each goes on where the last one ended. So the
-        owner goes through all its images. A short task counts as one epoch.
+        Short tasks cut their steps from a series of whole ones, and each goes on where the last one ended. So the owner
+        goes through all its images. A short task counts as one epoch.
         """
         self.began = self.began or time.monotonic()
-        if self.portion.share == 1:
-            epochs = draw(fresh)
-        else:
-            whole = [batch for epoch in draw(generator(self.seed, len(self.taken))) for batch in epoch]
-            epochs = [self._cut(whole)]
-            self.stretch = (len(whole) / len(epochs[0])) ** 0.5 if whole else 1.0
+        epochs = draw(fresh) if self.portion.share == 1 else [self._cut(draw)]
         self.taken.append(sum(map(len, epochs)))
         return epochs
 
@@ -58,7 +53,13 @@ class LocalSteps:
         for parameter, start in zip(trained, before, strict=True):
             parameter.copy_(start + self.stretch * (parameter - start))
 
-    def _cut(self, steps: Batches) -> Batches:
-        first = round(self.portion.start * len(steps))
-        end = max(first + 1, round((self.portion.start + self.portion.share) * len(steps)))
-        return [steps[place % len(steps)] for place in range(first, end)] if steps else []
+    def _cut(self, draw: Callable[[torch.Generator], list[Batches]]) -> Batches:
+        """The steps of the portion, which may reach into the next whole task."""
+        number, start = divmod(self.portion.start, 1)
+        both = (draw(generator(self.seed, len(self.taken), int(number) + more)) for more in (0, 1))
+        steps = [batch for whole in both for epoch in whole for batch in epoch]
+        per_task = len(steps) // 2
+        first, end = (int(place * per_task + 0.5 + 1e-6) for place in (start, start + self.portion.share))
+        chosen = steps[first : max(first + 1, end)]
+        self.stretch = (per_task / len(chosen)) ** 0.5 if chosen else 1.0
+        return chosen

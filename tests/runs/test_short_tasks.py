@@ -1,6 +1,7 @@
 """A slow owner gets a portion of a task, by its measured speed."""
 
 from collections import defaultdict
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -210,3 +211,20 @@ def test_rounds_give_no_long_grace_to_a_site_that_will_miss_it(images, tmp_path)
     closed = [event.at for event in outcome.events if event.event == "closed"]
     first_short = next(update for update in updates(outcome)["west"] if update.share < 1)
     assert closed[first_short.base] - closed[first_short.base - 1] == pytest.approx(1.1)  # a task, and grace_s
+
+
+def test_short_tasks_with_balanced_classes_keep_drawing_new_images():
+    examples = Examples(torch.zeros(100, 1), (torch.arange(100) < 20).long())
+    draw, seen = partial(epochs, examples, Recipe(batch=4, class_weight="balanced")), set()
+    for task in range(100):
+        (batches,) = LocalSteps(Portion(start=task / 5, share=0.2)).choose(draw, torch.Generator())
+        seen |= set(torch.cat(batches).tolist())
+    assert seen == set(range(100))
+
+
+@pytest.mark.slow
+def test_a_site_with_a_min_count_takes_whole_tasks(images, tmp_path):
+    federation = four(tmp_path, images, seconds=SLOW, settings={"west": {"policy": {"min_count": 2}}})
+    found = shares(federation.run(experiment()))
+    assert len(found["west"]) >= 3
+    assert {task.portion.share for task in federation.sent if task.portion} == {1}

@@ -6,7 +6,7 @@ import torch
 
 from quorate.compute.tensors import generator
 from quorate.learning.privacy import masks
-from quorate.learning.privacy.packing import CHUNK, MAX_ERROR, PER_IMAGE, Packer, packing_for
+from quorate.learning.privacy.packing import CHUNK, MAX_ERROR, PER_IMAGE, Packer, check_packing, packing_for
 from quorate.orchestrator.privacy.mechanism import Mechanism
 from quorate.schemas.errors import CodecError, MaskRefused
 from quorate.schemas.messages import Task
@@ -96,3 +96,10 @@ def test_the_key_holder_adds_only_updates_of_one_scale(tmp_path):
         mechanism.packed_total([*sent, send("d", FOUR.model_copy(update={"images": 1e20}))], FOUR, form)
     total = mechanism.packed_total(sent, FOUR, form)
     torch.testing.assert_close(total["gram"], 3 * form["gram"].double(), atol=2 * Packer(FOUR).step("gram"), rtol=0)
+
+
+@pytest.mark.parametrize("changes", [{"images": 6}, {"once": ("gram", "products")}])
+def test_an_owner_refuses_a_scale_that_would_probe_its_values(changes):
+    check_packing(FOUR, 100, ("gram",))
+    with pytest.raises(CodecError, match="100 images"):
+        check_packing(FOUR.model_copy(update=changes), 100, ("gram",))

@@ -130,7 +130,7 @@ class BlobClient:
         while True:
             activity.check()
             try:
-                self.is_transferring = True
+                self.is_transferring = not self.files  # a hung disk does not fail by itself
                 return call()
             except BlobUnavailable as e:
                 if time.monotonic() + wait_s > self.retry_until:

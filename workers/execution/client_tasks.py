@@ -38,6 +38,7 @@ from quorate.learning.pipeline import (
     read_label,
     write_update,
 )
+from quorate.learning.privacy.packing import check_packing
 from quorate.learning.privacy.share import REPLACES, Share
 from quorate.learning.privacy.units import training_groups, training_hash
 from quorate.learning.training import one_thread
@@ -207,7 +208,7 @@ class ClientTask(TaskInputs):
             private=on_device(of_method(private), self.device), group=self.task.group,
             groups=None if groups is None else groups.to(self.device),
             folds=fold_numbers(parts[0]).to(self.device) if parts[0].folds else None,
-            steps=LocalSteps(self.task.portion or Portion(), derive(self.task.seed, slot.client, "short tasks")),
+            steps=LocalSteps(self._portion or Portion(), derive(self.task.seed, slot.client, "short tasks")),
         )  # fmt: skip
         if kinds := self.setting.experiment.augment:
             x = augmented(client.train.x, Augmentation(kinds, client.generator("augment")))
@@ -259,7 +260,7 @@ class ClientTask(TaskInputs):
 
     def _upload(self, ready: Ready, update: Update) -> ClientResult:
         """Encode and upload a client's update."""
-        effort = ready.effort() if self.task.portion else {}
+        effort = ready.effort() if self._portion else {}
         update = replace(update, tensors=on_device(update.tensors, CPU), private=on_device(update.private, CPU))
         codec, transforms = self._encoding
         experiment = self.setting.experiment
@@ -271,6 +272,8 @@ class ClientTask(TaskInputs):
             if share and share.replaces:
                 ready = replace(ready, metrics=ready.metrics | {REPLACES: 1.0})
             incremental = self.method.traits.incremental
+            if self.task.protection and (packing := self.task.protection.packing):
+                check_packing(packing, len(ready.client.train), self.method.traits.once)
             protect = Protect(experiment, self.task, ready.slot.client, self._enrolment, incremental, answers, share)
             transforms = [*transforms, protect]
         encoded = encode_update(ready.client, update, private=ready.private, codec=codec, transforms=transforms)
@@ -304,6 +307,12 @@ class ClientTask(TaskInputs):
             for label in [row.label for row in rows] if stored is data else read_labels(stored):
                 results[label.client] = result_of(label.client, label, ref, ref.size // len(done))
         return [results[slot.client] for slot in self.task.clients if slot.client in results]
+
+    @property
+    def _portion(self) -> Portion | None:
+        """None at a site with a `min_count`, because a portion could have fewer images. The run then asks for none."""
+        site = self.resources.site
+        return None if site and site.data.policy.min_count > 1 else self.task.portion
 
     @property
     def _enrolment(self) -> Enrolment | None:

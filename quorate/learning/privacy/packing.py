@@ -47,6 +47,15 @@ def packing_for(images: Collection[int], fewest: int, max_value: float, once: tu
     return packing if error <= MAX_ERROR * sum(smallest) else None
 
 
+def check_packing(packing: Packing, images: int, once: tuple[str, ...]) -> None:
+    """Raise CodecError unless the scale suits an owner of so many images. once: as in the method's traits.
+
+    This uses only public numbers. With a finer scale, whether the update fits would tell of its values.
+    """
+    if set(packing.once) != set(once) or ONCE_PER_IMAGE * packing.images < images:
+        raise CodecError(f"the scale of the masked sums does not suit {images:,} images", hint="start a new run")
+
+
 @dataclass(frozen=True)
 class Packer:
     """Turns an update into words, and the sum of such words into the sum of the updates."""
@@ -80,8 +89,8 @@ class Packer:
             exact = numbers[name][own].double().numpy() / self.step(name)
             steps = np.rint(exact)
             if max(steps.max(), -steps.min()) > self.most_steps:
-                largest = self.most_steps * self.step(name)
-                raise CodecError(f"the update has a value above {largest:g}", hint="raise secure_aggregation.max_value")
+                hint = "raise secure_aggregation.max_value in a new run"
+                raise CodecError(f"the update has a value above {self.most_steps * self.step(name):g}", hint=hint)
             words[place], coarse[place] = steps.astype(np.int64), np.rint(steps / self.coarse_unit)
             if name in left:
                 left[name].view(-1).numpy()[own] = (exact - steps) * self.step(name)
