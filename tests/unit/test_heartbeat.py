@@ -44,8 +44,9 @@ def test_heartbeats_that_queue_behind_an_upload_last_until_the_next_one(clock, m
     assert beats[1][1] == beats[-1][1] == heartbeat.HEARTBEAT_S, "on a fast line, a death is noticed as soon as ever"
 
 
-def test_a_transfer_is_no_stall_although_it_needs_no_processor(clock, monkeypatch):
-    blobs, stalled = blob_client.BlobClient(), []
+@pytest.mark.parametrize("files", [False, True])
+def test_a_transfer_is_no_stall_unless_a_disk_may_hang(clock, monkeypatch, files):
+    blobs, stalled = blob_client.BlobClient(files=files), []
     stall = heartbeat.StallDetector(60, lambda: blobs.is_transferring)
 
     def wait(*_):
@@ -55,4 +56,4 @@ def test_a_transfer_is_no_stall_although_it_needs_no_processor(clock, monkeypatc
     monkeypatch.setattr(blob_client.blobs, "get", wait)
     blobs.get(SETTING)
     wait()
-    assert stalled == [False, True]
+    assert stalled == [files, True]
