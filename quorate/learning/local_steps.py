@@ -1,7 +1,7 @@
 """Which of its local steps an owner takes in a task: all of them, or a portion (see `engine.short_tasks`)."""
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
@@ -13,6 +13,8 @@ from quorate.schemas.messages import Portion
 
 Batches = list[torch.Tensor]
 """The indices of the images of each step."""
+Draw = Callable[[torch.Generator], Iterable[Batches]]
+"""Makes the epochs of a whole task."""
 
 
 @dataclass
@@ -29,16 +31,18 @@ class LocalSteps:
     began: float = 0.0
     stretch: float = 1.0
 
-    def choose(self, draw: Callable[[torch.Generator], list[Batches]], fresh: torch.Generator) -> list[Batches]:
-        """Return the epochs of this task. draw: makes those of a whole task, which takes them from `fresh`.
+    def choose(self, draw: Draw, fresh: torch.Generator) -> Iterator[Batches]:
+        """Yield the epochs of this task. A whole one draws them from `fresh`, each only when it is needed.
 
         Short tasks cut their steps from a series of whole ones, and each goes on where the last one ended. So the owner
         goes through all its images. A short task counts as one epoch.
         """
         self.began = self.began or time.monotonic()
         epochs = draw(fresh) if self.portion.share == 1 else [self._cut(draw)]
-        self.taken.append(sum(map(len, epochs)))
-        return epochs
+        self.taken.append(0)
+        for epoch in epochs:
+            self.taken[-1] += len(epoch)
+            yield epoch
 
     @contextmanager
     def stretching(self, module: nn.Module) -> Iterator[None]:
@@ -53,7 +57,7 @@ class LocalSteps:
         for parameter, start in zip(trained, before, strict=True):
             parameter.copy_(start + self.stretch * (parameter - start))
 
-    def _cut(self, draw: Callable[[torch.Generator], list[Batches]]) -> Batches:
+    def _cut(self, draw: Draw) -> Batches:
         """The steps of the portion, which may reach into the next whole task."""
         number, start = divmod(self.portion.start, 1)
         both = (draw(generator(self.seed, len(self.taken), int(number) + more)) for more in (0, 1))

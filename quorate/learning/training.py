@@ -348,9 +348,9 @@ def fit(
     return sum(values) / len(values) if values else math.nan
 
 
-def epochs(examples: Examples, recipe: Recipe, generator: torch.Generator) -> list[Batches]:
+def epochs(examples: Examples, recipe: Recipe, generator: torch.Generator) -> Iterator[Batches]:
     """The batches of each epoch of a whole task."""
-    return [epoch(examples, recipe, generator) for _ in range(recipe.epochs)]
+    return (epoch(examples, recipe, generator) for _ in range(recipe.epochs))
 
 
 def epoch(examples: Examples, recipe: Recipe, generator: torch.Generator) -> list[torch.Tensor]:
