@@ -46,12 +46,13 @@ class OpenTask(Frozen):
 class Pace(Frozen):
     """An owner's speed in its last task. steps_s: for the steps of a whole task. other_s: for the rest of the work.
 
-    position: where its next short task begins, as `Portion.start`.
+    position: where its next short task begins, as `Portion.start`. weight: that of its update.
     """
 
     steps_s: float = 0.0
     other_s: float = 0.0
     position: float = 0.0
+    weight: float = 1.0
 
     @property
     def whole_s(self) -> float:

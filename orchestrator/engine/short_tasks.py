@@ -1,11 +1,12 @@
 """Gives a slow owner a portion of a task, so that its update arrives with the others' (`rounds.short_tasks`).
 
 As in FedCompass (Li et al., arXiv 2309.14675), the number of local steps follows each owner's measured speed. Here the
-first task is whole, and at least half of the owners keep whole tasks. So owners of similar speed train as in
-synchronous rounds.
+first task is whole, and so are the tasks of at least half of the owners and half of the images. So owners of similar
+speed train as in synchronous rounds.
 """
 
-from statistics import median_low
+from bisect import bisect_left
+from itertools import accumulate
 
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.schemas.messages import SHORTEST_SHARE, ClientResult, Portion
@@ -23,11 +24,21 @@ def with_portions(state: RunState, tasks: tuple[OpenTask, ...]) -> tuple[OpenTas
     if not state.spec.short_tasks:
         return tasks
     older = {found.site for found in state.commit.descriptions if found.site and found.release < FIRST_RELEASE}
-    online = (pace for client, pace in state.paces.items() if state.roster.sites.get(client) not in state.offline)
-    usual_s = median_low([pace.whole_s for pace in online] or [0.0])
+    usual_s = _usual_s(state)
     return tuple(
         task if task.site in older or len(task.clients) > 1 else _shortened(state, task, usual_s) for task in tasks
     )
+
+
+def _usual_s(state: RunState) -> float:
+    """The time within which half of the online owners, with half of their images, do a whole task.
+
+    Short tasks for an owner with most of the images doubled FedCLIP's rounds, and cost accuracy.
+    """
+    online = (pace for client, pace in state.paces.items() if state.roster.sites.get(client) not in state.offline)
+    paces = sorted(online, key=lambda pace: pace.whole_s)
+    weights = list(accumulate(pace.weight for pace in paces))
+    return paces[max((len(paces) - 1) // 2, bisect_left(weights, weights[-1] / 2))].whole_s if paces else 0.0
 
 
 def _shortened(state: RunState, task: OpenTask, usual_s: float) -> OpenTask:
@@ -53,5 +64,6 @@ def note_pace(state: RunState, task: OpenTask, result: ClientResult, seconds: fl
     state.paces[result.client] = Pace(
         steps_s=training_s / task.portion.share,
         other_s=seconds - training_s,
+        weight=result.weight,
         position=round(before.position + task.portion.share, 2),
     )

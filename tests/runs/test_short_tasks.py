@@ -176,6 +176,12 @@ def test_the_portion_makes_a_task_as_long_as_the_others(steps_s, other_s, share)
     assert task_for(state, "a").portion.share == 1
 
 
+@pytest.mark.parametrize(("weight", "share"), [(3, SHORTEST_SHARE), (4, 1)])
+def test_an_owner_with_most_of_the_images_keeps_whole_tasks(weight, share):
+    state = state_with(**dict.fromkeys("abc", Pace(steps_s=1)), slow=Pace(steps_s=6, weight=weight))
+    assert task_for(state, "slow").portion.share == share
+
+
 @pytest.mark.parametrize("count", [1, 3, 7, 50, 333])
 @pytest.mark.parametrize("steps_s", [30, 900])
 def test_a_slow_owner_goes_through_all_its_images(count, steps_s):
@@ -188,7 +194,7 @@ def test_a_slow_owner_goes_through_all_its_images(count, steps_s):
         seen |= set(torch.cat(batches).tolist())
         done += task.portion.share
         seconds = steps_s * task.portion.share
-        result = ClientResult(client="slow", steps=len(batches), training_s=seconds)
+        result = ClientResult(client="slow", weight=1, steps=len(batches), training_s=seconds)
         short_tasks.note_pace(state, task, result, seconds, is_simulated=False)
         assert task.portion.share < 1
     assert seen == set(range(count))
