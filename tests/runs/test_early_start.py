@@ -199,7 +199,9 @@ def test_masked_logistic_gives_a_model_and_still_takes_a_site_that_comes_next_mo
 
 @slow
 @pytest.mark.parametrize("finished_at", ["never", "committed", "delivered"])
-def test_a_model_of_half_the_images_is_not_the_final_one(finished_at, images, tmp_path):
+def test_a_model_of_half_the_images_is_not_the_final_one(finished_at, images, tmp_path, monkeypatch):
+    # Round 1 has 96 bits if a site is missing. The run without that site must round alike.
+    monkeypatch.setattr("quorate.orchestrator.privacy.packing_rule.for_first_round", lambda *_: {})
     sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", seconds=1e9)])
     sites.seconds.clear()
     made = as_written("logistic", masks=True, pause_s=3600)
