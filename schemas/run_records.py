@@ -22,7 +22,6 @@ class OpenTask(Frozen):
     certainly published. private: the clients' private state when they were asked. inputs: beside the model.
     stacked: its clients upload their updates as one blob, and have no private state.
     lenders: the clients of an evaluation that are asked for their own models. portion: as in a `Task`.
-    will_be_late: by its owner's pace, it will miss the grace period even with that portion.
     """
 
     task_id: str
@@ -40,7 +39,6 @@ class OpenTask(Frozen):
     stacked: bool = Field(default=False, exclude_if=operator.not_)
     lenders: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
     portion: Portion | None = Field(default=None, exclude_if=operator.not_)
-    will_be_late: bool = Field(default=False, exclude_if=operator.not_)
 
 
 class Pace(Frozen):

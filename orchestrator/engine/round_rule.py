@@ -20,7 +20,7 @@ class Progress:
     opened_at: when this version opened, or was last retried. next_expiry: when the next task in flight expires.
     next_return: when the next absent client that could be asked comes back; infinity if there is none.
     clients_needed: how many more clients the aggregator needs, however many updates there are.
-    offline: those of the clients in flight whose sites are offline. overdue: the others that are late, or will be.
+    offline: those of the clients in flight whose sites are offline. overdue: the others that have missed a round.
     awaited_until: until when one of `stragglers.required_owners` keeps the round open; None if none does.
     fresh_at: when the first update was admitted that is not late; infinity if there is none.
     """

@@ -249,10 +249,9 @@ class RunState(TaskState):
         )
 
     def _overdue_clients(self, group: str) -> int:
-        """How many clients of online sites are in flight since an earlier round, or will not make this one."""
+        """How many clients of online sites are in flight since an earlier round."""
         online = (task for task in self.training_tasks() if task.group == group and task.site not in self.offline)
-        late = (task for task in online if self.lag(task) or task.will_be_late)
-        return sum(len(task.clients) for task in late if self.lag(task) <= self.spec.max_staleness)
+        return sum(len(task.clients) for task in online if 0 < self.lag(task) <= self.spec.max_staleness)
 
     def judged(self) -> Validation:
         """The search for the best version, with all versions judged whose evaluation has ended."""

@@ -43,13 +43,13 @@ def _usual_s(state: RunState) -> float:
 
 def _shortened(state: RunState, task: OpenTask, usual_s: float) -> OpenTask:
     """The task is whole, unless its owner would then miss the grace period. usual_s: what the others need for one."""
-    pace, limit_s = state.paces.get(task.clients[0]), usual_s + state.spec.grace_after(usual_s)
-    if pace is None or not pace.steps_s or pace.whole_s <= limit_s:
+    pace = state.paces.get(task.clients[0])
+    if pace is None or not pace.steps_s or pace.whole_s <= usual_s + state.spec.grace_after(usual_s):
         return task.model_copy(update={"portion": Portion()})
     seconds = max(usual_s - pace.other_s, LEAST_TRAINING * pace.other_s)
     share = round(min(1.0, max(SHORTEST_SHARE, seconds / pace.steps_s)), 2)
     portion = Portion(start=pace.position, share=share) if share < 1 else Portion()
-    return task.model_copy(update={"portion": portion, "will_be_late": pace.other_s + share * pace.steps_s > limit_s})
+    return task.model_copy(update={"portion": portion})
 
 
 def note_pace(state: RunState, task: OpenTask, result: ClientResult, seconds: float, *, is_simulated: bool) -> None:

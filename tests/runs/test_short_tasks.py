@@ -211,14 +211,6 @@ def test_a_quarter_of_the_steps_moves_the_model_half_as_far_as_all():
     assert moved[1] == pytest.approx(moved[0] / 2, rel=0.01)
 
 
-@pytest.mark.slow
-def test_rounds_give_no_long_grace_to_a_site_that_will_miss_it(images, tmp_path):
-    outcome = four(tmp_path, images, seconds=SLOW | {"west": 17.5}).run(experiment({"versions": 8, "min_updates": 2}))
-    closed = [event.at for event in outcome.events if event.event == "closed"]
-    first_short = next(update for update in updates(outcome)["west"] if update.share < 1)
-    assert closed[first_short.base] - closed[first_short.base - 1] == pytest.approx(1.1)  # a task, and grace_s
-
-
 def test_short_tasks_with_balanced_classes_keep_drawing_new_images():
     examples = Examples(torch.zeros(100, 1), (torch.arange(100) < 20).long())
     draw, seen = partial(epochs, examples, Recipe(batch=4, class_weight="balanced")), set()
