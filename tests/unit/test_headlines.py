@@ -74,7 +74,12 @@ def test_the_simulated_round_is_the_stored_one():
 
 def test_the_headlines_and_the_table_of_all_methods_are_of_one_commit():
     tables = [results.newest(name, page.RESULTS) for name in ("default", "methods")]
-    sites = [row.measured for row in compared(WHOLE_RUNS)]
-    (commit,) = {found.where.commit for found in (SIMULATION, *tables, *sites)}
+    (commit,) = {found.where.commit for found in (SIMULATION, *tables)}
     assert not commit.endswith("+")
     assert f"commit {commit[:8]}" in (ROOT / "docs" / "data-sets.md").read_text(encoding="utf-8")
+
+
+def test_the_whole_runs_are_of_one_release_without_local_changes():
+    measured = [found.releases[0] for found in WHOLE_RUNS.values()]
+    assert len({release.version for release in measured}) == 1
+    assert not any(release.commit.endswith("+") for release in measured)
