@@ -151,7 +151,7 @@ def _run_products(folder: Path, python: Path, *, tune: bool) -> None:
 
 
 def _run_appfl(folder: Path, python: Path) -> None:
-    job = [python, "-m", "benchmarks.peers.appfl_job", folder / FEATURES, str(free_port())]
+    job: list[str | Path] = [python, "-m", "benchmarks.peers.appfl_job", folder / FEATURES, str(free_port())]
     env = {"PYTHONPATH": str(ROOT), "HOME": str(folder), "OMP_NUM_THREADS": "1"}
     children: list[Child] = []
     with ExitStack() as cleanup:

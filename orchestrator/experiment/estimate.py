@@ -6,7 +6,6 @@ It encodes nothing, and loads weights only for the method `lora`. docs/scale.md 
 import copy
 from collections.abc import Sequence
 from dataclasses import astuple, dataclass, replace
-from functools import partial
 from typing import Self
 
 import torch
@@ -210,7 +209,7 @@ def estimate(
     models = 3 + rounds // KEEP_EVERY + min(rounds, experiment.rounds.max_staleness, 2)
     sums = 2 * 2 * shapes.first if plan.method.traits.incremental else 0  # of two versions, in float64
     tuning, decoded = _inside_tower(plan, tower, here)
-    sum_bytes = partial(answer_bytes, key_holder) if experiment.secure_aggregation and asked else lambda _: 0
+    has_sums = experiment.secure_aggregation and asked
     return Estimate(
         memory=PROGRAM + backbone + held_bytes(images, width) + _step(plan, shapes, width, here) + merging + tuning,
         backbone=backbone,
@@ -219,9 +218,9 @@ def estimate(
         store=models * shapes.model + sums + asked * first,
         up=updates * later + min(owners, updates) * (first - later),
         down=updates * shapes.model + asked * shapes.once,
-        per_round=each_round * (later + shapes.model) + sum_bytes(later),
+        per_round=each_round * (later + shapes.model) + (answer_bytes(key_holder, later) if has_sums else 0),
         rounds=rounds,
-        key_holder=sum_bytes(first + (rounds - 1) * later),
+        key_holder=answer_bytes(key_holder, first + (rounds - 1) * later) if has_sums else 0,
     )
 
 

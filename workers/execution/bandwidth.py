@@ -25,6 +25,11 @@ class BandwidthMeter:
     measured time has doubled, and counts from the last mark but one.
     """
 
+    _bytes: int
+    _updated_at: float
+    _stalled_s: float
+    _marks: tuple[tuple[float, int], tuple[float, int]]
+
     def __init__(self, within_s: float) -> None:
         self._min_measured_s = max(MIN_MEASURED_S, min(MIN_MEASURED_SHARE * within_s, MAX_MEASURED_S))
         self._start(time.monotonic())
