@@ -47,6 +47,7 @@ CASES = {
     case.name: case
     for case in (
         *_pair("lora", "slow"),
+        Case("lora", "healthy"),
         *_pair("fedclip", "slow"),
         *_pair("logistic", "slow"),
         Case("fedclip", "healthy"),

@@ -19,6 +19,9 @@ TOLERANCE, MIN_UPDATES = 0.05, 3
 FEWER_UPDATES = {"rounds.min_updates": 2}
 """Since the defaults of 0.36. A set that needs more converges slowly, which the run notices (`rounds.contraction`)."""
 
+PROPORTIONAL_GRACE = {"rounds.grace_s": 0.1, "rounds.grace_factor": 1.0}
+"""For sites. With a fixed grace period, rounds of a second would always wait for a site that takes three."""
+
 NARROW_GATE = {f"method.params.{name}": value for name, value in NARROW_PARAMS.items()}
 NARROW_ENDING = {"rounds.tolerance": 0.015, "rounds.min_updates": 6}
 """What FedCLIP's preset `narrow` adds since the defaults of 0.31: it ends when it has learned its training images."""
@@ -129,11 +132,10 @@ def _rounds(setup: Setup) -> dict[str, Any]:
         rounds |= {"tolerance": TOLERANCE, "min_updates": MIN_UPDATES}
     elif setup.averages_models:
         rounds |= {"min_updates": 10, "keep_latest": True}
-        if setup.has_sites:
-            rounds |= {"grace_s": 0.1, "grace_factor": 1.0}
     elif setup.has_sites:
         rounds["min_updates"] = 1
-    return {f"rounds.{key}": value for key, value in rounds.items()}
+    grace = PROPORTIONAL_GRACE if setup.has_sites and "keep_latest" in rounds else {}
+    return {f"rounds.{key}": value for key, value in rounds.items()} | grace
 
 
 def _logistic(setup: Setup) -> dict[str, Any]:

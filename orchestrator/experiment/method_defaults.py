@@ -13,6 +13,7 @@ from quorate.orchestrator.experiment.best_settings import (
     MASKS_FROM,
     NARROW_ENDING,
     NARROW_GATE,
+    PROPORTIONAL_GRACE,
     Setup,
     Size,
     best_counts,
@@ -79,8 +80,6 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
     experiment, best = draft.experiment, best_settings(setup)
     if experiment.evaluate.all_images or not experiment.evaluate.final:
         best.pop("evaluate.personal", None)
-    if draft.is_written("rounds.grace_s"):  # then it is the whole grace period
-        best.pop("rounds.grace_factor", None)
     if best.get("use_all_labels") is False and (experiment.start_from or experiment.privacy):
         best["use_all_labels"] = "auto"  # the size may not matter then, see `fold_rules.against_auto`
     if experiment.has_defaults_of("0.32"):
@@ -89,7 +88,10 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
     if experiment.has_defaults_of("0.36"):
         best["rounds.restart"] = True  # `unused_keys` takes it back from the runs that do not need it
         best |= {"rounds.short_tasks": True} if experiment.sites else {}
-        best |= FEWER_UPDATES if experiment.method.name == "logistic" and not experiment.privacy else {}
+        if experiment.method.name == "logistic" and not experiment.privacy:
+            best |= FEWER_UPDATES | (PROPORTIONAL_GRACE if experiment.sites else {})
+    if draft.is_written("rounds.grace_s"):  # then it is the whole grace period
+        best.pop("rounds.grace_factor", None)
     if experiment.start_from:
         best = _after_earlier_model(best, experiment.start_from)
     if draft.is_written(key := "model.backbone.params.reduced_decoding"):
