@@ -176,6 +176,6 @@ class Cancelled(RunFailed):
 
 
 class AggregationError(RunFailed):
-    """The updates of a round could not be merged."""
+    """The updates of a round could not be merged, or every distillation of the run has failed."""
 
     code = "merge_failed"

@@ -2,7 +2,7 @@
 
 Meanwhile the round is closed, and updates that arrive for it are held for the next one. Other groups go on if the
 method `ensembles`, and workers may refine their models at the same time. Whatever happens to a task, a version is
-committed: with the refined model, or else with the merged one.
+committed: with the refined model, or else with the merged one. But if no task has succeeded, the run fails at its end.
 """
 
 from dataclasses import dataclass, field, replace
@@ -17,15 +17,18 @@ from quorate.orchestrator.engine.task_state import ATTEMPTS
 from quorate.orchestrator.engine.update_checks import form_mismatch, largest
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage import keys
-from quorate.orchestrator.storage.commits import put_once
+from quorate.orchestrator.storage.commits import Commits, put_once
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.decisions import Closed, Refined
-from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError
+from quorate.schemas.errors import AggregationError, BlobCorrupt, BlobMissing, CodecError
 from quorate.schemas.messages import BlobRef, Manifest, Rejected
 from quorate.schemas.run_records import Accepted, OpenTask, Refining
 
 MODEL = "model"
 """The name of the merged model among the inputs of the task, and of the refined one among its outputs."""
+
+GIVEN_UP = "given up"
+NO_WORKER = "no worker of the pool has done it in time (start `quorate worker --pool`, or `quorate up --workers 1`)"
 
 
 @dataclass(eq=False)
@@ -33,6 +36,7 @@ class Refinement:
     """The refinement tasks of one run, at most one per group. instant: tasks run as soon as they are sent.
 
     merged: the models of closed rounds by group, and the version in which each was merged.
+    has_warned: of a task that has failed.
     """
 
     plan: Plan
@@ -41,6 +45,7 @@ class Refinement:
     aggregation: Aggregation
     instant: bool
     merged: dict[str, tuple[int, State]] = field(default_factory=dict)
+    has_warned: bool = False
 
     def is_wanted(self, closed: Closed) -> bool:
         """Whether a worker refines the model that this closing makes."""
@@ -86,7 +91,7 @@ class Refinement:
         answered = (refining for refining in self.state.closing.values() if refining.task_id not in self.state.open)
         if (refining := next(answered, None)) is None:
             return None
-        found: Tensors | Rejected = Rejected(reason=refining.reason or "given up")
+        found: Tensors | Rejected = Rejected(reason=refining.reason or GIVEN_UP)
         if refining.output:
             found = self._read(refining.group, refining.output)
         refused = ": ".join(filter(None, (found.reason, found.detail))) if isinstance(found, Rejected) else ""
@@ -110,8 +115,31 @@ class Refinement:
         state.garbage.mark([*outputs, refining.merged.key])
         facts = {"group": group, "model": model is not None, "reason": decision.refused}
         self.state.journal.record("refined", at, closed.version + 1, **facts)
+        if model is None and not self.has_warned:
+            self.has_warned, reason = True, f"a {self._task_name} has failed: {self._explained(decision.refused)}"
+            state.journal.record("warned", at, closed.version + 1, reason=reason)
         del self.merged[group]
         return closed, result
+
+    def judge(self, commits: Commits, at: float) -> None:
+        """At the end of a run, warn if some tasks have failed. Raises AggregationError if all have."""
+        if not any(map(self.plan.method.refines, range(1, self.state.version + 1))):
+            return
+        tasks = [event.facts for event in commits.journal() if event.event == "refined"]
+        failed = [facts["reason"] for facts in tasks if not facts["model"]]
+        if failed and len(failed) == len(tasks):
+            raise AggregationError(f"every {self._task_name} has failed: {self._explained(failed[-1])}")
+        if failed:
+            reason = f"the {self._task_name} has failed in {len(failed):,} of {len(tasks):,} versions"
+            self.state.journal.record("warned", at, self.state.version, reason=reason)
+
+    @property
+    def _task_name(self) -> str:
+        return "distillation" if self.plan.method.traits.needs_public else "refinement"
+
+    @staticmethod
+    def _explained(reason: str) -> str:
+        return NO_WORKER if reason == GIVEN_UP else reason
 
     def _merge(self, closed: Closed) -> State:
         """The merged models of a closing. They are merged again if another group has made a version meanwhile."""

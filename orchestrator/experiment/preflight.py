@@ -4,6 +4,7 @@ Uses the workers' own code, so it refuses nothing that a worker would accept.
 """
 
 from collections.abc import Iterator
+from itertools import chain
 from math import ceil
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from rich.console import Console
 from quorate.data.encoding.features import Features
 from quorate.data.image_copies import with_copies
 from quorate.data.images import UNREADABLE_HINT, Images
+from quorate.data.public_images import public_warnings, read_public, require_enough
 from quorate.data.splitting import owners as data_owners
 from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.run_split import Splitter, as_in_0_3
@@ -31,13 +33,15 @@ from quorate.orchestrator.experiment import capacity, loader, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.schemas.base import canonical
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.names import unknown_names
 from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.schemas.run_records import Commit
 from quorate.workers.execution.run_data import RunData
+
+POOL_NEEDED = "sites do not distil: a worker of the pool must read the public images (`quorate up --workers 1`)"
 
 
 def checked_plan(experiment: Experiment, environment: Settings) -> Plan:
@@ -115,6 +119,7 @@ def check_locally(plan: Plan, environment: Settings, console: Console, *, begun:
     """
     with Status(console, "reading the data"):
         owners = usable_owners(plan.experiment, environment)
+        public = () if begun else public_images(plan, environment)
     with Status(console, "loading the backbone", LOADING_S):
         if begun:
             backbone_fingerprint(plan.experiment)
@@ -124,7 +129,25 @@ def check_locally(plan: Plan, environment: Settings, console: Console, *, begun:
         fit = capacity.of_simulation(plan, owners, environment)
     if fit.problems:
         raise fit.problems[0]
-    return fit.warnings
+    owned = chain.from_iterable(owner.images.paths for owner in (owners.clients | owners.held_out).values())
+    return [*fit.warnings, *(public_warnings(public, owned) if public else ())]
+
+
+def public_images(plan: Plan, environment: Settings) -> tuple[Path, ...]:
+    """The public images; none if the method needs none. Raises DataError if it cannot use them, and PluginError."""
+    if not (plan.experiment.public and plan.method.traits.needs_public and plan.versions):
+        return ()
+    paths = read_public(plan.experiment.public, environment.cache)
+    require_enough(len(paths), plan.experiment.method.name)
+    return paths
+
+
+def pool_warnings(plan: Plan, environment: Settings) -> Iterator[str]:
+    """A warning if the public images cannot be used here. The pool, which reads them, may be on another machine."""
+    try:
+        public_images(plan, environment)
+    except (ConfigError, DataError) as e:
+        yield f"on this machine, {e}"
 
 
 def check_same_split(experiment: Experiment, last: Commit, blobs: BlobStore, environment: Settings) -> None:

@@ -14,6 +14,7 @@ from quorate.data.encoding._statistics import image_features
 from quorate.data.encoding.features import Features
 from quorate.data.image_copies import with_copies
 from quorate.data.images import UNREADABLE_HINT, Images
+from quorate.data.public_images import about_public, public_warnings
 from quorate.data.splitting.owners import Owner, Owners, owners_of, read_images
 from quorate.discovery.check.data_warnings import data_warnings
 from quorate.discovery.check.image_shapes import describe_shapes
@@ -77,6 +78,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
             for name in sorted(plan.method.named - {*owners.clients, *owners.held_out}):
                 message = f"the method's parameters name the owner {name}, which nobody has"
                 findings.problems.append(ConfigError(message, hint=f"the owners are {listed([*shown.clients])}"))
+    check_public(plan, paths, environment, findings)
     findings.warnings += [*plan.warnings, *privacy_warnings(plan), *preflight.floor_warnings(plan)]
     findings.warnings += [*start_warnings(plan), *vote_rules.codec_warnings(plan)]
     findings.summary.append(f"Method {experiment.method.name} on {backbone_name(experiment)}{_protection(experiment)}.")
@@ -88,6 +90,24 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
         _check_size(plan, owners, environment, findings)
     if not findings.problems:
         _check_time(plan, owners if is_loaded else None, paths, environment, findings)
+
+
+def check_public(plan: Plan, of_owners: Sequence[Path], environment: Settings, findings: Findings) -> None:
+    """Read the public images. With sites, their problems are only warnings, because the pool may be elsewhere."""
+    public, known = plan.experiment.public, len(findings.problems)
+    if not (public and plan.method.traits.needs_public):
+        return
+    with findings.step("reading the public images") as status:
+        if paths := preflight.public_images(plan, environment):
+            if public.params.get("on_unreadable") != "skip":
+                findings.problems += map(about_public, _damaged(paths, status))
+            findings.warnings += public_warnings(paths, of_owners)
+            findings.facts.append(fact := f"{counted(len(paths), 'public image')}, used without labels")
+            findings.summary.append(f"{fact}.")
+    if plan.experiment.sites:
+        findings.warnings += (f"on this machine, {problem}" for problem in findings.problems[known : known + 1])
+        del findings.problems[known:]
+        findings.add_fact(preflight.POOL_NEEDED, is_main=True)
 
 
 def _note_price(experiment: Experiment, owners: Owners | None, findings: Findings) -> None:

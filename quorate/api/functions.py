@@ -29,6 +29,8 @@ from quorate.schemas.from_events.short_names import shortened
 from quorate.use.result_lookup import find_result
 
 if TYPE_CHECKING:
+    from quorate.discovery.reading import Choices
+    from quorate.discovery.show.new_experiment import Proposal, Training
     from quorate.orchestrator.launching.progress import Progress
     from quorate.schemas.scores._scored import Evaluation
     from quorate.use.open_model import Check, Opened
@@ -54,6 +56,7 @@ def init(
     method: str | None = None,
     backbone: str | None = None,
     epsilon: float | None = None,
+    public: str | Path | None = None,
     defaults: str = "0.4",
     html: str | Path | None = None,
     fields: bool = False,
@@ -66,20 +69,37 @@ def init(
     roles: the [fields](../data.md#choose-the-roles) of `class`, `owner`, `group`, `split`, as in `{"group": "name:1"}`.
     unknown: what [unknown labels](../labels.md#a-column-for-each-label) mean: "absent", or `{"uncertain": "present"}`.
     method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
+    public: a folder of unlabelled images of no owner, for "fedmd", "feddf" and "perada".
     defaults: "0.36" gives what `quorate init` writes, and "0.4" spells the settings out. epsilon: a privacy budget,
     which implies "0.36". verbose: print what was found on stderr. fields: list them too. Raises DataError, ConfigError.
     """
     logs.set_up_library()
-    from quorate.api.confirmation_page import propose_with_page  # noqa: PLC0415
     from quorate.discovery.reading import Choices  # noqa: PLC0415
     from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
 
-    source, page = Path(os.path.expanduser(images)).absolute(), Path(html).expanduser() if html else None
     choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
-    proposal = propose_with_page(source, choices, page, new_experiment.Training(method, backbone, epsilon))
-    if verbose:
-        print(*proposal.lines(fields=fields), *proposal.privacy, sep="\n", file=sys.stderr)
+    training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
+    proposal = _propose(images, html, choices, training, fields=fields, verbose=verbose)
     return experiment_dict.as_dict(proposal, str(defaults) if epsilon is None else NEWEST_DEFAULTS)
+
+
+def _propose(
+    images: str | Path,
+    html: str | Path | None,
+    choices: "Choices",
+    training: "Training",
+    *,
+    fields: bool,
+    verbose: bool,
+) -> "Proposal":
+    from quorate.api.confirmation_page import propose_with_page  # noqa: PLC0415
+
+    source, page = Path(os.path.expanduser(images)).absolute(), Path(html).expanduser() if html else None
+    of_public = training.read_public()
+    proposal = propose_with_page(source, choices, page, training)
+    if verbose:
+        print(*proposal.lines(fields=fields), *of_public, *proposal.privacy, sep="\n", file=sys.stderr)
+    return proposal
 
 
 @python_hints()

@@ -21,6 +21,8 @@ REWORDED = {
     r"\} rename=\{": ", ",
     r"--encoding ([\w-]+)": r"encoding='\1'",
     r"use --(method|backbone) ([\w./-]+)": r"use \1='\2'",
+    r"--public FOLDER": "public=FOLDER",
+    r"(leave out|or) --(public|epsilon)\b": r"\1 \2",
     r"--method\b": "method",
     r"--layout ": "layout=",
     r"--keep-shares\b": "keep_shares=True",

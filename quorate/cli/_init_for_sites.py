@@ -1,5 +1,6 @@
 """`quorate init` without images: the coordinator's experiment for the sites that have joined."""
 
+import os
 from collections.abc import Container, Iterator, Mapping
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from quorate.infra.sites._classes import announced, announced_objective, announc
 from quorate.infra.terminal.formatting import counted, listed, plain, print_lines, stdout
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM
 from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.experiment.preflight import POOL_NEEDED
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.protection import why_all_wait
@@ -30,21 +32,20 @@ def write_experiment(
     method: str | None = None,
     only: Container[str] = (),
     epsilon: float | None = None,
+    *,
+    public: Path | None = None,
 ) -> None:
     """Write the experiment, and say what it does. only: the sites to choose from, if not all. Raises ConfigError."""
-    Training(method, backbone, epsilon)  # refuses wrong names
-    environment = keyed_settings()
-    if environment is None:
-        hint = "name a folder or a table; only in the folder of `quorate up --public` can it be left out"
-        raise ConfigError("IMAGES is missing", hint=hint)
+    found = Training(method, backbone, epsilon, public).read_public()  # also refuses wrong names
+    environment = _coordinator_settings()
     members = KeyFolder(Path(environment.keys)).sites()
     members = {name: member for name, member in members.items() if not only or name in only}
     joined = {name: member for name, member in members.items() if _has_joined(member)}
     sites = _sites_among(joined, is_private=bool(epsilon))
-    no_masks = _why_no_masks(environment, joined, len(sites))
     terms = announced_terms(environment, sites) if epsilon else {}
     private = PrivateRun.of_sites(epsilon, sites, terms) if epsilon else None
-    no_masks = _fitted_to_terms(no_masks, terms)
+    no_masks = _fitted_to_terms(_why_no_masks(environment, joined, len(sites)), terms)
+    no_masks = f"{method} does not work with masks" if public else no_masks
     classes = {name for names in announced(environment, set(sites)).values() for name in names}
     text, experiment = joint_experiment(
         run_name(target),
@@ -55,6 +56,7 @@ def write_experiment(
         method=method or "logistic",
         objective=announced_objective(environment, sites),
         private=private,
+        public=os.path.relpath(public, target.absolute().parent) if public else "",
     )
     if method:
         plan(experiment)  # refuses a method that does not go with sites or masks
@@ -62,8 +64,16 @@ def write_experiment(
     click.echo(plain(f"wrote {target} for {counted(len(sites), 'site')}: {listed(sites)}"))
     left_out = [name for name, member in members.items() if name not in joined and member.invited_as != "key-holder"]
     chosen = private.notes(method, has_masks=not no_masks) if private else ()
-    print_lines(stdout(), "\n".join([*chosen, *_notes(experiment, no_masks, left_out)]), wrap=True)
+    print_lines(stdout(), "\n".join([*chosen, *found, *_notes(experiment, no_masks, left_out)]), wrap=True)
     click.echo(plain(f"next: quorate check {target}, then quorate submit {target}"))
+
+
+def _coordinator_settings() -> Settings:
+    """Raises ConfigError outside the folder of a coordinator."""
+    if (environment := keyed_settings()) is None:
+        hint = "name a folder or a table; only in the folder of `quorate up --public` can it be left out"
+        raise ConfigError("IMAGES is missing", hint=hint)
+    return environment
 
 
 def _sites_among(joined: Mapping[str, Member], *, is_private: bool) -> list[str]:
@@ -98,6 +108,8 @@ def _fitted_to_terms(no_masks: str, terms: Mapping[str, SiteTerms]) -> str:
 
 
 def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterator[str]:
+    if experiment.public:
+        yield POOL_NEEDED
     params = experiment.model.backbone.params
     model = "{model}:{pretrained}".format_map(params) if "pretrained" in params else params.get("repo")
     if model:
@@ -109,7 +121,7 @@ def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterat
     if "inner_blocks" in experiment.model.model_fields_set:
         yield "inner blocks are off, because the key holder would not take the updates of so many classes"
     cure = "add --epsilon 3" if experiment.objective == "single_label" else "see `quorate list privacy`"
-    if not experiment.privacy:
+    if not (experiment.privacy or experiment.public):  # privacy is refused for distillation
         yield f"the sums show whether an image was trained on, and its label; to limit that, {cure}"
     findings = Findings(quiet=True)
     check_sites(experiment, findings)

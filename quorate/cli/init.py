@@ -65,6 +65,7 @@ reads up to 500 MB to find identical files, whereas `quorate check` compares all
 @click.option("--method", metavar="NAME", help="For example fedclip; `quorate list method` shows all.")
 @click.option("--backbone", metavar="NAME", help="OWNER/NAME on the hub, open_clip's MODEL:TAG, or small for icons.")
 @click.option("--epsilon", type=float, help="Write a run with differential privacy per patient or image, such as 3.")
+@click.option("--public", type=FILE, metavar="FOLDER", help="Unlabelled images of no owner, for methods that distil.")
 def init(  # noqa: PLR0917
     images: Path | None,
     to: Path | None,
@@ -83,6 +84,7 @@ def init(  # noqa: PLR0917
     method: str | None = None,
     unknown: tuple[str, ...] = (),
     epsilon: float | None = None,
+    public: Path | None = None,
 ) -> None:
     """Write an experiment for IMAGES: a folder in any layout, or a table of labels.
 
@@ -97,7 +99,7 @@ def init(  # noqa: PLR0917
     options |= {"renames": renames, "roles": roles, "unknown": unknown}
     if images is None and any((site, choose, fields, *options.values())):
         raise ConfigError("IMAGES is missing", hint="name a folder of images, or a table of labels")
-    training = _training(method, backbone, epsilon, site=site, choose=choose)
+    training = _training(method, backbone, epsilon, public, site=site, choose=choose)
     if images is None:
         return _for_sites(to or Path("joint.yaml"), training, force=force)
     choices = take_choices(options)
@@ -105,11 +107,13 @@ def init(  # noqa: PLR0917
 
 
 def _training(
-    method: str | None, backbone: str | None, epsilon: float | None, *, site: bool, choose: bool
+    method: str | None, backbone: str | None, epsilon: float | None, public: Path | None, *, site: bool, choose: bool
 ) -> "Training":
     """Refuse options that do not go together, before the slow imports."""
     if site and (method or backbone):
         raise ConfigError("the coordinator chooses the method and the backbone", hint="leave them out with --site")
+    if site and public:
+        raise ConfigError("the coordinator has the public images", hint="leave out --public with --site")
     if site and epsilon is not None:
         hint = f"for the budget of all runs, add `policy: {{epsilon: {epsilon:g}, accounting: exact}}` to site.yaml"
         raise ConfigError("the coordinator chooses the epsilon of a run", hint=hint)
@@ -118,7 +122,7 @@ def _training(
     print_starting(None)
     from quorate.discovery.show.new_experiment import Training  # noqa: PLC0415
 
-    return Training(method, backbone, epsilon)
+    return Training(method, backbone, epsilon, public and Path(os.path.expanduser(public)))
 
 
 def _for_images(
@@ -139,12 +143,13 @@ def _for_images(
     target = to or Path("site.yaml" if site else f"{name}.yaml")
     only_lists = fields and exists(target) and not force
     _check_target(target, force=force or only_lists)
+    public = training.read_public()
     try:
         proposal = _propose(images, target, None if site else name, choices, training, choose=choose)
     except DataError as e:
         raise _last_of(e) from None
     proposal = _with_unused_corrections(replace(proposal, found=proposal.lines(fields=fields)), images)
-    for line in proposal.found:
+    for line in (*proposal.found, *public):
         choosing.echo(line)
     if only_lists:
         choosing.echo(f"{target} stays as it is; to replace it, add --force")
@@ -170,7 +175,7 @@ def _for_sites(target: Path, training: "Training", *, force: bool) -> None:
     from quorate.cli._init_for_sites import write_experiment  # noqa: PLC0415
 
     _check_target(target, force=force)
-    write_experiment(target, training.backbone, training.method, epsilon=training.epsilon)
+    write_experiment(target, training.backbone, training.method, epsilon=training.epsilon, public=training.public)
 
 
 def _last_of(error: DataError) -> DataError:

@@ -61,8 +61,8 @@ def _submit(
     spool: Spool, service: Service, file: Path, name: str | None, overrides: tuple[str, ...]
 ) -> tuple[Job, str]:
     with starting(file, overrides), loading_torch():
+        from quorate.orchestrator.experiment import preflight  # noqa: PLC0415
         from quorate.orchestrator.experiment.loader import resolve_file  # noqa: PLC0415
-        from quorate.orchestrator.experiment.preflight import doomed_warnings  # noqa: PLC0415
         from quorate.orchestrator.experiment.privacy_rules import privacy_warnings  # noqa: PLC0415
         from quorate.orchestrator.experiment.straggler_policy import about_slow_sites  # noqa: PLC0415
         from quorate.orchestrator.experiment.vote_rules import submission_warnings  # noqa: PLC0415
@@ -83,9 +83,12 @@ def _submit(
         waiting := about_slow_sites(plan.experiment, plan.method, plan.aggregator, plan.transforms)
     ):
         print_note(waiting)
+    if plan.experiment.sites and plan.method.traits.needs_public:
+        print_note(preflight.POOL_NEEDED)
     for warning in (
         *plan.warnings,
-        *doomed_warnings(plan),
+        *preflight.doomed_warnings(plan),
+        *preflight.pool_warnings(plan, settings.read()),
         *privacy_warnings(plan),
         *submission_warnings(plan, settings.read()),
         *findings.warnings,

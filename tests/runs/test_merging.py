@@ -69,6 +69,7 @@ def test_whatever_goes_wrong_the_version_is_the_merged_model(images: Path, tmp_p
     outcome = run(refining(images, so=so), tmp_path / "refined")
     assert outcome.report.adapter_sha256 == plain.adapter_sha256
     assert outcome.report.ledger == plain.ledger
+    assert outcome.report.status == "failed" and word in outcome.report.reason
     for e in events(outcome.events, "refined"):
         assert not e.facts["model"] and word in e.facts["reason"]
 

@@ -324,7 +324,7 @@ def test_the_next_command_keeps_the_files_of_the_user():
 def test_options_are_divided_between_the_coordinator_and_the_sites():
     training, reading = proposal.split_options("--method fedclip --layout '{class}/a b' --backbone=small")
     assert (training, reading) == ({"--method": "fedclip", "--backbone": "small"}, ["--layout", "{class}/a b"])
-    for wrong in ("--method", "'"):
+    for wrong in ("--method", "'", "--method fedmd --public spare"):
         with pytest.raises(ConfigError, match="INIT_OPTIONS"):
             proposal.split_options(wrong)
 

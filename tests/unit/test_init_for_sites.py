@@ -124,11 +124,22 @@ def test_the_line_for_privacy_works_as_it_stands(keys):
         (("--layout", "{class}/*"), "IMAGES is missing"),
         (("--backbone", "smal"), "'smal' is unknown"),
         (("keys", "--site", "--backbone", "small"), "with --site"),
-        (("--method", "feddf"), "public"),
+        (("--method", "feddf"), "--public"),
+        (("--method", "feddf", "--public", "spare"), "no folder spare"),
     ],
 )
 def test_a_mistake_writes_nothing(keys, words, problem):
     assert problem in str(command("init", *words).exception) and not list(Path().glob("*.yaml"))
+
+
+@pytest.mark.parametrize("method", ["fedmd", "feddf", "perada"])
+def test_distillation_gets_its_folder_and_no_masks_and_says_that_it_needs_a_pool(keys, method):
+    paint(Path("spare"), per_class=1)
+    join(keys, "north", "south", "west", "east")
+    join(keys, "holder", role="key-holder")
+    joint, said = written("--method", method, "--public", "spare")
+    assert joint.public.params["root"] == str(Path("spare").absolute()) and not joint.secure_aggregation
+    assert "9 images" in said and "--workers 1" in said
 
 
 def test_elsewhere_the_images_are_missing(tmp_path, monkeypatch):

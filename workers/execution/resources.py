@@ -26,6 +26,7 @@ from quorate.data.image_contents import ImageTracker
 from quorate.data.image_list_cache import FileId
 from quorate.data.images import Images, Indices
 from quorate.data.path_list import PathList
+from quorate.data.public_images import read_public, require_enough
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.train_test_split import all_for_testing
 from quorate.infra.disk.file_status import exists
@@ -263,6 +264,7 @@ class Resources:
         if setting.experiment.public is None:
             return (), torch.zeros(0, setting.dim), 0
         owner = self.public_owner(setting, run)
+        require_enough(len(owner.images), setting.experiment.method.name)
         features, encodes = self.features_of(setting, owner)
         return tuple(owner.images.paths), dense(features), encodes
 
@@ -272,7 +274,7 @@ class Resources:
         assert choice is not None, "a plan lacks them only if its method needs none"
 
         def read() -> Owner:
-            paths = tuple(load("quorate.data.datasets", choice, allowed=self.allowed).images(self.cache).paths)
+            paths = read_public(choice, self.cache, self.allowed)
             labels = np.zeros(len(paths), dtype=np.int64)
             return Owner("public", Images(paths, labels, ("",) * len(paths), ("",)), all_for_testing(len(paths)))
 

@@ -35,6 +35,8 @@ def split_options(options: str) -> tuple[dict[str, str], list[str]]:
     training, reading, words = {}, [], iter(words_of(options))
     for word in words:
         name, equals, value = word.partition("=")
+        if name == "--public":
+            raise ConfigError("INIT_OPTIONS: a stack of sites has no pool to distil", hint="choose another method")
         if name not in TRAINING:
             reading.append(word)
         elif value := value if equals else next(words, ""):

@@ -9,6 +9,7 @@ import yaml
 
 from quorate.discovery.show import new_experiment
 from quorate.discovery.show.private_run import PrivateRun
+from quorate.discovery.show.public_folder import public_text
 from quorate.infra.formats.yaml_files import Document
 from quorate.models._recommended import SIGLIP
 from quorate.old_paths import keep_released_names
@@ -31,7 +32,7 @@ sites: {sites}
 model:
   backbone: {backbone}{inner_blocks}
   # classes: [CLASS, CLASS]  # then a site with another class cannot take part
-{method}
+{method}{public}
 secure_aggregation: {masks}  # with masks the coordinator sees only sums over several sites
 {options}"""
 
@@ -46,16 +47,19 @@ def joint_experiment(
     method: str = "logistic",
     objective: Objective = "single_label",
     private: PrivateRun | None = None,
+    public: str = "",
 ) -> tuple[str, Experiment]:
     """The text and its experiment. backbone: as `Training` takes it; by default that for photographs.
 
-    masks: with an invited key holder. classes, objective: as the sites have announced them. Raises ConfigError.
+    masks: with an invited key holder. classes, objective: as the sites have announced them.
+    public: the folder of public images, as the file names it. Raises ConfigError.
     """
     parts = {
         "name": json.dumps(name),
         "sites": json.dumps(list(sites)),
         "masks": json.dumps(masks),
         "inner_blocks": "",
+        "public": public_text(public) if public else "",
         **new_experiment.common_texts(method, backbone or SIGLIP, objective, private),
     }
     for text in _ever_smaller(parts, classes):

@@ -38,6 +38,7 @@ from quorate.discovery.options import Option
 from quorate.discovery.reading import Choices
 from quorate.discovery.show.confirmation import Confirmation
 from quorate.discovery.show.private_run import PER_IMAGE, PrivateRun, training_owners
+from quorate.discovery.show.public_folder import public_lines, public_text, without_public
 from quorate.infra import settings
 from quorate.infra.disk.file_status import is_dir, resolve
 from quorate.infra.formats.yaml_files import Document
@@ -73,7 +74,7 @@ name: {name}
 model:
   backbone: {backbone}
   # {reason}{fit}
-{method}
+{method}{public}
 # secure_aggregation: true  # with masks the coordinator sees only sums over several owners
 {options}"""
 DEFAULTS = f'defaults: "{NEWEST_DEFAULTS}"  # each key that you leave out gets the best value for the method'
@@ -93,11 +94,12 @@ SITE_TEXT = """\
 
 @dataclass(frozen=True)
 class Training:
-    """The method, the backbone and the budget that the user named. Raises ConfigError if `init` cannot write them."""
+    """What the user has named. public: a folder of public images. Raises ConfigError if `init` cannot write it."""
 
     method: str | None = None
     backbone: str | None = None
     epsilon: float | None = None
+    public: Path | None = None
 
     def __post_init__(self) -> None:
         if self.epsilon is not None and not (isinstance(self.epsilon, int | float) and 0.01 <= self.epsilon <= 10_000):
@@ -106,9 +108,19 @@ class Training:
             hint = "write OWNER/NAME on the Hugging Face hub, MODEL:TAG of open_clip, or small for icons"
             raise ConfigError(f"the backbone {shorten(self.backbone)!r} is unknown", hint=hint)
         needs_public = self.method and load("quorate.learning.methods", Choice(name=self.method)).traits.needs_public
-        if needs_public and not self.epsilon:
-            hint = f"use --method fedavg, then write `method: {self.method}` and a data set for `public` in the file"
+        if self.public and self.epsilon:
+            raise ConfigError("a private run uses no public images", hint="leave out --public or --epsilon")
+        if self.public and not needs_public:
+            subject = f"method {self.method}" if self.method else "the default method"
+            hint = "use --method fedmd, feddf or perada; or leave out --public"
+            raise ConfigError(f"{subject} uses no public images", hint=hint)
+        if needs_public and not (self.public or self.epsilon):
+            hint = "add --public FOLDER, with unlabelled images that are like those of the owners"
             raise ConfigError(f"method {self.method} needs public images", hint=hint)
+
+    def read_public(self) -> tuple[str, ...]:
+        """Return the lines to print about the public images. Raises DataError if the method cannot use them."""
+        return tuple(public_lines(self.public, self.method)) if self.public and self.method else ()
 
     def method_for(self, objective: Objective) -> str:
         """Return the named method, or the default."""
@@ -174,6 +186,7 @@ def propose(
     """An experiment for a folder or a table. root: that path as the file names it. Raises DataError, ConfigError."""
     training = training or Training()
     choices = replace(choices or Choices(), split=training.split)
+    choices = without_public(choices, images, training.public) if training.public else choices
     decision = decide(source := Path(os.path.abspath(images)), choices, cache)
     data, found, owners, note = decision.trial.data, decision.trial.images, decision.trial.owners, decision.trial.note
     method = training.method_for(found.objective)
@@ -189,6 +202,7 @@ def propose(
         hold_out=f"{_hold_out_text(data)}  # only tests on a domain, and never trains on it",
         reason=reason,
         fit=f"\n  fit: {fit}  # {why}" if fit else "",
+        public=public_text(_as_named(Path(os.path.abspath(training.public)), source, root)) if training.public else "",
         **common_texts(method, backbone, found.objective, private),
     )
     has_masks = private is not None and training_owners(found, data) >= MASKS_FROM
@@ -286,9 +300,16 @@ def _data_text(data: Data, source: Path, root: str) -> str:
     return f"data:\n  name: {data.name}\n  params:{params}"
 
 
+def _as_named(path: Path, source: Path, root: str) -> str:
+    try:
+        return root if path == source else os.path.normpath(os.path.join(root, os.path.relpath(path, source)))
+    except ValueError:  # on another drive of Windows
+        return str(path)
+
+
 def _value_text(value: Any, source: Path, root: str) -> str:
     if isinstance(value, Path):
-        value = root if value == source else os.path.normpath(os.path.join(root, os.path.relpath(value, source)))
+        value = _as_named(value, source, root)
     if isinstance(value, Mapping):
         pairs = (f"{_key_text(key)}: {json.dumps(inner, ensure_ascii=False)}" for key, inner in value.items())
         return f"{{{', '.join(pairs)}}}"
