@@ -26,6 +26,8 @@ from quorate.schemas.scores.visitors import Visitors
 Accuracy = float | None
 """The share of images that are classified correctly, 0 to 1; null if it is unknown."""
 
+ScoredWith = Literal["joint", "variants", "personal"]
+
 
 class HeldOut(Frozen):
     """A domain that nobody trains on."""
@@ -155,6 +157,11 @@ class Report(Frozen):
     virtual_seconds: float | None = Field(None, description="virtual seconds; null for a run on the wall clock")
     objective: StoredObjective = Field("single_label", description="decides what accuracy means (docs/labels.md)")
     accuracy: Accuracies
+    scored_with: ScoredWith = Field(
+        "joint",
+        exclude_if=lambda models: models == "joint",
+        description="whether all owners were scored with one joint model, or each with its variant or personal model",
+    )
     overall: Overall | None = Field(None, exclude_if=operator.not_, description="accuracy over all test images")
     ranking: Ranking | None = Field(None, exclude_if=operator.not_, description="if multi-label: the AUC")
     missing: tuple[Absence, ...] = Field((), exclude_if=operator.not_, description="who missed versions or scores")

@@ -107,7 +107,8 @@ def _hidden_by_personal_models(report: Report) -> Iterator[str]:
     joint = next((topic.joint.owners for topic in topics(report) if topic.personal), {})
     if far := [name for name in _with_sign(joint, -1) if joint[name].gain <= -_FAR]:
         yield f"the joint model is far worse than the owners' own at {listed(far, MOST_NAMED)}"
-        yield Detail("predict and export use the joint model unless you pass --owner")
+        if report.scored_with == "joint":
+            yield Detail("predict and export use the joint model unless you pass --owner")
 
 
 def joining(report: Report) -> Iterator[str]:
@@ -253,7 +254,8 @@ def _commonest_class(report: Report) -> Iterator[str]:
         units = report.overall.units_of_all if report.overall else images
         if right <= commonest.images and _can_be_beaten(commonest.images / images, units):
             share = percent(commonest.images / images)
-            yield f"the joint model is no better than always naming the commonest class, {commonest.name} ({share})"
+            models = "the joint model is" if report.scored_with == "joint" else "the owners' models are"
+            yield f"{models} no better than always naming the commonest class, {commonest.name} ({share})"
             return
     gains = benefit.clients if benefit else {}
     beaten = {name: g.commonest for name, g in gains.items() if g.commonest and g.federation <= g.commonest}

@@ -85,6 +85,7 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
         "version": version,
         "early": evaluations.early_start.model_at(version),
         "accuracy": evaluations.report(version),
+        "scored_with": evaluations.scored_with(version),
         "overall": overall_at(evaluations, version),
         "ranking": ranking_at(evaluations, version),
         "cross_validated": evaluations.cross_validated,

@@ -10,6 +10,7 @@ from quorate.api.hints import python_hints
 from quorate.api.html import COMPARED, in_brief, of_result, paragraph
 from quorate.infra import settings
 from quorate.infra.disk.file_status import is_file
+from quorate.infra.terminal.formatting import print_note
 from quorate.orchestrator.outcome import absences, overall, summary
 from quorate.orchestrator.outcome._topics import accuracy_topics
 from quorate.orchestrator.outcome.reviews import with_review
@@ -124,6 +125,11 @@ class Result:
     def adaptation(self) -> Adaptation | None:
         """What `adapt` has done last, with its comparison; None for a model that was not adapted."""
         return None if isinstance(self._stored, Report) else next(reversed(self._stored.adaptations), None)
+
+    @property
+    def description(self) -> str:
+        """Which model `predict` uses and its score, if the run has several; else empty. Raises ConfigError."""
+        return str(self._opened.description or "")
 
     @property
     def accuracy(self) -> float | None:
@@ -377,7 +383,10 @@ class Result:
 
     @cached_property
     def _classifier(self) -> "Classifier":
-        return self._opened.classifier
+        opened, wanted = self._opened, self._wanted
+        if opened.description and not (opened.description.is_scored or wanted.group):
+            print_note(f"{opened.description}; quorate.load(..., owner=) of its run takes an owner's model")
+        return opened.classifier
 
     @cached_property
     @python_hints()

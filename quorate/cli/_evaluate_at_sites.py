@@ -12,6 +12,7 @@ from quorate.api.result import Result
 from quorate.cli.site_checks import check_sites
 from quorate.cli.watch import _follow
 from quorate.infra.terminal import formatting
+from quorate.learning.inference.adapter_file import by_group, of_group
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.service import submission
@@ -24,6 +25,7 @@ from quorate.reports._evaluation_text import print_at_sites
 from quorate.schemas.errors import ConfigError, RunFailed
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import VISITORS
+from quorate.use.description import Source, describe
 from quorate.use.scoring.at_sites import experiment_for, scores_of
 
 
@@ -34,7 +36,13 @@ def ask_sites(
     if wanted.group not in (None, VISITORS):
         raise ConfigError(f"with --at, --variant can only be {VISITORS}")
     experiment = experiment_for(wanted, sites, overrides)
-    if wanted.group != VISITORS and starting_model.read(str(experiment.start_from)).facts.has_visitors:
+    file = Path(str(experiment.start_from))
+    adapter = starting_model.read(file)
+    if VISITORS in by_group(adapter) or (wanted.group == VISITORS and adapter.facts.has_visitors):
+        adapter = of_group(adapter, VISITORS)
+    if description := describe(adapter, Source.of(file, adapter.facts.version, wanted)):
+        formatting.print_note(description)
+    if adapter.facts.has_visitors:
         formatting.print_note("this model is for the owners that trained it; for a new owner, add --variant visitors")
     result = Result(_run(experiment, quiet=as_json))
     if result.details.status != "finished":

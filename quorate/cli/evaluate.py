@@ -65,7 +65,8 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
     The exit code is 1 if an image cannot be read, or if a site sends no scores.
 
     --by also takes domain, split and group. A column with more than 12 different numbers is cut into quartiles, unless
-    they are ids. If --against prints two tests, rely on the one with unseen images.
+    they are ids. If --against prints two tests, rely on the one with unseen images. --owner and --variant also choose
+    the second model, if it is of another run or version and has such a model.
 
     --at takes no personal or adapted model, and none of zero_shot, local_only or centralised. A site cannot take part
     if it has a class that the model lacks. The table of classes omits sites that withhold their scores per class.
@@ -139,7 +140,7 @@ def _evaluated(
         models = [stack.enter_context(opened_model(wanted))]
         if other:
             second = replace(wanted, run=other, group=group, client=client, best=False, version=None)
-            models.append(stack.enter_context(opened_model(second, is_compared=True)))
+            models.append(stack.enter_context(opened_model(second, against=models[0])))
         with showing_encoding(quiet=as_json):
             found = evaluation.evaluate(models, images, choices, by, wanted.site)
         shown = shortened(found, read_short_names(models[0].file.parent))

@@ -1,5 +1,6 @@
 """How the commands that use a model choose it."""
 
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -41,17 +42,17 @@ def result_folder(wanted: Wanted) -> Iterator[Found]:
 
 
 @contextmanager
-def opened_model(wanted: Wanted, *, is_compared: bool = False) -> Iterator["Opened"]:
+def opened_model(wanted: Wanted, *, against: "Opened | None" = None) -> Iterator["Opened"]:
     """The model that the options of MODEL choose. Prints its notes on stderr.
 
-    is_compared: it is the model of --against, so advice on its use is left out, and the other notes name it.
+    against: the first model, if this is that of --against. The notes then name its options, and omit advice on its use.
     """
     with loading_torch():
         from quorate.compute.device import use_exact_arithmetic  # noqa: PLC0415
-        from quorate.use.open_model import open_model  # noqa: PLC0415
+        from quorate.use.open_model import open_model, open_other  # noqa: PLC0415
 
     use_exact_arithmetic()
-    with open_model(wanted) as opened:
-        for note in opened.notes_on_choice if is_compared else opened.notes:
-            print_note(f"--against: {note}" if is_compared else note)
+    with open_other(wanted, against) if against else open_model(wanted) as opened:
+        for note in opened.notes_on_choice if against else opened.notes:
+            print_note("--against: " + re.sub(r"--(owner|variant)\b", r"--against-\1", note) if against else note)
         yield opened

@@ -54,7 +54,8 @@ def serve(
         logs.setup("error")
         with opened_model(Wanted(model, **choice)) as opened:
             classifier = opened.classifier.among(texts)
-        with closing(Predictor(classifier)) as predictor, suppress(KeyboardInterrupt):
+        which = opened.description.model if opened.description else ""
+        with closing(Predictor(classifier, which)) as predictor, suppress(KeyboardInterrupt):
             server = make_server(make_app(predictor, Limits(max_mb * 10**6, max_requests, upload_seconds), token))
             listen(bound)
             if not is_loopback(host):

@@ -61,6 +61,11 @@ CROSS_VALIDATION = (
     "five, so it tends to be a little more accurate than these figures. Held-out owners test the delivered model."
 )
 
+SCORED_WITH = {
+    "variants": "each owner was scored with its own variant, so no single model has this score",
+    "personal": "each owner was scored with its personal model, not with the shared one",
+}
+
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
@@ -127,13 +132,14 @@ def _pace(report: Report, room: Room) -> Section:
 
 def _folds(report: Report, room: Room) -> Section:
     key, title = "folds", "Which model do the scores describe?"
+    whose = [] if report.scored_with == "joint" else [_sentences.Answer(SCORED_WITH[report.scored_with])]
     if not (report.cross_validated and report.version):
-        return Section(key, title)
+        return Section(key, title, whose if report.accuracy.mean is not None else [])
     sentences = ["the scores are cross-validated: the delivered model has also learned from the tested images"]
     scored = (name for name, accuracy in report.accuracy.final.items() if accuracy is not None)
     if others := [name for name in scored if name not in report.cross_validated]:
         sentences.append(f"the delivered model itself was tested at {listed(others, _sentences.MOST_NAMED)}")
-    return Section(key, title, [*map(_sentences.Detail, sentences)], note=CROSS_VALIDATION)
+    return Section(key, title, [*whose, *map(_sentences.Detail, sentences)], note=CROSS_VALIDATION)
 
 
 def _distrust(report: Report, room: Room) -> Section:

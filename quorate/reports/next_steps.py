@@ -1,5 +1,6 @@
 """The commands that fit a run, with its real names. The most useful one comes first."""
 
+import json
 import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -18,7 +19,7 @@ from quorate.reports.screen import Step
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.report import Report
-from quorate.schemas.scores.benefit import PERSONAL_METHODS
+from quorate.schemas.scores.benefit import PERSONAL_METHODS, UNTRAINED_SHARED
 
 _SUBMITTED = Path(".quorate/service/runs")
 """The service has a folder here for each submitted run."""
@@ -61,6 +62,20 @@ def method_name(experiment: Mapping[str, Any]) -> str:
     return _name(experiment.get("method"))
 
 
+def owner_option(report: Report, variants: Mapping[str, str]) -> str:
+    """The option for the model of an owner, if possible one that has trained and was scored; empty without owners.
+
+    variants: by owner, to name its variant instead. That also works if its personal model is at a site.
+    """
+
+    def merit(owner: str) -> tuple[bool, bool]:
+        updates = report.ledger.get(owner)
+        return bool(updates and updates.accepted + updates.late), report.accuracy.final[owner] is not None
+
+    owner = max(report.accuracy.final, key=merit, default="")
+    return f"--variant {variants[owner]}" if owner in variants else owner and f"--owner {owner}"
+
+
 def _with_missing_sites(report: Report, stored: Path) -> Iterator[Step]:
     """A new run, which takes a free name. The old one could take no new class, and with masks perhaps no new site."""
     sites = sorted({a.site for a in report.missing if a.site and a.never_counted and not a.refused})
@@ -72,14 +87,19 @@ def _with_missing_sites(report: Report, stored: Path) -> Iterator[Step]:
 
 
 def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sample: bool) -> Iterator[Step]:
-    run, owner = report.run, next(iter(report.accuracy.final), "")
+    run, method, facts = report.run, method_name(experiment), _adapter_facts(folder)
     backbone = _name(experiment.get("model", {}).get("backbone"))
-    plugins = "".join(f" --plugin {name}" for name in (method_name(experiment), backbone) if ":" in name)
-    facts = _adapter_facts(folder)
-    options = plugins + (f" --owner {owner}" if owner and facts.get("groups", "{}") != "{}" else "")
-    # A site's personal model never leaves it. An export has those of all owners, and a new owner has none.
-    is_personal = owner and method_name(experiment) in PERSONAL_METHODS and not experiment.get("sites")
-    scored = f"{plugins} --owner {owner}" if is_personal else options
+    plugins = "".join(f" --plugin {name}" for name in (method, backbone) if ":" in name)
+    variants, has_sites = _variants(facts), bool(experiment.get("sites"))
+    owner = owner_option(report, variants if has_sites else {})
+    is_personal = owner and (method in PERSONAL_METHODS or report.scored_with == "personal")
+    if is_personal and has_sites:  # a site's personal model never leaves it
+        yield Step("at a site, use its model", f"quorate predict {run} NEW_IMAGES{plugins} --owner OWNER")
+        if method in UNTRAINED_SHARED:
+            return
+    scored = f"{plugins} {owner}" if owner and (variants or (is_personal and not has_sites)) else plugins
+    # An export has the personal models of all owners, and a new owner has none.
+    options = scored if variants or method in UNTRAINED_SHARED else plugins
     if report.objective == "captions":
         yield Step("choose among texts", f"quorate predict {run} NEW_IMAGES --text 'a cat' --text 'a dog'{scored}")
     elif not is_sample:
@@ -87,14 +107,15 @@ def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sam
     yield Step("try it in a browser", f"quorate serve {run}{scored}")
     if ":" not in backbone and not is_doubtful(report):  # only open_clip's models can be exported
         yield Step("export the model", f"quorate export {run} --to {_free(f'{run}-model')}{options}")
-        if report.objective == "single_label" and not is_sample and method_name(experiment) != "lora":
+        if report.objective == "single_label" and not is_sample and method != "lora":
             yield Step("adapt to a new owner", f"quorate adapt {run} NEW_IMAGES --to {_free('adapted')}{options}")
     if report.objective != "captions":
         yield Step("classify images", f"quorate predict {run} NEW_IMAGES{scored}")
         promises = report.reliability and report.reliability.error_rate  # only the joint model keeps that rate
-        if is_dir(folder / "personal") and owner and not (promises or is_personal):
-            yield Step("use a personal model", f"quorate predict {run} NEW_IMAGES --owner {owner}{plugins}")
-        if facts.keys() & {"inner_blocks", "zero_shot_for_visitors"} and "visitors_get" not in facts:
+        if is_dir(folder / "personal") and owner and not (promises or is_personal or variants):
+            yield Step("use a personal model", f"quorate predict {run} NEW_IMAGES {owner}{plugins}")
+        has_two = "zero_shot_for_visitors" in facts or ("inner_blocks" in facts and "standardised" not in facts)
+        if has_two and "visitors_get" not in facts:
             yield Step("for a new owner", f"quorate predict {run} NEW_IMAGES --variant visitors{plugins}")
 
 
@@ -116,6 +137,14 @@ def _adapter_facts(folder: Path) -> Mapping[str, str]:
         return read_metadata(folder / ADAPTER)
     except (OSError, CodecError):  # the folder of a run that ended elsewhere may not be here
         return {}
+
+
+def _variants(facts: Mapping[str, str]) -> Mapping[str, str]:
+    """The variant of each owner; empty if the run has one model."""
+    with suppress(ValueError, RecursionError):
+        if isinstance(variants := json.loads(facts.get("groups", "{}")), dict):
+            return variants
+    return {}
 
 
 def _free(name: str) -> str:

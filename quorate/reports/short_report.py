@@ -28,7 +28,7 @@ from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Accuracies, Report
 from quorate.schemas.run_records import Event
-from quorate.schemas.scores.benefit import PERSONAL_METHODS, Question
+from quorate.schemas.scores.benefit import AVERAGE_FOR_VISITORS, PERSONAL_METHODS, UNTRAINED_SHARED, Question
 from quorate.schemas.scores.class_scores import ranking_scores
 
 _UNCLEAR = "unclear"
@@ -62,17 +62,32 @@ def result(report: Report, method: str = "") -> Iterator[str]:
     if after is not None:
         model = "joint model" if len(accuracy.final) > 1 and not (benefit and benefit.baseline) else "model"
         start = f"Result: the {model} has" if report.status == "finished" else "Its last model has"
-        if method in PERSONAL_METHODS and len(accuracy.final) > 1:
-            start = f"{'Result: the' if report.status == 'finished' else 'Its last'} personal models have"
+        if (kind := _scored_with(report, method)) != "joint" and len(accuracy.final) > 1:
+            models = "personal models" if kind == "personal" else "variants of the model"
+            start = f"{'Result: the' if report.status == 'finished' else 'Its last'} {models} have"
         yield f"{start} {_score(report)}{reviews.after_review(report.review)}."
         yield from _owners(accuracy, "AUC at" if report.ranking else "Mean of")
         yield from _over_all_images(report)
-    yield from _held_out(accuracy)
-    yield from _chosen(report)
+    yield from _held_out(accuracy, _model_of_held_out(report, method))
+    yield from _chosen(report) if _scored_with(report, method) != "personal" else ()
     if after is not None and (said := " ".join(meaning(report))):
         yield said
     answers = (s for section in _sections.sections(report) for s in section.sentences if isinstance(s, Answer))
     yield from map(_sentence, answers)
+    if method in UNTRAINED_SHARED and report.status == "finished":
+        yield f"The shared model of {method} stays untrained."
+
+
+def _scored_with(report: Report, method: str) -> str:
+    """A report of an earlier release does not say it."""
+    return "personal" if method in PERSONAL_METHODS else report.scored_with
+
+
+def _model_of_held_out(report: Report, method: str) -> str:
+    """Its name in brackets, if the owners that trained were scored with other models."""
+    if _scored_with(report, method) == "personal":
+        return " (shared model)"
+    return " (model for visitors)" if report.scored_with == "variants" and method in AVERAGE_FOR_VISITORS else ""
 
 
 def opening(report: Report, method: str = "") -> list[str]:
@@ -201,15 +216,18 @@ def _owners(accuracy: Accuracies, start: str) -> Iterator[str]:
         yield f"{start} {len(known):,} owners, {span}."
 
 
-def _held_out(accuracy: Accuracies) -> Iterator[str]:
+def _held_out(accuracy: Accuracies, model: str) -> Iterator[str]:
     known = sorted((held.final, name) for name, held in accuracy.held_out.items() if held.final is not None)
     each = [f"{name} {percent(final)}{_zero_shot(accuracy.held_out[name].zero_shot)}" for final, name in known]
     if each:
-        yield f"Held out of the training: {listed(each, MOST_NAMED // 2)}."
+        yield f"Held out of the training{model}: {listed(each, MOST_NAMED // 2)}."
 
 
 def _chosen(report: Report) -> Iterator[str]:
-    """The version that validation chose, if owners are held out. Papers report that one for them, and not the last."""
+    """The version that validation chose, if owners are held out. Papers report that one for them, and not the last.
+
+    It does not suit personal models, which are kept only for the last version.
+    """
     best = report.best
     if best and best.held_out and best.version != report.version and not report.ranking:
         each = listed([f"{name} {percent(accuracy)}" for name, accuracy in best.held_out.items()], MOST_NAMED // 2)
@@ -229,7 +247,7 @@ def _questions(report: Report, method: str) -> Iterator[str]:
     if report.benefit is None:
         return
     subject = report.benefit.baseline or "joining"
-    model = "personal" if method in PERSONAL_METHODS else "  joint"
+    model = {"personal": "personal", "variants": "variant"}.get(_scored_with(report, method), "  joint")
     title = f"Did {subject} help?" + (" (mean AUC)" if report.ranking else "")
     yield f"{title:<35} {'answer':<10} {'alone':>7} {model}  gain in points"
     for words, question in _asked(report):

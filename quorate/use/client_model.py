@@ -56,9 +56,6 @@ def adapter_for(file: Path, wanted: Wanted) -> Adapter:
     """The adapter in a file, or that of the client or the group if one is wanted. Raises ConfigError."""
     group, client, plugins, site = wanted.group, wanted.client, wanted.plugins, wanted.site
     adapter = run_folder.checked_adapter(_exported_for(client, file) or file)
-    if file.name == run_folder.BEST and has_personal_models(adapter.facts.method.name, plugins):
-        hint = f"run it again with rounds.versions: {adapter.facts.version}"
-        raise ConfigError("the owners keep their personal models of the last version only", hint=hint)
     if client is None:
         return _on_its_backbone(of_group(adapter, group))
     if group is not None:
@@ -100,7 +97,7 @@ def _from_run(
         else:
             tensors = _in_folder(folder, model)
         return _personal(trained, client, tensors, PERSONAL)
-    if Evaluations(events[:1]).spec.get("personal"):
+    if Evaluations(events[:1]).spec.get("personal") and not (trained.facts.client or trained.facts.group):
         hint = f"run again with rounds.versions: {adapter.facts.version}, or name no owner"
         hint = "only the last evaluation of a run makes one" if is_snapshot(events) else hint
         raise ConfigError(f"{client} has no personal model of version {adapter.facts.version}", hint=hint)
@@ -147,6 +144,10 @@ def _of_client(
     group = _stored_group(adapter, events, client) if is_grouped and not facts.groups else facts.groups.get(client)
     shared = of_group(adapter, group)
     if has_personal_models(facts.method.name, plugins):
+        if not is_snapshot(events) and any(event.version > facts.version for event in events):
+            again = f", or run it again with rounds.versions: {facts.version}" if facts.version else ""
+            hint = f"use the last version{again}"
+            raise ConfigError("the owners keep their personal models of the last version only", hint=hint)
         if kept := next((end.private.get(client) for _, end in of_type(events, FinishedEvent)), None):
             state = _beside(folder, kept) or _at_site(site, facts.run, client, kept)
             return _personal(shared, client, of_method(state))
@@ -219,7 +220,7 @@ def personal_adapters(
     try:
         commits = Commits(adapter.facts.run, blobs)
         commit = commits.last()
-        if commit is None or commits.journal() != events:
+        if commit is None or commit.version != adapter.facts.version or commits.journal() != events:
             return {}
         stored = {
             client: ref

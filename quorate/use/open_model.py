@@ -1,7 +1,7 @@
 """Opens a run, an export or an adapter file as a classifier. Every command and every function that uses one does so."""
 
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -10,7 +10,7 @@ from quorate.infra import settings
 from quorate.infra.disk.file_status import is_dir, is_file
 from quorate.infra.plugins import load
 from quorate.learning.inference._familiar import FEWEST_IMAGES
-from quorate.learning.inference.adapter_file import Adapter, is_own, shared_part, with_weights
+from quorate.learning.inference.adapter_file import Adapter, shared_part, with_weights
 from quorate.learning.inference.classifier import Classifier, attached, classifier
 from quorate.models._unavailable import WeightsUnavailable
 from quorate.orchestrator.storage import run_folder, snapshots
@@ -23,7 +23,8 @@ from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import VISITORS
 from quorate.schemas.scores._doubt import FEWEST_DISTANCES
 from quorate.use import backbone_copy
-from quorate.use.client_model import adapter_for, has_personal_models
+from quorate.use.client_model import adapter_for
+from quorate.use.description import Description, Source, describe, note_on
 from quorate.use.result_lookup import find_result
 
 Check = Callable[[AdapterFacts], None]
@@ -37,6 +38,7 @@ class Opened:
     adapter: as it is stored. file: the one that was found; in a run's folder, the report, the journal and the split are
     beside it. wanted: the options that it was opened with. notes_on_choice: which model this is, if that may
     surprise. notes_on_use: what to know about its answers. Each note is a line.
+    description: which model this is and its score, if its run has several. The notes have that too.
     """
 
     classifier: Classifier
@@ -45,6 +47,7 @@ class Opened:
     wanted: Wanted
     notes_on_choice: tuple[str, ...]
     notes_on_use: tuple[str, ...]
+    description: Description | None = None
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -78,6 +81,28 @@ def open_model(wanted: Wanted, check: Check | None = None) -> Iterator[Opened]:
         yield replace(opened, notes_on_choice=(found.note, *opened.notes_on_choice)) if found.note else opened
 
 
+@contextmanager
+def open_other(wanted: Wanted, first: Opened) -> Iterator[Opened]:
+    """As `open_model`, for the second model of a comparison.
+
+    Unless an owner or a variant is wanted, it takes that of the first, if it has one and is of another run or version.
+    """
+    own = first.adapter.facts
+    client = own.client or first.wanted.client
+    alike = replace(wanted, client=client, group=None if client else first.wanted.group)
+
+    def check(facts: AdapterFacts) -> None:
+        if (facts.run, facts.version) == (own.run, own.version):
+            raise ConfigError("this is the first model")
+
+    with ExitStack() as stack:
+        other = None
+        if not (wanted.client or wanted.group) and alike != wanted:
+            with suppress(ConfigError):
+                other = stack.enter_context(open_model(alike, check))
+        yield other or stack.enter_context(open_model(wanted))
+
+
 def open_file(file: Path, wanted: Wanted, check: Check | None = None) -> Opened:
     """The model in the adapter file that `find_result` has found. Raises ConfigError."""
     adapter = _with_error_rate(adapter_for(file, wanted), wanted.error_rate, file.parent)
@@ -85,8 +110,11 @@ def open_file(file: Path, wanted: Wanted, check: Check | None = None) -> Opened:
         check(adapter.facts)
     with site_weights(wanted):
         model = _classifier(adapter, file.parent, wanted)
-    on_choice, on_use = _notes_on_choice(model, wanted), _notes(model, wanted, file)
-    return Opened(model, adapter, file, wanted, tuple(on_choice), tuple(on_use))
+    facts, source = adapter.facts, Source.of(file, adapter.facts.version, wanted)
+    description = describe(adapter, source)
+    which = [note_on(adapter, source, description)] if description else []
+    on_choice = (*early_notes(facts), *which, *threshold_notes(facts, wanted))
+    return Opened(model, adapter, file, wanted, on_choice, tuple(_notes(model, wanted, file)), description)
 
 
 def site_weights(wanted: Wanted) -> AbstractContextManager[None]:
@@ -126,14 +154,6 @@ def _with_error_rate(adapter: Adapter, error_rate: float | None, folder: Path) -
         raise ConfigError(f"this copy of the model has only the error rate {facts.doubt.error_rate:g}", hint=hint)
     doubt = ReportedDoubt(Evaluations(events), facts.version).for_model(error_rate)
     return Adapter(facts.model_copy(update={"doubt": doubt}), adapter.tensors)
-
-
-def _notes_on_choice(model: Classifier, wanted: Wanted) -> Iterator[str]:
-    facts = model.facts
-    yield from early_notes(facts)
-    if not is_own(facts) and has_personal_models(facts.method.name, wanted.plugins):
-        yield f"this is the shared model, but {facts.method.name} trains personal ones: --owner takes one"
-    yield from threshold_notes(facts, wanted)
 
 
 def early_notes(facts: AdapterFacts) -> list[str]:

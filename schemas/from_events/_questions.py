@@ -159,11 +159,17 @@ class Answers:
                 max(len(self.evaluations.clients), len(experiment.get("sites") or ())) < 2
             )
             reasons["this method gives each owner another model"] = self._reported("no_shared_model")
+            reasons["the owners have different variants of the model"] = self._has_variants
             reasons["with masks or privacy, no site sends its own model"] = experiment.get("sites") and is_protected
             reasons[FEW_OWN_MODELS] = experiment.get("sites")
         reasons[NO_TIME] = self._reported("alone_overdue")
         reasons["no two owners have the same joint model"] = asked == "other_owners"
         return _first_true(reasons)
+
+    @property
+    def _has_variants(self) -> bool:
+        """Then nobody has scored an owner's variant on the images of all others, which the third question needs."""
+        return self.evaluations.scored_with(self.version) == "variants"
 
     @property
     def _has_no_test(self) -> bool:
@@ -187,7 +193,7 @@ class Answers:
             for asked, pair in answered.items():
                 if (asked in questions) == self.by_auc:
                     pairs[questions.get(asked, asked)][owner] = Paired.model_validate(pair)
-        return dict(pairs)
+        return {asked: own for asked, own in pairs.items() if not (asked == "other_owners" and self._has_variants)}
 
     @cached_property
     def _classes(self) -> dict[int, list[Paired]]:

@@ -9,11 +9,12 @@ from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import EARLY, DeferredEvent, first
 from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events.visitors import VisitorsChoice
+from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.names import reading
 from quorate.schemas.privacy import keeps_scores
-from quorate.schemas.report import Accuracies, HeldOut
+from quorate.schemas.report import Accuracies, HeldOut, ScoredWith
 from quorate.schemas.run_records import Event
-from quorate.schemas.scores.benefit import Benefit
+from quorate.schemas.scores.benefit import PERSONAL_METHODS, Benefit
 from quorate.schemas.scores.class_changes import ClassChanges
 from quorate.schemas.scores.class_scores import (
     Cell,
@@ -121,6 +122,7 @@ class Evaluations:
     has_other_settings: that model needs its own settings, so older workers cannot score it.
     earlier_thresholds: those of that model, by label. class_changes: what has become of its classes.
     tests: as in the event `described`. early_start: which versions lack the sites that were not ready.
+    variants: those that a round has changed, and the adapters of the owners if these differ.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
@@ -149,6 +151,7 @@ class Evaluations:
         self.tests: dict[str, SiteTest] = {}
         self.class_changes = ClassChanges()
         self.early_start = EarlyStart()
+        self.variants: set[str] = set()
         self.last_complete = -1
         for event in events:
             self.add(event)
@@ -170,7 +173,10 @@ class Evaluations:
             self.has_other_settings = facts.get("other_settings", False)
             self.class_changes = ClassChanges.model_validate(facts.get("class_changes", {}))
             self.earlier_thresholds = {reading(name): p for name, p in facts.get("thresholds", {}).items()}
+        if event.event == "closed":
+            self.variants.update(facts.get("changed", ()))
         if event.event in ("described", "joined"):
+            self.variants.update(facts.get("adapters", {}).values())
             self.clients |= facts["clients"]
             self.held_out |= set(facts["held_out"])
             self.domains |= {name: tuple(domains) for name, domains in facts.get("domains", {}).items()}
@@ -222,6 +228,14 @@ class Evaluations:
         """The known accuracies of clients and held-out owners at a version."""
         known = self.accuracies.get(version, {}) | VisitorsChoice(self, version).held_out()
         return {owner: accuracy for owner, accuracy in known.items() if accuracy is not None}
+
+    def scored_with(self, version: int) -> ScoredWith:
+        """The models of the owners. Where visitors have a variant, `all` is only that of owners without one yet."""
+        if self.method in PERSONAL_METHODS:
+            return "personal"
+        if len(self.variants - ({ALL, VISITORS} if VISITORS in self.variants else set())) > 1:
+            return "variants"
+        return "personal" if ":" in self.method and self.reported(version, "no_shared_model") else "joint"
 
     def zero_shot_share(self, version: int | None = None) -> float:
         """That of the model for visitors, by default at the last evaluated version."""

@@ -21,6 +21,12 @@ BASELINES = ("zero_shot", "local_only", "centralised")
 PERSONAL_METHODS = ("fedmd", "local_only", "perada", "pfedmac", "zoopfl")
 """Methods whose scores are those of each owner's personal model. Reports cannot ask a method: that imports torch."""
 
+UNTRAINED_SHARED = ("fedmd", "local_only")
+"""Those of them whose shared model learns nothing."""
+
+AVERAGE_FOR_VISITORS = ("licfl", "user_centric")
+"""Methods whose variant `visitors` is a mean of the owners' models, and whose variant `all` stays the first model."""
+
 
 class _Accuracies(Frozen):
     zero_shot: Share = Field(description="the frozen backbone, 0 to 1")

@@ -327,7 +327,8 @@ def test_a_clients_own_model_is_exported_and_as_accurate_as_the_report_says(
     alone: Path, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{folder / 'alone' / 'blobs'}")
-    assert bundle.export(str(alone), tmp_path / "made") == model_card.PERSONAL_INCLUDED
+    which, included = bundle.export(str(alone), tmp_path / "made").splitlines()
+    assert "untrained" in which and included == model_card.PERSONAL_INCLUDED
     assert {p.name for p in (tmp_path / "made" / "clients").iterdir()} == {"flat-0", "noisy-0"}
     asked = experiment(folder / "images")
     assert asked.data is not None
@@ -368,7 +369,7 @@ def test_the_model_of_one_client_is_exported_alone(
     assert read_adapter(tmp_path / "made" / "adapter.safetensors").facts.client == "flat-0"
     assert not (tmp_path / "made" / "clients").exists()
     page = (tmp_path / "made" / "README.md").read_text()
-    assert "It is the model of the owner `flat`." in page and model_card.PERSONAL_MISSING not in page
+    assert "the personal model of flat;" in page and model_card.PERSONAL_MISSING not in page
 
 
 @pytest.mark.parametrize("name", ["another", "alone"])

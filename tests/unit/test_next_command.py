@@ -81,7 +81,9 @@ def test_scores_of_personal_models_are_named_so_and_the_steps_take_such_a_model(
     uses = {"quorate evaluate r NEW_IMAGES", "quorate serve r", "quorate predict r NEW_IMAGES"}
     assert {f"{use} --owner ann" for use in uses} < set(_commands(report, method={"name": method}))
     assert uses < set(_commands(report, method={"name": "fedavg"}))
-    assert uses < set(_commands(report, method={"name": method}, sites=["north"])), "the models stay at the sites"
+    at_sites = set(_commands(report, method={"name": method}, sites=["north"]))
+    assert "quorate predict r NEW_IMAGES --owner OWNER" in at_sites and "--owner ann" not in str(at_sites)
+    assert uses & at_sites == (uses if method == "perada" else set()), "the shared model of local_only is untrained"
 
 
 def test_reports_know_all_methods_that_train_personal_models() -> None:

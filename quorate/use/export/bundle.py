@@ -5,6 +5,7 @@ import json
 import shutil
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -34,10 +35,11 @@ from quorate.schemas.experiment import Fit
 from quorate.schemas.messages import VISITORS
 from quorate.use import backbone_copy
 from quorate.use.client_model import CLIENTS, has_personal_models, personal_adapters
+from quorate.use.description import CONFIG, KEY, Source, describe
 from quorate.use.export import _card_privacy, _self_check, decoding_copy, model_card
 from quorate.use.export.export_copy import copy_export
 from quorate.use.export.onnx_files import write_onnx
-from quorate.use.open_model import Opened, early_notes, open_file, site_weights, threshold_notes
+from quorate.use.open_model import Opened, open_file, site_weights
 from quorate.use.result_lookup import find_result
 
 LOAD = '''"""Classifies images with CLIP and this adapter: python load.py IMAGE_OR_FOLDER...{usage}"""
@@ -73,6 +75,8 @@ def classify(path):
 
 for stream in (sys.stdout, sys.stderr):
     stream.reconfigure(errors="backslashreplace")  # for letters that the console cannot show
+if (which := config.get("description")) and not which["is_scored"]:
+    print(f"note: this is {{which['model']}}; {{which['score']}}", file=sys.stderr)
 images, others = find_images(sys.argv[1:])
 unreadable = 0
 for path in images:
@@ -143,7 +147,7 @@ def export(
 
 @standard_settings()
 def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, single_output: bool = False) -> str:
-    """Write the folder completely or not at all. Returns its notes on personal models and exact figures, a line each.
+    """Write the folder completely or not at all. Returns its notes on the models and on exact figures, a line each.
 
     file: as `find_result` has found it. Without a client, the export has the shared model and all personal ones.
     onnx: add model.onnx. single_output: leave the flags out of it. Raises ConfigError, OSError.
@@ -157,8 +161,7 @@ def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, sin
     with site_weights(wanted):
         opened = open_file(file, wanted)
         notes = write(opened, to, onnx=onnx, single_output=single_output)
-    facts = opened.adapter.facts
-    return "\n".join(filter(None, [*early_notes(facts), notes, *threshold_notes(facts, wanted)]))
+    return "\n".join(filter(None, [*opened.notes_on_choice, notes]))
 
 
 def check_target(to: Path) -> None:
@@ -197,7 +200,7 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
             model.module.cached, difference, fit_of(_export.preprocessing(model.features.backbone)),
             is_for_visitors=wanted.group == VISITORS and not adapter.facts.group,
             onnx_flags=() if single_output else model._flags.names,
-            needs_transformers=_export.needs_transformers(model.features.backbone),
+            needs_transformers=_export.needs_transformers(model.features.backbone), description=opened.description,
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
     return "\n".join(filter(None, [card.personal_note, *_card_privacy.exact_figures(first(events, StartedEvent))]))
@@ -207,10 +210,21 @@ def _write_all(folder: Path, opened: Opened, clients: dict[str, Adapter], lineag
     """Write the model, and the other ones below it."""
     adapter, model = opened.adapter, opened.classifier
     tag, fit = _export.tag(adapter.facts.backbone), adapter.facts.fit
-    _write(folder, adapter, model, load_arguments(tag, fit=fit), lineage)
+    source = Source.of(opened.file, adapter.facts.version, opened.wanted)
+    more = {"lineage": lineage, **_described(adapter, source)}
+    _write(folder, adapter, model, load_arguments(tag, fit=fit), more)
     for path, other in _other_models(adapter, clients).items():
         arguments = load_arguments(tag, "../" * len(path.parts), fit)
-        _write(folder / path, other, attached(other, model.features, opened.wanted.plugins), arguments, lineage)
+        wanted = replace(opened.wanted, group=None if other.facts.client else VISITORS)
+        more = {"lineage": lineage, **_described(other, replace(source, wanted=wanted))}
+        _write(folder / path, other, attached(other, model.features, wanted.plugins), arguments, more)
+
+
+def _described(adapter: Adapter, source: Source) -> dict[str, object]:
+    """The entry of config.json that says which model this is. The exact scores of a private run stay in the card."""
+    is_private = source.started.experiment.get("privacy")
+    description = describe(adapter, replace(source, report=None) if is_private else source)
+    return {KEY: description.model_dump()} if description else {}
 
 
 def _other_models(adapter: Adapter, clients: dict[str, Adapter]) -> dict[Path, Adapter]:
@@ -237,20 +251,20 @@ def load_arguments(tag: tuple[str, str] | None, up: str = "", fit: Fit | None = 
     return f"{tag[0]!r}, pretrained={tag[1]!r}{mode}" if tag else f"""f"local-dir:{{here / '{up}backbone'}}\""""
 
 
-def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str, lineage: object) -> None:
-    """Write one model: as a program, as tensors, and with load.py."""
+def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str, more: dict[str, object]) -> None:
+    """Write one model: as a program, as tensors, and with load.py. more: the last entries of config.json."""
     facts = _shown(adapter.facts)
     config = facts.model_dump(mode="json")
     config |= {"feature_size": model._image_features.backbone.dim, "logit_scale": model.features.scale()}
     config |= {"inner_block_numbers": model._blocks, "flags": model._flags.names}
     config["preprocess"] = _export.preprocessing(model.features.backbone)
-    config["lineage"] = lineage
+    config |= more
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "adapter.pt2").write_bytes(model.program())
     if model._flags.names:
         (folder / "flags.pt2").write_bytes(model._flags_program())
     (folder / run_folder.ADAPTER).write_bytes(adapter_file.serialise(facts, adapter.tensors))
-    (folder / "config.json").write_text(json.dumps(config, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
+    (folder / CONFIG).write_text(json.dumps(config, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
     program = _program(model, arguments)
     if _export.needs_towers(model.features.backbone) and not _export.tag(adapter.facts.backbone):
         shutil.copyfile(_towers.__file__, folder / "towers.py")

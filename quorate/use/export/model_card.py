@@ -14,6 +14,7 @@ from quorate.infra.terminal.formatting import percent, size
 from quorate.orchestrator.outcome import reviews, summary, untested
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.orchestrator.outcome.confidence_intervals import _grouped_wilson
+from quorate.orchestrator.storage import personal_models
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.experiment import Fit
@@ -23,6 +24,7 @@ from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_scores import ranking_scores
+from quorate.use.description import Description
 from quorate.use.export import _card_limits, _card_lineage, _card_privacy, _card_ranking, _card_sections
 from quorate.use.export._card_audience import for_whom
 from quorate.use.export._card_privacy import (  # noqa: F401 - earlier releases had these names here
@@ -95,6 +97,7 @@ class CardData:
     onnx_difference: between onnxruntime and torch, if the export has an ONNX model. fit: the one in force.
     is_for_visitors: whether this is the model that a run has for new owners, beside its main one.
     onnx_flags: the further outputs of the ONNX model. needs_transformers: for the text tower.
+    description: which model this is and its score, if its run has several.
     """
 
     facts: AdapterFacts
@@ -110,6 +113,7 @@ class CardData:
     is_for_visitors: bool = False
     onnx_flags: Sequence[str] = ()
     needs_transformers: bool = False
+    description: Description | None = None
 
     @property
     def site(self) -> str:
@@ -143,7 +147,7 @@ def write(card: CardData) -> str:
     report = summary.at_version(card.report, card.events, card.facts.version)
     unheard = {absence.name for absence in report.missing if absence.never_counted}
     paragraphs = [
-        *_head(card, len(evaluations.clients.keys() - unheard)),
+        *_head(card, len(evaluations.clients.keys() - unheard), is_joint=report.scored_with == "joint"),
         *_use(card, has_held_out=bool(evaluations.held_out & scores.keys())),
         *_data(card, evaluations, scores),
         *_card_lineage.section(card.events),
@@ -166,8 +170,10 @@ def _calibrates_by_test(evaluations: Evaluations) -> bool:
     return bool(may_lack_validation) and not any(split.get("val") for split in evaluations.clients.values())
 
 
-def _head(card: CardData, clients: int) -> list[str]:
-    facts = card.facts
+def _head(card: CardData, clients: int, *, is_joint: bool) -> list[str]:
+    facts, which = card.facts, card.description
+    is_of_all = is_joint and not facts.group
+    origin = "was trained with Quorate on the images of" if is_of_all else "comes from a run of Quorate with"
     purpose = PURPOSE[facts.objective].format(len(facts.classes))
     pipeline = "image-classification" if facts.classes else "zero-shot-image-classification"
     sites = {*(first(card.events, StartedEvent).experiment.get("sites") or ())}
@@ -177,10 +183,9 @@ def _head(card: CardData, clients: int) -> list[str]:
         f"---\nlibrary_name: open_clip\npipeline_tag: {pipeline}\ntags: [clip, federated-learning]\n---",
         f"# {facts.run}: {text(facts.method.name)} on {text(_backbone(card))}",
         f"An adapter for a frozen CLIP that {purpose}. It has {size(card.bytes)} of "
-        f"tensors and was trained with Quorate on the images of {owners}, up to version {facts.version}."
-        + (f" It is the model of the owner `{facts.client}`." if facts.client else "")
-        + (f" It is the variant `{facts.group}`, one of several models." if facts.group else "")
+        f"tensors and {origin} {owners}, up to version {facts.version}."
         + (f" All figures are those of the site `{card.site}`, which made this export." if card.site else ""),
+        *([f"**This is {text(which.model)};** {text(which.score)}."] if which else []),
         *([f"**Note:** {text(str(facts.early))}."] if facts.early else []),
     ]
 
@@ -281,21 +286,27 @@ def _accuracy(card: CardData, evaluations: Evaluations, report: Report, scores: 
 
 
 def _auc(card: CardData, evaluations: Evaluations, report: Report) -> list[str]:
-    personal = _card_ranking.personal(report, card.facts.client) if evaluations.spec.get("personal") else ()
+    personal = _card_ranking.personal(report, card.facts.client) if _is_adapted(card) else ()
     return ["## AUC", *personal, _tested(card, evaluations, report), *_card_ranking.scores(report, evaluations)]
 
 
 def _tested(card: CardData, evaluations: Evaluations, report: Report) -> str:
     group = " Each owner used its own variant, which may be another one." if card.facts.group else ""
+    group += " Each owner that trained used its personal model." if report.scored_with == "personal" else ""
     folds = " Models that leave out one fold stand in for it." if evaluations.cross_validated else ""
     after = reviews.after_review(report.review)
     lacking = text(not_counting(evaluations.unscored(card.facts.version)))
     return f"Version {card.facts.version} on the owners' test images{lacking}{after}.{group}{folds}"
 
 
+def _is_adapted(card: CardData) -> bool:
+    """Whether this is a model of `evaluate.personal`."""
+    return card.facts.client in personal_models.references(card.events, card.facts.version)
+
+
 def _personal_accuracy(card: CardData, evaluations: Evaluations) -> Iterator[str]:
     """The score of the exported model, if it is one of `evaluate.personal`."""
-    if not (card.facts.client and evaluations.spec.get("personal")):
+    if not _is_adapted(card):
         return
     benefit = evaluations.benefit(card.facts.version)
     if benefit and (own := benefit.clients.get(card.facts.client)):

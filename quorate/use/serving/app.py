@@ -111,6 +111,7 @@ class _Handlers:
 
     async def model(self, _: Request) -> Response:
         about = self._facts.model_dump(mode="json", include={"classes", "thresholds"})
+        about |= {"description": self._predictor.description} if self._predictor.description else {}
         limit = self._uploads.limits.upload_bytes
         return JSONResponse(self._identity | about | {"flags": self._predictor.flags, "max_upload_bytes": limit})
 

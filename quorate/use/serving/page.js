@@ -33,7 +33,8 @@ async function connect() {
     show("error", error.message);
     return;
   }
-  show("model", `Model ${model.run}, version ${model.version}, with ${model.classes.length} classes`);
+  const which = model.description ? `: ${model.description}` : "";
+  show("model", `Model ${model.run}, version ${model.version}, with ${model.classes.length} classes${which}`);
   show("missing", model.flags.includes("unfamiliar") ? "" : "This model cannot flag unfamiliar images.");
   show("error", "");
   element("login").hidden = true;

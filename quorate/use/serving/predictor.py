@@ -31,10 +31,13 @@ log = structlog.get_logger()
 
 
 class Predictor:
-    """A model that has answered once, so its weights are loaded. flags: the names of those that it has."""
+    """A model that has answered once, so its weights are loaded. flags: the names of those that it has.
 
-    def __init__(self, model: Classifier) -> None:
-        self.model = model
+    description: which model it is, if its run has several.
+    """
+
+    def __init__(self, model: Classifier, description: str = "") -> None:
+        self.model, self.description = model, description
         first = _first_answer(model)
         self.flags = tuple(flag for flag in ("unfamiliar", "unsure") if getattr(first, flag) is not None)
         self._batch = model.features.backbone.image_batch * torch.get_num_threads()

@@ -1,0 +1,220 @@
+"""Says which of a run's several models was chosen, and its score. The commands and the model card all ask here."""
+
+import json
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from statistics import fmean
+
+from quorate.compute.tensors import fingerprint
+from quorate.infra.disk import files
+from quorate.infra.disk.file_status import is_dir, matching
+from quorate.infra.terminal.formatting import listed, percent
+from quorate.learning.inference.adapter_file import Adapter, by_group, personal_steps, read_adapter
+from quorate.orchestrator.outcome import private_scores, summary
+from quorate.orchestrator.outcome._sentences import MOST_NAMED, headline
+from quorate.orchestrator.storage import run_folder
+from quorate.orchestrator.storage.journal import read_ends, read_journal, read_short_names
+from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.orchestrator.storage.snapshots import is_snapshot
+from quorate.reports.next_steps import owner_option
+from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.base import Frozen
+from quorate.schemas.events import StartedEvent, first
+from quorate.schemas.from_events.measure import owner_scores
+from quorate.schemas.from_events.short_names import shortened
+from quorate.schemas.messages import ALL, VISITORS
+from quorate.schemas.report import Report
+from quorate.schemas.scores.benefit import AVERAGE_FOR_VISITORS, UNTRAINED_SHARED
+from quorate.use.client_model import CLIENTS, has_personal_models
+
+CONFIG, KEY = "config.json", "description"
+"""Where an export has the description of its model."""
+_LARGEST_CONFIG = 64 * 2**20
+_NO_SCORE = "it has no score"
+
+
+class Description(Frozen):
+    """One of the several models of a run.
+
+    model: which one, e.g. `the personal model of north`. score: a clause on that, e.g. `it has no score`.
+    is_scored: whether owners that trained were scored with it. If not, the run's result says nothing about it.
+    """
+
+    model: str
+    score: str
+    is_scored: bool
+
+    def __str__(self) -> str:
+        return f"this is {self.model}; {self.score}"
+
+
+@dataclass(frozen=True)
+class Source:
+    """What is known around an adapter file.
+
+    wanted: the options that a model was chosen with. report: with the scores of its version; None unless the file is in
+    a run's folder. started: empty without a journal.
+    """
+
+    file: Path
+    wanted: Wanted
+    report: Report | None
+    started: StartedEvent
+
+    @classmethod
+    def of(cls, file: Path, version: int, wanted: Wanted) -> "Source":
+        """Read the folder of the file. Raises ConfigError."""
+        folder = file.parent
+        report = run_folder.read_report(folder / run_folder.REPORT) if run_folder.is_of_run_folder(file) else None
+        if report and report.version != version:
+            report = summary.at_version(report, read_journal(folder), version)
+        return cls(file, wanted, report, first(read_ends(folder), StartedEvent))
+
+    @property
+    def adapts(self) -> bool:
+        """Whether the run has `evaluate.personal`."""
+        return bool(self.started.experiment.get("evaluate", {}).get("personal"))
+
+
+def describe(adapter: Adapter, source: Source) -> Description | None:
+    """Return which model this is, and its score. None for an adapted model, and for the only one of its run."""
+    if adapter.facts.adaptations:
+        return None
+    if source.report is None and (stored := _of_export(adapter.facts, source)):
+        return stored
+    return shortened(_described(adapter, source), read_short_names(source.file.parent))
+
+
+def note_on(adapter: Adapter, source: Source, description: Description) -> str:
+    """Return the description in a line, with the way to the owners' models if the run's result is about those."""
+    facts = adapter.facts
+    if facts.client or (facts.group and description.is_scored):
+        return str(description)
+    if facts.group or has_personal_models(facts.method.name, source.wanted.plugins):
+        kind = "variants" if facts.group else "personal models"
+        advice = f"the run's result is of the owners' {kind}: {_way_to_owners(facts, source)}"
+    elif description.is_scored and _has_adapted(source.report):
+        advice = f"the owners also have personal models: {_way_to_owners(facts, source)}"
+    else:
+        return str(description)
+    return f"{description}; {shortened(advice, read_short_names(source.file.parent))}"
+
+
+def _described(adapter: Adapter, source: Source) -> Description | None:
+    facts, report = adapter.facts, source.report
+    if facts.client:
+        score = _of_adapted(report, facts.client) if personal_steps(adapter.tensors) else None
+        score = score or _of_owners(report, [facts.client])
+        return Description(model=f"the personal model of {facts.client}", score=score, is_scored=True)
+    if facts.group:
+        return _of_variant(facts, source)
+    if has_personal_models(facts.method.name, source.wanted.plugins):
+        is_first = report and not (facts.version or source.started.experiment.get("start_from"))
+        model = _named("the shared model", is_untrained=bool(is_first) or facts.method.name in UNTRAINED_SHARED)
+        return Description(model=model, score=_of_held_out(report), is_scored=False)
+    if source.wanted.group == VISITORS and facts.visitors_get != "this":
+        return Description(model="the model for visitors", score=_of_held_out(report), is_scored=False)
+    if report and source.adapts:
+        return Description(model="the joint model", score=_of_owners(report, report.accuracy.final), is_scored=True)
+    return None
+
+
+def _of_variant(facts: AdapterFacts, source: Source) -> Description:
+    """Variants count as one if their tensors are equal, as that for visitors and the only cohort are."""
+    whole, report = read_adapter(source.file), source.report
+    equal = {name for name, tensors in by_group(whole).items() if fingerprint(tensors) == facts.sha256}
+    is_first = ALL in equal and not whole.facts.group and facts.method.name in AVERAGE_FOR_VISITORS
+    name = "the model for visitors" if facts.group == VISITORS else f"the variant {facts.group}"
+    model = _named(name, is_untrained=is_first and not source.started.experiment.get("start_from"))
+    if owners := [owner for owner, variant in whole.facts.groups.items() if variant in equal]:
+        return Description(model=model, score=_of_owners(report, owners), is_scored=True)
+    if facts.group == VISITORS or whole.facts.groups:
+        return Description(model=model, score=_of_held_out(report) if VISITORS in equal else _NO_SCORE, is_scored=False)
+    owners = list(report.accuracy.final) if report and whole.facts.group else []  # a site keeps only its own variant
+    return Description(model=model, score=_of_owners(report if owners else None, owners), is_scored=True)
+
+
+def _named(model: str, *, is_untrained: bool) -> str:
+    return f"{model}, which is untrained" if is_untrained else model
+
+
+def _of_owners(report: Report | None, owners: Iterable[str]) -> str:
+    """The score of the model that these owners were scored with."""
+    if report is None:
+        return "its score is in the report of its run"
+    final = {owner: score for owner, score in owner_scores(report).final.items() if score is not None}
+    own = {owner: final[owner] for owner in sorted(owners) if owner in final}
+    if len(own) == len(final) > 1:
+        return _score(report, headline(report)[1], "the owners' test images")
+    if not own and report.noisy_scores:
+        return f"it has {private_scores.headline(report.noisy_scores)}"
+    return _mean(report, own, "the test images of")
+
+
+def _of_held_out(report: Report | None) -> str:
+    """The score of the model that owners get who took no part."""
+    if report is None:
+        return "no owner that trained was scored with it"
+    known = {owner: own.final for owner, own in owner_scores(report).held_out.items() if own.final is not None}
+    return _mean(report, known, "the held-out")
+
+
+def _of_adapted(report: Report | None, owner: str) -> str:
+    """The score of a model of `evaluate.personal`."""
+    if report is None:
+        return ""
+    images = f"the test images of {owner}"
+    if report.ranking:
+        own = report.ranking.personal.owners.get(owner) if report.ranking.personal else None
+        return _score(report, own.after if own else None, images)
+    if report.benefit is None or owner not in report.benefit.clients:
+        return _NO_SCORE
+    return _score(report, report.benefit.clients[owner].personal, images, balanced=report.benefit.balanced)
+
+
+def _mean(report: Report, scores: Mapping[str, float], whose: str) -> str:
+    return _score(report, fmean(scores.values()) if scores else None, f"{whose} {listed([*scores], MOST_NAMED)}")
+
+
+def _score(report: Report, score: float | None, images: str, *, balanced: bool = False) -> str:
+    measure = "a mean AUC" if report.ranking else "a balanced accuracy" if balanced else "an accuracy"
+    return _NO_SCORE if score is None else f"it has {measure} of {percent(score)} on {images}"
+
+
+def _has_adapted(report: Report | None) -> bool:
+    return bool(report and report.benefit and report.benefit.mean.personal is not None)
+
+
+def _way_to_owners(facts: AdapterFacts, source: Source) -> str:
+    """How to get one of the owners' models. It names an option only if this file takes it."""
+    folder, report = source.file.parent, source.report
+    if report is None:
+        exported = matching(folder / CLIENTS, "*")
+        return f"--owner {exported[0].name} takes one" if exported else f"they are in run {facts.run}"
+    if has_personal_models(facts.method.name, source.wanted.plugins) and not _is_last(facts.version, folder):
+        return "only the last version keeps them"
+    groups = read_adapter(source.file).facts.groups if facts.group else {}
+    is_elsewhere = bool(source.started.experiment.get("sites")) and not source.started.site
+    if is_elsewhere and not facts.group:
+        return "each site keeps its own"
+    option = owner_option(report, groups if is_elsewhere else {})
+    return f"{option} takes one" if option else f"they are in run {facts.run}"
+
+
+def _is_last(version: int, folder: Path) -> bool:
+    events = read_ends(folder)
+    return all(event.version <= version for event in (read_journal(folder) if is_snapshot(events) else events))
+
+
+def _of_export(facts: AdapterFacts, source: Source) -> Description | None:
+    """What an export says of this model; None for one of an earlier release, and for a lone file."""
+    folder = source.file.parent
+    inner = folder / CLIENTS / facts.client if facts.client else folder / VISITORS
+    folder = inner if (facts.client or source.wanted.group == VISITORS) and is_dir(inner) else folder
+    with suppress(OSError, ValueError, RecursionError, KeyError, TypeError):
+        config = json.loads(files.read_whole(folder / CONFIG, _LARGEST_CONFIG))
+        if config["sha256"] == facts.sha256:
+            return Description.model_validate(config[KEY])
+    return None
