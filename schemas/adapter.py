@@ -28,6 +28,7 @@ class AdapterFacts(Frozen):
     client of a personal model, whose private state has the prefix PRIVATE. sha256: of the tensors.
     thresholds: for each class, the probability above which an image gets it as a label; without them one half.
     inner_blocks: the model also takes statistics of the backbone's inner blocks.
+    standardised: its run had `model.standardise`, and its tensors include the moments.
     zero_shot_for_visitors: as the run chose it. zero_shot_share: the share of zero-shot in this model's own logits.
     visitors_get: `main` if the model for visitors has all tensors of this one and no mix; `this` in that model.
     doubt: the temperature of the probabilities, and where the flags begin.
@@ -50,6 +51,7 @@ class AdapterFacts(Frozen):
     sha256: Sha256
     thresholds: tuple[Share, ...] = Field(default=(), exclude_if=operator.not_)
     inner_blocks: bool = Field(default=False, exclude_if=operator.not_)
+    standardised: bool = Field(default=False, exclude_if=operator.not_)
     zero_shot_for_visitors: Share = Field(default=0.0, exclude_if=operator.not_)
     zero_shot_share: Share = Field(default=0.0, exclude_if=operator.not_)
     visitors_get: Literal["main", "this"] | None = Field(default=None, exclude_if=operator.not_)
@@ -66,7 +68,8 @@ class AdapterFacts(Frozen):
     def has_visitors(self) -> bool:
         """Whether this is the main model of a run, from which another one for new owners follows."""
         is_main = not (self.client or self.adaptations or self.zero_shot_share or self.visitors_get == "this")
-        return is_main and bool(self.inner_blocks or self.zero_shot_for_visitors or self.visitors_get)
+        has_two = self.inner_blocks and not self.standardised
+        return is_main and bool(has_two or self.zero_shot_for_visitors or self.visitors_get)
 
     @property
     def fit(self) -> Fit | None:

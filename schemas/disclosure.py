@@ -56,11 +56,13 @@ def _has_labels(experiment: ExperimentJson) -> bool:
 
 
 def _sends_moments(experiment: ExperimentJson) -> bool:
-    return has_narrow_preset(experiment.get("method", {}).get("params", {})) and not experiment.get("privacy")
+    is_narrow = has_narrow_preset(experiment.get("method", {}).get("params", {}))
+    return bool(is_narrow or experiment.get("model", {}).get("standardise")) and not experiment.get("privacy")
 
 
 def _has_visitors(experiment: ExperimentJson) -> bool:
-    return any(map(experiment.get("model", {}).get, ("inner_blocks", "zero_shot_for_visitors")))
+    model = experiment.get("model", {})
+    return bool(model.get("zero_shot_for_visitors") or (model.get("inner_blocks") and not model.get("standardise")))
 
 
 def _is_unprotected(experiment: ExperimentJson) -> bool:
@@ -217,7 +219,8 @@ DISCLOSURES = (
     Disclosure(
         "in these updates, the mean and the deviation of each owner's features",
         {},
-        when="with FedCLIP's preset `narrow`, and never with `privacy` or the policy `inner_blocks: false`",
+        when="with `model.standardise` or FedCLIP's preset `narrow`, and never with `privacy` or the policy "
+        "`inner_blocks: false`",
         is_sent=_sends_moments,
         is_allowed=lambda policy: policy.inner_blocks,
     ),

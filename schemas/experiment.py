@@ -50,7 +50,7 @@ _TURNED_ON_BY_METHODS = {
     "secure_aggregation": ("running_sum",),
 }
 _TURNED_ON_BY_PRIVACY = {"evaluate": ("noisy_scores",)}
-_TURNED_ON_SINCE_0_36 = {"rounds": ("restart", "short_tasks")}
+_TURNED_ON_SINCE_0_36 = {"rounds": ("restart", "short_tasks"), "model": ("standardise",), "evaluate": ("test_share",)}
 _TURNED_ON_BY_LORA = {"": ("augment",), "rounds": ("task_s",), "evaluate": ("test_share",)}
 
 
@@ -101,7 +101,10 @@ class Model(Frozen):
     With null the backbone decides: SigLIP squashes, and most others crop.
     backbone: the frozen CLIP: a plugin, or the name of a model on the Hugging Face hub.
     inner_blocks: also encode statistics of three intermediate layers of the image tower, which keep the texture that
-    the embedding has lost. `logistic` and FedCLIP's preset `narrow` use them, and no other method can.
+    the embedding has lost. `logistic` and FedCLIP's preset `narrow` use them, and so does `standardise`.
+    standardise: an opening round averages the means and variances of the features, and the method then trains on
+    standardised ones. It is on with `defaults: "0.36"`, a published backbone and one class per image, for the methods
+    that docs/methods.md names. It needs the aggregator `mean`, a lossless codec, and neither transforms nor privacy.
     zero_shot_for_visitors: the highest weight of zero-shot's logits in the model for new and held-out owners.
     The run lowers it to keep every class. Methods that train the tower, variants or personal models cannot use it.
     prompts: texts with `{}` for the class name; their features are averaged.
@@ -111,6 +114,7 @@ class Model(Frozen):
     fit: Fit | None = Field(default=None, exclude_if=operator.not_)  # first, because `_complete` reads it
     backbone: Choice = Field(default=Choice(name="tiny"), validate_default=True)
     inner_blocks: bool = Field(default=False, exclude_if=operator.not_)
+    standardise: bool = Field(default=False, exclude_if=operator.not_)
     zero_shot_for_visitors: Probability = Field(default=0.0, exclude_if=operator.not_)
     prompts: tuple[str, ...] = ("a picture of a {}",)
     classes: tuple[Label, ...] | None = None
@@ -206,8 +210,8 @@ class Experiment(Frozen):
     data: the images of a simulation, and who owns them. sites: the names of the sites that take part.
     objective: what an image has: one class (`single_label`), any number of them (`multi_label`), or `captions`.
     start_from: an earlier result whose model becomes version 0: the name or folder of a run, an adapter file, or the
-    folder of an export. Images keep their parts. Unset, `model.prompts` and `model.inner_blocks` are as before, and
-    `model.classes: null` stands for the earlier classes and then the new ones of the data.
+    folder of an export. Images keep their parts. Unset, `model.prompts`, `inner_blocks` and `standardise` are as
+    before, and `model.classes: null` stands for the earlier classes and then the new ones of the data.
     public: a data set of public images, for methods that need one; only workers of the pool read it.
     model: the frozen CLIP and its texts. method: what the owners train, and how the orchestrator aggregates it.
     use_all_labels: `logistic` or FedCLIP's preset `narrow` learns from all images, and cross-validation tests it
@@ -269,6 +273,7 @@ class Experiment(Frozen):
         if self.start_from:
             model = with_default(model, "prompts", stored.model.prompts)
             model = with_default(model, "inner_blocks", stored.model.inner_blocks)
+            model = with_default(model, "standardise", stored.model.standardise)
             model = model.model_copy(update={"classes": model.classes or stored.model.classes})
         is_newly_inspected = "inspect_tower" in model.backbone.params.keys() - stored.model.backbone.params.keys()
         if self.data and is_newly_inspected:  # the loader adds the key to simulations, but a run keeps its features
@@ -344,8 +349,9 @@ class Experiment(Frozen):
 
     @property
     def may_lack_validation(self) -> bool:
-        """Whether its split may have no validation images on purpose. `lora` can inherit one with `start_from`."""
-        return bool(self.evaluate.test_share or (self.method.name == "lora" and self.start_from))
+        """Whether its split may have no validation images on purpose. A run can inherit one with `start_from`."""
+        may_inherit = self.start_from and (self.method.name == "lora" or self.model.standardise)
+        return bool(self.evaluate.test_share or may_inherit)
 
     @property
     def chooses_folds(self) -> bool:

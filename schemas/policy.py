@@ -25,7 +25,8 @@ class Policy(Frozen):
     per_class: whether scores per class may leave. min_count: the smallest number of images that may be reported.
     approve: each experiment waits for `quorate approve`.
     share_own_model: a model of this site's images alone may go to other sites, and theirs are scored here.
-    inner_blocks: whether runs may have `model.inner_blocks`, whose sums show more of the images, or preset `narrow`.
+    inner_blocks: whether runs may have `model.inner_blocks`, whose sums show more of the images. False also refuses
+    `model.standardise` and preset `narrow`, which send the mean and the deviation of the site's features.
     cross_validation: whether runs may get sums for each fold. If not, or with a `min_count`, the site keeps its
     validation and test images out of the training, and the other sites cross-validate without it.
     share_lone_labels: a run with secure aggregation may learn a label that fewer than `rounds.floor` owners record.
@@ -87,7 +88,7 @@ class Policy(Frozen):
             if allowed is not None:
                 yield f"{name}: {', '.join(allowed) or 'none'}"
         if not self.inner_blocks:
-            yield "no run with model.inner_blocks"
+            yield "no run with model.inner_blocks or model.standardise"
         if not self.cross_validation:
             yield "no cross-validation: validation and test images stay out of the training"
         if self.masks:

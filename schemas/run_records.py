@@ -44,7 +44,7 @@ class OpenTask(Frozen):
 class Pace(Frozen):
     """An owner's speed in its last task. steps_s: for the steps of a whole task. other_s: for the rest of the work.
 
-    position: where its next short task begins, as `Portion.start`. weight: that of its update.
+    position: where its next short task begins, as `Portion.start`. weight: its number of training images.
     """
 
     steps_s: float = 0.0

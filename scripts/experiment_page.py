@@ -8,8 +8,12 @@ from quorate.discovery.show.new_experiment import averages_models
 from quorate.models._recommended import SIGLIP
 from quorate.orchestrator.experiment import key_list
 from quorate.orchestrator.experiment.best_settings import (
+    FEWER_UPDATES,
     NARROW_ENDING,
     NARROW_GATE,
+    PROPORTIONAL_GRACE,
+    STANDARDISED,
+    TEST_SHARE,
     TUNING_IMAGES,
     Setup,
     Size,
@@ -36,6 +40,8 @@ These hold for sites, SigLIP and one class per image. An empty cell stands for t
 
 {table}
 - Other methods that simply average models are like `fedavg`, and `ridge` is like `gda`.
+- With [standardised features](methods.md#standardised-features), `fedins`, `perada` and `zoopfl` get other parameters.
+  `quorate check FILE --verbose` shows them.
 - With secure aggregation and without `privacy`, the averaging methods get a [running sum](masked-rounds.md).
 - `fedclip`, `lora` and masked `logistic` get `rounds.restart` if the run can spare a site and has no `privacy`.
 - With sites, a run with `rounds.keep_latest` gets `rounds.short_tasks`, unless every round needs all owners.
@@ -45,8 +51,8 @@ These hold for sites, SigLIP and one class per image. An empty cell stands for t
 - A simulation keeps the plain grace period. It counts its images, and so decides on
   [cross-validation](scale.md#when-cross-validation-is-off) at once. Up to {images:,} images, it needs no
   `tuning_images`.
-- With `start_from`, the backbone's parameters are those of the earlier run. So is `inner_blocks`, if that run's method
-  could use them.
+- With `start_from`, the backbone's parameters are those of the earlier run. So are `standardise` and `inner_blocks`, if
+  that run's method could use them.
 - A written `grace_s` gets no `grace_factor`.
 - A best value gives way to what you write, such as [a protection](combinations.md) or `evaluate.patience`.
 
@@ -71,4 +77,9 @@ def _table() -> str:
 def _settings(method: str) -> dict[str, Any]:
     backbone = Choice(name="open_clip", params={"repo": SIGLIP})
     setup = Setup(Choice(name=method), averages_models(method), backbone, "single_label", Size(), has_sites=True)
-    return best_settings(setup) | (NARROW_GATE | NARROW_ENDING if method == "fedclip" else {})
+    newer = {
+        "logistic": FEWER_UPDATES | PROPORTIONAL_GRACE,
+        "fedclip": NARROW_GATE | NARROW_ENDING,
+        "fedavg": STANDARDISED | TEST_SHARE,
+    }
+    return best_settings(setup) | newer.get(method, {})

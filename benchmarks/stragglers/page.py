@@ -29,6 +29,8 @@ MEANINGS = {
 }
 CLEAR_SHARE = 0.1
 """A smaller difference of two times counts as none."""
+BUSY = 5.0
+"""The benchmark alone stays below this load."""
 
 
 @dataclass(frozen=True)
@@ -79,7 +81,14 @@ def section(results: Mapping[str, Measured]) -> str:
     meanings = [text for trouble, text in MEANINGS.items() if any(row.case.trouble == trouble for row in shown)]
     used = {row.case.method for row in shown}
     backbones = [f"`{method}` has the backbone `{name}`." for method, name in cases.BACKBONES.items() if method in used]
-    findings = (*_comparison(shown), *_slowness(shown), *_early_models(shown), *_deaths(shown), *_beside(shown))
+    findings = (
+        *_comparison(shown),
+        *_slowness(shown),
+        *_limits(shown),
+        *_early_models(shown),
+        *_deaths(shown),
+        *_beside(shown),
+    )
     lacking = any(trial.bytes_key_holder is None for row in shown for trial in row.arms)
     legend = (
         "Times are seconds from `submit`. The first two are those to the final model, and the ratio is theirs. In the "
@@ -96,7 +105,7 @@ that each round waits for a whole task of every live site.
 {_wrapped(" ".join([*meanings, *backbones]))}
 
 {summary(results)}
-{_wrapped(f"{legend} {_origins(shown)}")}
+{_wrapped(f"{legend} {_origins(shown)} {_busy(shown)}")}
 
 """ + "".join(f"{_wrapped(f'- {finding}', '  ')}\n" for finding in findings)
 
@@ -170,6 +179,11 @@ def _origins(shown: list[Row]) -> str:
     return " ".join([f"Each figure is from {usual}.", *(f"For {', '.join(names[o])}, it is from {o}." for o in others)])
 
 
+def _busy(shown: list[Row]) -> str:
+    troubles = dict.fromkeys(IN_WORDS[row.case.trouble] for row in shown if any(t.load > BUSY for t in row.arms))
+    return f"Other work shared the machine in the runs where *{'* or *'.join(troubles)}*." if troubles else ""
+
+
 def _comparison(shown: list[Row]) -> Iterator[str]:
     pairs = [(row, row.baseline, row.ratio) for row in shown if row.baseline and row.ratio]
     if not pairs:
@@ -202,6 +216,20 @@ def _slowness(shown: list[Row]) -> Iterator[str]:
         yield (
             "The sites share the cores, so the slow one gains while the others wait. In synchronous rounds, its tasks "
             f"were longer than theirs by a factor of {', '.join(factors)}."
+        )
+
+
+def _limits(shown: list[Row]) -> Iterator[str]:
+    """What a run with a slow site cannot save."""
+    valid = {row.case: row.trial for row in shown if row.trial.is_valid}
+    pairs = {m: (valid.get(Case(m, "slow")), valid.get(Case(m, "healthy"))) for m in cases.SLOW_GOALS}
+    lost = [
+        f"{slow.final_seconds - ok.final_seconds:.0f} s with `{m}`" for m, (slow, ok) in pairs.items() if slow and ok
+    ]
+    if lost:
+        yield (
+            f"Against a healthy run, the slow site cost {', '.join(lost)}. Its first task is whole, and the run waits "
+            "for its last scores."
         )
 
 

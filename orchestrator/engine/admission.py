@@ -218,16 +218,16 @@ class Admission:
         run, blobs, codec = self.commits.run, self.commits.blobs, self.codec
         if self.protected:
             return self.protected.admit(result, task, form)
-        if task.stacked:
-            return self._read_row(task, result, form)
         max_norm = None if state.begins_with_moments and task.base == state.first_version else spec.max_norm
+        if task.stacked:
+            row = self._read_row(task, result, form)
+            return row if isinstance(row, Rejected) else above_max_norm(row, max_norm) or row
         return admit(result, task, run, form=form, blobs=blobs, codec=codec, max_norm=max_norm)
 
     def _read_row(self, task: OpenTask, result: ClientResult, form: Tensors) -> Tensors | Rejected:
         if (refused := mismatch_with_task(result, task, self.commits.run)) or result.update is None:
             return refused or Rejected(reason="no update")
-        row = self.stacks.admit(result.update, result.client, task, form)
-        return row if isinstance(row, Rejected) else above_max_norm(row, self.state.spec.max_norm) or row
+        return self.stacks.admit(result.update, result.client, task, form)
 
     def _expected(self, model: Tensors, *, is_first: bool) -> tuple[Tensors, int]:
         """The form of an update and its largest size. They are worked out once for all clients of a manifest."""

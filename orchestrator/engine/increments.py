@@ -14,7 +14,7 @@ from quorate.schemas.messages import ClientResult, Rejected
 from quorate.schemas.run_records import OpenTask
 
 TOO_LATE = Rejected(reason="first update", detail="after version 1 the masks of the others would not hide it")
-HEAD_IS_FITTED = Rejected(reason="first update", detail="it holds only moments, and version 1 has its head already")
+HEAD_IS_FITTED = Rejected(reason="first update", detail="it holds only moments, and version 1 has them already")
 STARTED_ANEW = Rejected(reason="started anew", detail="it belongs to the early model")
 
 

@@ -59,7 +59,7 @@ class Loop:
             self.spec, least=plan.least, trains=plan.method.traits.trains, journal=self.journal,
             ledger=Ledger(plan.privacy_budget.participations if plan.privacy_budget else None),
             once_per_version=plan.experiment.is_protected, joint_start=needs_all_sites(plan),
-            is_masked=bool(plan.experiment.secure_aggregation), begins_with_moments=plan.method.traits.probes,
+            is_masked=bool(plan.experiment.secure_aggregation), begins_with_moments=plan.method.begins_with_moments,
         )  # fmt: skip
         state.policy = plan.straggler_policy
         self.protected = ProtectedRounds(plan, state, runtime, lease) if plan.experiment.is_protected else None

@@ -35,7 +35,7 @@ class RunState(TaskState):
     once_per_version: a client has at most one update in each version. trains: the method makes versions after 0.
     joint_start: version 1 waits for all clients, as long as it has retries, and only its clients go on (`increments`).
     is_masked: the run has secure aggregation. policy: that of the plan; until the loop sets it, what `spec` implies.
-    begins_with_moments: the method `probes`, so version 1 waits for all live clients, and later ones take no moments.
+    begins_with_moments: as the method says. Version 1 then waits for all live clients, and later ones take no moments.
     expected: the sites that are about to join, or are offline and may return in time. Only a living loop knows them.
     restart: as in a commit. After it, "version 1" means the version after `first_version`.
     resumed_at: when this loop has replayed the stream. The time before that is not held against a site that joins.

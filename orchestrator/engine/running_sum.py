@@ -49,10 +49,8 @@ def first_tensors(plan: Plan, descriptions: Collection[Description]) -> Tensors:
 
 
 def _announced_weights(plan: Plan, descriptions: Iterable[Description]) -> list[float]:
-    settings = (plan.method.params, getattr(plan.method, "recipe", None))
-    is_uniform = any(getattr(of, "weight", None) == "uniform" for of in settings)
     images = [split.train for site in descriptions for split in site.clients.values() if split.train]
-    return [1.0 if is_uniform else count for count in images] or [1.0]
+    return [1.0 if plan.method.weights_owners_equally else count for count in images] or [1.0]
 
 
 def warnings(plan: Plan, descriptions: Iterable[Description]) -> Iterator[str]:

@@ -83,7 +83,8 @@ class Scheduler:
         spec, version, is_last = self.plan.experiment.evaluate, self.state.version, self.state.has_last_version()
         wanted = (version, len(self.state.commit.descriptions), is_last)  # a late site is evaluated too
         is_due = version == 0 or (is_last and spec.final) or (spec.every and version % spec.every == 0)
-        is_due = is_due and (is_last or not version or not self.state.is_first_round)  # else it is version 0 again
+        is_untrained = self.state.is_first_round or (self.plan.experiment.model.standardise and version == 1)
+        is_due = is_due and (is_last or not version or not is_untrained)  # else it is version 0 again
         if wanted == self.evaluated or not (is_due or (self.plan.experiment.sites and is_last)):
             return
         tasks = evaluation_tasks(self.state, self.state.commit, self.clock.now())

@@ -64,6 +64,6 @@ def note_pace(state: RunState, task: OpenTask, result: ClientResult, seconds: fl
     state.paces[result.client] = Pace(
         steps_s=training_s / task.portion.share,
         other_s=seconds - training_s,
-        weight=result.weight,
+        weight=sum(d.clients[result.client].train for d in state.commit.descriptions if result.client in d.clients),
         position=round(before.position + task.portion.share, 2),
     )

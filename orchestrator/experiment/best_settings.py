@@ -26,13 +26,26 @@ NARROW_GATE = {f"method.params.{name}": value for name, value in NARROW_PARAMS.i
 NARROW_ENDING = {"rounds.tolerance": 0.015, "rounds.min_updates": 6}
 """What FedCLIP's preset `narrow` adds since the defaults of 0.31: it ends when it has learned its training images."""
 
+TEST_SHARE = {"evaluate.test_share": 0.125}
+"""For methods that choose nothing on validation images."""
+
 LORA: dict[str, Any] = {
     "augment": ("crop",),
     "rounds.versions": 15,
     "rounds.task_s": LONGEST_TASK_S,
-    "evaluate.test_share": 0.125,
+    **TEST_SHARE,
 }
 """See docs/lora.md."""
+
+STANDARDISED = {"model.standardise": True, "model.inner_blocks": True}
+"""Since the defaults of 0.36, for the methods with that trait. See docs/photos.md."""
+
+STANDARDISED_PARAMS: dict[str, dict[str, Any]] = {
+    "fedins": {"slots": 6, "chosen": 3},
+    "perada": {"adapter": "gate", "penalty_unit": "step"},  # a mean of linear heads leaves nothing to distil
+    "zoopfl": {"lr": 1e-3, "epochs": 3, "estimator": "random"},
+}
+"""What these methods then take, unless the file writes one of these parameters."""
 
 ONE_SHOT = ("gda", "ridge")
 VERSIONS = {"zero_shot": 0} | dict.fromkeys(ONE_SHOT, 2)

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from quorate.learning.setting import ImageTower, TextTower
 from quorate.orchestrator.experiment.following import against_all_labels
+from quorate.orchestrator.experiment.opening_rules import against_opening
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_conflicts
 from quorate.orchestrator.experiment.straggler_policy import against_latest_models
@@ -55,6 +56,8 @@ def _objective(plan: Plan) -> Iterator[str]:
 def _updates(plan: Plan) -> Iterator[str]:
     """Rules about what happens to an update between client and model."""
     e, traits, name = plan.experiment, plan.method.traits, plan.experiment.method.name
+    if e.model.standardise and (reason := against_opening(e, plan.method)):
+        yield f"{reason}; leave out model.standardise"
     if not (traits.lossy or plan.codec.lossless):
         yield f"method {name} sends exact numbers, but codec {e.codec.name} changes them; use codec: raw"
     if plan.transforms and not traits.lossy:

@@ -8,12 +8,11 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from quorate.infra import plugins
 from quorate.infra.formats.yaml_files import Document
 from quorate.learning.method import Method
+from quorate.learning.opening import load_method
 from quorate.learning.orchestrator_plugins import Aggregator
 from quorate.orchestrator.experiment.plan import load_plugin
-from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Frozen
 from quorate.schemas.experiment import Experiment, with_default
 
@@ -35,8 +34,7 @@ class Draft:
     @cached_property
     def method(self) -> Method:
         """The loaded method. Raises PluginError."""
-        method: Method = plugins.load(FAMILIES["method"], self.experiment.method)
-        return method
+        return load_method(self.experiment)
 
     @cached_property
     def aggregator(self) -> Aggregator:

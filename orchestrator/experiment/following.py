@@ -53,7 +53,8 @@ def inherit_from_earlier_model(draft: Draft) -> Iterator[Change]:
     if e.start_from is None or e.defaults == "0.3":
         return
     facts = starting_model.read(e.start_from).facts
-    e = with_unset(e, {"model.prompts": facts.prompts, "model.inner_blocks": facts.inner_blocks})
+    inputs = {"model.inner_blocks": facts.inner_blocks, "model.standardise": facts.standardised}
+    e = with_unset(e, {"model.prompts": facts.prompts, **inputs})
     changes = {"model": _with_fit_of(facts, e.model), "method": inheriting(e.method, facts.method)}
     yield Change(e.model_copy(update=changes), f"the run starts from the model of {facts.run}")
 

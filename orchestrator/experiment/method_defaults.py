@@ -7,6 +7,9 @@ from typing import Any
 from quorate.data.splitting.owners import owners_of, read_images
 from quorate.infra import settings
 from quorate.infra.terminal.formatting import counted
+from quorate.learning.method import Method
+from quorate.learning.opening import can_open
+from quorate.learning.unused_params import is_bundled
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.best_settings import (
     FEWER_UPDATES,
@@ -14,6 +17,9 @@ from quorate.orchestrator.experiment.best_settings import (
     NARROW_ENDING,
     NARROW_GATE,
     PROPORTIONAL_GRACE,
+    STANDARDISED,
+    STANDARDISED_PARAMS,
+    TEST_SHARE,
     Setup,
     Size,
     best_counts,
@@ -63,6 +69,15 @@ def fit_narrow_gate(draft: Draft) -> Iterator[Change]:
     yield Change(e, "these are the best settings for preset narrow")
 
 
+def fit_to_standardised(draft: Draft) -> Iterator[Change]:
+    """Add the method's parameters for standardised features, once it is certain that the run has them."""
+    e = draft.experiment
+    best = STANDARDISED_PARAMS.get(e.method.name, {})
+    if e.model.standardise and e.has_defaults_of("0.36") and best.keys().isdisjoint(e.method.params):
+        e = with_unset(e, {f"method.params.{name}": value for name, value in best.items()})
+        yield Change(e, "these are the best settings for standardised features")
+
+
 def _size(experiment: Experiment) -> Size:
     if experiment.data is None:
         return Size(owners=named_owners(experiment))
@@ -88,6 +103,8 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
     if experiment.has_defaults_of("0.36"):
         best["rounds.restart"] = True  # `unused_keys` takes it back from the runs that do not need it
         best |= {"rounds.short_tasks": True} if experiment.sites else {}
+        if _asks_for_opening(draft.method.unwrapped) and setup.is_published and experiment.objective == "single_label":
+            best |= STANDARDISED | ({} if experiment.privacy else TEST_SHARE)
         if experiment.method.name == "logistic" and not experiment.privacy:
             best |= FEWER_UPDATES | (PROPORTIONAL_GRACE if experiment.sites else {})
     if draft.is_written("rounds.grace_s"):  # then it is the whole grace period
@@ -99,14 +116,19 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
     return best
 
 
+def _asks_for_opening(method: Method) -> bool:
+    """A class from outside may rely on the backbone's own features, so it does not inherit that wish."""
+    return can_open(method) and (is_bundled(method) or "traits" in vars(type(method)))
+
+
 def _after_earlier_model(best: dict[str, Any], file: str) -> dict[str, Any]:
     """The settings with which images get the same features as for the earlier model."""
     facts, prefix = starting_model.read(file).facts, "model.backbone.params."
     earlier = {prefix + key: value for key, value in facts.backbone.params.items() if prefix + key in best}
     others = {key: value for key, value in best.items() if not key.startswith(prefix)}
-    if facts.method.name == "logistic" or is_narrow(facts.method):  # other methods had no choice
+    if facts.method.name == "logistic" or is_narrow(facts.method) or facts.standardised:  # others had no choice
         earlier["model.inner_blocks"] = facts.inner_blocks
-    return others | earlier
+    return others | earlier | {"model.standardise": facts.standardised}
 
 
 def _counts(draft: Draft, setup: Setup) -> dict[str, int]:

@@ -9,6 +9,7 @@ from quorate.infra import plugins
 from quorate.learning.class_texts import REAL_CLIP
 from quorate.learning.method import Method
 from quorate.learning.methods._penalised import PenalisedTraining
+from quorate.learning.opening import load_method
 from quorate.learning.orchestrator_plugins import Aggregator, Latency, Presence, Selector
 from quorate.learning.pipeline import Codec, Transform
 from quorate.learning.unused_params import is_bundled, own_warnings, under, unused
@@ -59,7 +60,8 @@ class Plan:
     @property
     def penalty_unit(self) -> Literal["step"] | None:
         """The unit that a new run chooses for the method's penalty, if the experiment names none."""
-        is_wanted = isinstance(self.method, PenalisedTraining) and self.method.takes_step_unit(self.experiment)
+        method = self.method.unwrapped
+        is_wanted = isinstance(method, PenalisedTraining) and method.takes_step_unit(self.experiment)
         return "step" if is_wanted and not self.has_older_workers else None
 
     @property
@@ -80,6 +82,8 @@ class Plan:
             found += [f"no backbone is named, so this is `tiny`, a toy that knows only drawn shapes: write {REAL_CLIP}"]
         found += under("method.params", own_warnings(self.method, "param_warnings", self.experiment))
         found += under("method.params", [*self._weight_warnings(), *self._subclass_warnings()])
+        if model.standardise and self.versions == 1:
+            found += ["the opening round takes the only version, so the model learns nothing (raise rounds.versions)"]
         if self.versions:
             found += under("selector.params", own_warnings(self.selector, "param_warnings", self.experiment))
         return [*found, *self._unused_plugin_warnings()]
@@ -94,7 +98,8 @@ class Plan:
 
     def _subclass_warnings(self) -> Iterator[str]:
         """Of a method from outside whose penalty may have another unit than that of its base class."""
-        is_subclass = isinstance(self.method, PenalisedTraining) and not is_bundled(self.method)
+        method = self.method.unwrapped
+        is_subclass = isinstance(method, PenalisedTraining) and not is_bundled(method)
         if is_subclass and getattr(self.method.params, "penalty_unit", "") is None:
             yield "penalty_unit is weights for your own method, so the penalty may be weak (set step or weights)"
 
@@ -121,7 +126,7 @@ def load_plan(experiment: Experiment) -> Plan:
     simulate = experiment.simulate or Simulate()
     result = Plan(
         experiment=experiment,
-        method=plugins.load(FAMILIES["method"], experiment.method),
+        method=load_method(experiment),
         backbone=load_plugin("backbone", experiment.model.backbone, Backbone),
         codec=plugins.load(FAMILIES["codec"], experiment.codec),
         aggregator=load_plugin("aggregator", experiment.aggregator, Aggregator),

@@ -31,7 +31,7 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
     if e.privacy:
         yield from _budget(plan)
         yield from _only_sums(plan, "privacy covers only a noisy sum of clipped updates")
-    independent = type(plan.method).train_many in (Method.train_many, LocalMethod.train_many)
+    independent = type(plan.method.unwrapped).train_many in (Method.train_many, LocalMethod.train_many)
     if e.privacy and e.rounds.clients_per_task > 1 and not independent:
         yield (
             f"privacy covers each owner by itself, but method {e.method.name} may mix the owners of a task; "
@@ -122,7 +122,7 @@ def _per_unit(plan: Plan, unit: str) -> Iterator[str]:
 def _only_sums(plan: Plan, premise: str) -> Iterator[str]:
     e, selector, traits = plan.experiment, plan.selector, plan.method.traits
     needs_only_sums = e.privacy.is_per_unit if e.privacy else traits.incremental or traits.probes
-    needs = "" if needs_only_sums else _beyond_the_sum(plan.method)
+    needs = "" if needs_only_sums else _beyond_the_sum(plan.method.unwrapped)
     if needs and e.privacy and (traits.clips or plan.method.per_unit):
         per_image = "privacy.unit: image, or " if e.objective == "single_label" else ""
         yield f"{premise}, but method {e.method.name} {needs}; use {per_image}a method such as fedavg"

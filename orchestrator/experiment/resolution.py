@@ -8,7 +8,15 @@ step can replace a written value unnoticed. With `defaults: "0.29"` that is a co
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
-from quorate.orchestrator.experiment import following, method_defaults, older_files, presets, spelling, unused_keys
+from quorate.orchestrator.experiment import (
+    following,
+    method_defaults,
+    older_files,
+    opening_rules,
+    presets,
+    spelling,
+    unused_keys,
+)
 from quorate.orchestrator.experiment.adjustments import Adjustment, Resolved
 from quorate.orchestrator.experiment.compatibility import conflicts
 from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note, Respelling, leaves
@@ -38,6 +46,8 @@ STEPS: tuple[Callable[[Draft], Iterable[Outcome]], ...] = (
     method_defaults.fit_narrow_gate,
     presets.keep_width,
     following.clip_each_unit,
+    opening_rules.drop_opening,
+    method_defaults.fit_to_standardised,
     following.drop_latest_models,
     following.drop_folds,
     following.keep_validation_images,

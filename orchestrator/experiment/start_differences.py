@@ -37,7 +37,7 @@ class Differences:
         facts = self.adapter.facts
         if self._earlier is None:
             return f"run {facts.run} had a method from outside, or other code that this run does not load"
-        if _is_personal(self._earlier):
+        if self._earlier.has_personal_models:
             return f"run {facts.run} scored personal models, and version 0 lacks them"
         if facts.inner_blocks and not self.experiment.model.inner_blocks:
             return f"this run lacks the inner blocks of run {facts.run}"
@@ -53,7 +53,7 @@ class Differences:
         drops_blocks = starting_model.drops_inner_blocks(self.adapter, self.experiment, self.method)
         facts = self.adapter.facts
         has_same_texts = self.experiment.model.prompts == facts.prompts and not facts.zero_shot_share
-        return has_same_texts and not (drops_blocks or _is_personal(self.method) or any(self._of_models()))
+        return has_same_texts and not (drops_blocks or self.method.has_personal_models or any(self._of_models()))
 
     def warnings(self) -> Iterator[str]:
         """Why version 0 may not answer as the earlier model did, apart from the classes."""
@@ -118,10 +118,6 @@ def start_warnings(plan: Plan) -> Iterator[str]:
     may_keep_variants = ":" in plan.experiment.method.name  # only its version 0 can tell
     if plan.versions and (reason := found.why_not_compared(found.adapter.facts.groups if may_keep_variants else {})):
         yield f"the result will not be compared with the earlier model: {reason}"
-
-
-def _is_personal(method: Method) -> bool:
-    return type(method).personal is not Method.personal
 
 
 def _changes(before: Mapping[str, Any], now: Mapping[str, Any]) -> Iterator[str]:

@@ -227,7 +227,7 @@ def warnings(adapter: Adapter, seed: int, method: Method, prompts: Sequence[str]
             f"run {adapter.facts.run} had other prompts, so version 0 may differ from its model (leave out "
             "model.prompts to keep them)"
         )
-    if type(method).personal is not Method.personal:
+    if method.has_personal_models:
         yield "start_from takes only the shared model, so personal ones start again (more rounds.versions keep them)"
 
 
@@ -248,7 +248,8 @@ def lost_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method) 
 def lost_validation(adapter: Adapter, experiment: Experiment) -> Iterator[str]:
     """A warning if the run needs validation images, and follows one that usually has none."""
     spec = experiment.evaluate
-    if adapter.facts.method.name == "lora" and (spec.patience or spec.thresholds or spec.personal):
+    had_test_share = adapter.facts.method.name == "lora" or adapter.facts.standardised
+    if had_test_share and (spec.patience or spec.thresholds or spec.personal):
         yield (
             f"if run {adapter.facts.run} had evaluate.test_share, only new images can validate: without them, "
             "evaluate.patience, thresholds and personal have no effect"

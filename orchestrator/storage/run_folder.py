@@ -132,6 +132,7 @@ def adapter_file(
     from quorate.compute.tensors import fingerprint  # noqa: PLC0415
     from quorate.learning.inference.adapter_file import flatten_groups, serialise  # noqa: PLC0415
     from quorate.learning.linear.model_tensors import ModelTensors  # noqa: PLC0415
+    from quorate.learning.standardised import OF_INNER_BLOCKS  # noqa: PLC0415
 
     described, tensors = first(events, DescribedEvent), flatten_groups(version.tensors)
     evaluations = Evaluations(events)
@@ -150,7 +151,8 @@ def adapter_file(
         groups=version.assignment,
         sha256=fingerprint(tensors),
         thresholds=tuple(c.threshold.probability for c in classes if c.threshold),
-        inner_blocks=has_inner_blocks,
+        inner_blocks=has_inner_blocks or any(name.endswith(OF_INNER_BLOCKS) for name in tensors),
+        standardised=bool(experiment["model"].get("standardise")),
         zero_shot_for_visitors=visitors.share,
         visitors_get="main" if visitors.is_main_model(has_inner_blocks=has_inner_blocks) else None,
         doubt=ReportedDoubt(evaluations, version.number).for_model(),

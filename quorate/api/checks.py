@@ -154,8 +154,8 @@ def _note_what_sites_send(plan: Plan, findings: Findings) -> None:
         findings.add_fact(waiting)
     for item in disclosures(experiment.model_dump(mode="json")):
         findings.add_fact(f"leaves each site: {item}")
-    if plan.method.sends:
-        findings.add_fact(f"updates of {experiment.method.name}: {plan.method.sends}")
+    if sends := plan.method.unwrapped.sends:
+        findings.add_fact(f"updates of {experiment.method.name}: {sends}")
 
 
 def _check_size(plan: Plan, owners: Owners, environment: Settings, findings: Findings) -> None:

@@ -347,8 +347,8 @@ def resolved(experiment: Source, name: str | None, changes: Mapping[str, Any]) -
 def _set_keys(experiment: Experiment) -> dict[str, Any]:
     """The keys that an experiment sets. A dump leaves out `inner_blocks: false`, which `start_from` must not undo."""
     values = experiment.model_dump(exclude_unset=True)
-    if "inner_blocks" in experiment.model.model_fields_set:
-        values["model"]["inner_blocks"] = experiment.model.inner_blocks
+    for key in experiment.model.model_fields_set & {"inner_blocks", "standardise"}:
+        values["model"][key] = getattr(experiment.model, key)
     if experiment.has_method_defaults and "thresholds" not in experiment.evaluate.model_fields_set:
         values.get("evaluate", {}).pop("thresholds", None)  # a dump adds `false`
     return values

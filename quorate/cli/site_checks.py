@@ -83,6 +83,7 @@ def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
         ("fast_attention", "fast_attention" in experiment.method.params, (0, 32)),
         ("adaptive", experiment.method.name == "clipped_logistic" and "adaptive" in experiment.method.params, (0, 32)),
         ("evaluate.noisy_scores", experiment.evaluate.noisy_scores, (0, 32)),
+        ("model.standardise", experiment.model.standardise, (0, 37)),
     )
     return [key for key, is_set, since in needs if is_set and known < since]
 

@@ -136,7 +136,7 @@ def _can_learn(setting: Setting, method: Method, backbone: Backbone, one: int, o
 def _tells_apart(setting: Setting, method: Method, backbone: Backbone, one: int, other: int) -> bool:
     """Whether a model with random changes has different logits for two classes."""
     draw = torch.Generator().manual_seed(0)
-    method = method.variant(ALL)
+    method = method.unwrapped.variant(ALL)
     model = method.build(setting, ALL, draw)
     for parameter in model.parameters():
         parameter.add_(0.05 * torch.randn(parameter.shape, generator=draw))

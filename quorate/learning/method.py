@@ -85,6 +85,8 @@ class Traits:
     would reveal it, so with `Setting.constants_once` it must go into tensors whose names begin with `solver.once.`.
     probes: round 1 only averages moments of `Client.frozen` in such tensors, also without masks. They give a linear
     probe (see `learning.linear.frozen_probe`), with which the run compares its result.
+    standardised: it can take the features of `model.standardise`, which are longer and usually more accurate. It may
+    say so if it knows the backbone only by `setting.dim`, `texts` and `scale`, and has one model at version 0.
     """
 
     sums: bool = True
@@ -110,6 +112,7 @@ class Traits:
     fast_server_lr: float | None = None
     has_constants: bool = False
     probes: bool = False
+    standardised: bool = False
 
 
 @dataclass(frozen=True)
@@ -291,9 +294,30 @@ class Method(Plugin, ABC):
         """Whether its `adapter`, if it has one, learns words: the backbone must then have a text tower."""
         return bool(getattr(getattr(self, "adapter", None), "learns_words", False))
 
+    @property
+    def unwrapped(self) -> "Method":
+        """The method of the experiment, without the opening round of `model.standardise`."""
+        return self
+
+    @property
+    def has_personal_models(self) -> bool:
+        """Whether an owner has another model than that of its variant."""
+        return type(self.unwrapped).personal is not Method.personal
+
+    @property
+    def begins_with_moments(self) -> bool:
+        """Whether round 1 only averages moments of the features."""
+        return self.traits.probes
+
+    @property
+    def weights_owners_equally(self) -> bool:
+        """Whether its parameters or its recipe have `weight: uniform`."""
+        settings = (self.params, getattr(self.unwrapped, "recipe", None))
+        return any(getattr(of, "weight", None) == "uniform" for of in settings)
+
     def _is_calibrated(self, objective: Objective) -> bool:
         """Whether all clients are evaluated with one model, which gives each image one class."""
-        has_one_model = type(self).personal is Method.personal and not (self.traits.groups or self.traits.mixed)
+        has_one_model = not (self.has_personal_models or self.traits.groups or self.traits.mixed)
         return has_one_model and objective == "single_label"
 
     def param_warnings(self, experiment: Experiment) -> Iterator[str]:

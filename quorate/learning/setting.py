@@ -63,6 +63,7 @@ class Setting:
     left_out_labels: labels of the data that count as unknown everywhere, because masks would not hide their sums.
     penalty_unit: the unit of a method's penalty, unless its parameters name one (see `learning.penalties`).
     constants_once: the run has masks, and the method the trait `has_constants`.
+    is_standardised: the features are those of `model.standardise`, and `dim` and `texts` have their length.
     """
 
     experiment: experiment.Experiment
@@ -80,6 +81,7 @@ class Setting:
     left_out_labels: tuple[str, ...] = ()
     penalty_unit: Unit = "weights"
     constants_once: bool = False
+    is_standardised: bool = False
 
     def with_backbone(self, backbone: Choice | None) -> "Setting":
         """The same classes with another backbone; None keeps this one. `model.fit` holds for it. Raises ConfigError."""

@@ -99,7 +99,8 @@ class VisitorsChoice:
     @property
     def _is_checked(self) -> bool:
         """A stored run of an earlier release keeps the model that it has delivered."""
-        has_one = self._asked or (self._model.get("inner_blocks") and self.evaluations.method != "lora")
+        has_only_main = self.evaluations.method == "lora" or self._model.get("standardise")
+        has_one = self._asked or (self._model.get("inner_blocks") and not has_only_main)
         return bool(has_one and self._may_choose and (_is_since(self.evaluations.code_version, 33) or self._counts))
 
     @property

@@ -29,6 +29,7 @@ class EarlierFacts(Frozen):
     seed: NonNegativeInt
     group: str
     inner_blocks: bool = False
+    standardised: bool = Field(default=False, exclude_if=operator.not_)
     zero_shot_share: float = Field(default=0.0, ge=0, le=1)
 
 

@@ -197,9 +197,10 @@ def test_a_resnet_gets_no_inner_blocks():
     assert "not a vision transformer" in refusals(resnet, "model.inner_blocks=true")[0]
 
 
-def test_a_written_grace_period_is_not_extended():
-    assert resolved(source="3-sites").experiment.rounds.grace_after(10) == 10.1
-    assert resolved("rounds.grace_s=0", source="3-sites").experiment.rounds.grace_after(10) == 0
+@pytest.mark.parametrize("method", ["fedclip", "logistic"])
+def test_a_written_grace_period_is_not_extended(method):
+    assert resolved(source="3-sites", method=method).experiment.rounds.grace_after(10) == 10.1
+    assert resolved("rounds.grace_s=0", source="3-sites", method=method).experiment.rounds.grace_after(10) == 0
 
 
 def test_inner_blocks_stay_off_only_after_a_method_that_could_have_used_them():
@@ -211,3 +212,18 @@ def test_workers_get_no_key_that_is_off():
     experiment = resolved("model.backbone.params.reduced_decoding=false", "use_all_labels=false").experiment
     sent = canonical(Setting(experiment=experiment)).decode()
     assert '"defaults":"0.4"' in sent and "reduced_decoding" not in sent and "use_all_labels" not in sent
+
+
+@pytest.mark.parametrize("method", ["fedavg", "licfl", "zoopfl"])
+def test_methods_of_the_family_get_standardised_features_and_most_labels(method):
+    new, old = (resolved(*edits, method=method).experiment for edits in ([], ['defaults="0.32"']))
+    assert (new.model.standardise, new.model.inner_blocks, new.evaluate.test_share) == (True, True, 0.125)
+    assert (old.model.standardise, old.model.inner_blocks, old.evaluate.test_share) == (False, False, None)
+
+
+@pytest.mark.parametrize("edit", ["privacy={epsilon: 3, unit: client}", "codec=cvlc", "aggregator=median"])
+def test_a_run_that_cannot_have_an_opening_round_says_so(edit):
+    found, cause = resolved(edit, method="fedavg"), edit.partition("=")[0]
+    assert not (found.experiment.model.standardise or found.experiment.model.inner_blocks)
+    assert [note for note in found.notes if "opening round" in note and cause in note]
+    assert "model.standardise" in refusals(edit, "model.standardise=true", method="fedavg")[0]

@@ -18,7 +18,7 @@ from quorate.data.encoding.encoding_progress import (
 )
 from quorate.data.encoding.features import Features
 from quorate.data.splitting.owners import Owners
-from quorate.infra.plugins import load
+from quorate.learning.opening import load_method
 from quorate.schemas.errors import ConfigError, DataError, StillEncoding
 from quorate.schemas.messages import STILL_ENCODING, Task
 from quorate.schemas.names import unknown_names
@@ -58,7 +58,7 @@ def encode_before_joining(task: Task, owners: Owners, resources: Resources) -> N
     if not is_late or unknown_names(owners.classes, agreed.classes or ()):
         return
     with contextlib.suppress(ConfigError, DataError):  # the rounds report it
-        method = load("quorate.learning.methods", agreed.experiment.method, allowed=resources.allowed)
+        method = load_method(agreed.experiment, resources.allowed)
         needs = [need for need in needs_of(task, method, resources) if need.features.backbone.is_slow]
         progress = Progress(_size(needs))
         for done, need in enumerate(needs, 1):

@@ -32,6 +32,7 @@ from quorate.data.train_test_split import all_for_testing
 from quorate.infra.disk.file_status import exists
 from quorate.infra.plugins import load
 from quorate.learning.method import Examples
+from quorate.learning.opening import load_method
 from quorate.learning.setting import Setting, agree
 from quorate.learning.training import one_thread
 from quorate.schemas.base import Choice, canonical
@@ -98,7 +99,7 @@ class Resources:
             found = agree(agreed, self.features(agreed.experiment.model.backbone), self.features)
             if not found.statistics:
                 return found
-            method = load("quorate.learning.methods", agreed.experiment.method, allowed=self.allowed)
+            method = load_method(agreed.experiment, self.allowed)
             return found if method.traits.inner_blocks else replace(found, statistics=())
 
         return _cached(self._settings, ref.blob.sha256, read)

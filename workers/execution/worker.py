@@ -29,6 +29,7 @@ from quorate.learning import training_device
 from quorate.learning.black_box_queries import queries_announced_to
 from quorate.learning.class_texts import check_classes
 from quorate.learning.method import Merged, Method, State
+from quorate.learning.opening import load_method
 from quorate.learning.pipeline import Codec, expected_size, write_state
 from quorate.learning.setting import Setting
 from quorate.learning.training import one_thread
@@ -297,9 +298,7 @@ class Worker:
         with self._needed_here(task):
             self._needs_gpu = self._resources.read_setting(task.setting).experiment.device == "cuda"
             setting = self._resources.setting(task.setting)
-            method: Method = load(
-                "quorate.learning.methods", setting.experiment.method, allowed=self._resources.allowed
-            )
+            method = load_method(setting.experiment, self._resources.allowed)
             if task.clients:
                 self._resources.owners_in(task)
             if task.kind != "init" or not self.shared:

@@ -162,7 +162,7 @@ class Questions:
     @property
     def _has_shared_model(self) -> bool:
         """Whether the model that one client of the task gets by joining is the one that another has scored."""
-        return type(self.method).personal is Method.personal and not self.method.traits.mixed
+        return not (self.method.has_personal_models or self.method.traits.mixed)
 
     @property
     def _may_share(self) -> bool:

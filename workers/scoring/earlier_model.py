@@ -19,6 +19,7 @@ from quorate.learning.linear.visitors import with_zero_shot
 from quorate.learning.method import Examples, Method
 from quorate.learning.model_design import METHODS
 from quorate.learning.objectives import names_and_texts
+from quorate.learning.opening import with_opening
 from quorate.learning.setting import Setting
 from quorate.models._inner_blocks import inner_blocks
 from quorate.schemas.errors import ConfigError
@@ -115,6 +116,8 @@ def _method_of(facts: EarlierFacts, setting: Setting, resources: Resources) -> M
     present = setting.experiment.method
     allowed = (present.name, *load(METHODS, present, allowed=resources.allowed).needs_consent)
     method: Method = load(METHODS, facts.method, allowed=allowed)
+    if facts.standardised:
+        return with_opening(method)
     return method.variant(facts.group) if method.traits.mixed else method
 
 

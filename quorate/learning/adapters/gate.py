@@ -12,6 +12,9 @@ from quorate.schemas.base import Frozen, Plugin
 WIDTH = 256
 """The length of features up to which a gate takes the whole learning rate."""
 
+UNITS, GAIN, BOTTLENECK_LR, BOTTLENECK_EPOCHS = 32, 10, 1e-3, 3
+"""Of `BottleneckGate`. Its second layer has few inputs, so without a gain on its outputs it would hardly move."""
+
 
 class AttentionGate(nn.Module):
     """FedCLIP's adapter (arXiv 2302.13485): a = softmax(W2 tanh(W1 f + b1) + b2), then the cosine of a * f.
@@ -39,11 +42,42 @@ class AttentionGate(nn.Module):
         return self.readout(torch.softmax(self.gate(torch.tanh(outputs)), dim=1) * x)
 
 
+class BottleneckGate(nn.Module):
+    """The gate for standardised features, on which two D x D layers would have millions of weights.
+
+    It has few hidden units. Its second layer starts at 0, so the untrained model is zero-shot.
+    """
+
+    def __init__(self, texts: torch.Tensor, scale: float, generator: torch.Generator) -> None:
+        super().__init__()
+        dim = texts.shape[1]
+        self.hidden, self.gate = random_linear(dim, UNITS, generator), random_linear(UNITS, dim, generator)
+        for parameter in self.gate.parameters():
+            nn.init.zeros_(parameter)
+        self.readout = Cosine(texts, scale)
+
+    def forward(self, x: torch.Tensor) -> torch.Tensor:
+        """Features (B, D) -> logits (B, K)."""
+        return self.from_hidden(x, self.hidden(x))
+
+    def from_hidden(self, x: torch.Tensor, outputs: torch.Tensor) -> torch.Tensor:
+        """As `forward`, if the first layer has these outputs."""
+        return self.readout(torch.softmax(GAIN * self.gate(torch.tanh(outputs)), dim=1) * x)
+
+
+def gate_for(setting: Setting, generator: torch.Generator) -> nn.Module:
+    """Return the gate that suits the features of a run."""
+    return (BottleneckGate if setting.is_standardised else AttentionGate)(setting.texts, setting.scale, generator)
+
+
 def for_gate(recipe: Recipe, setting: Setting) -> Recipe:
     """The recipe on centred features, with a lower learning rate for longer ones.
 
     Adam moves every weight by about the learning rate, so the outputs of a wider layer move further.
     """
+    if setting.is_standardised:
+        epochs = recipe.epochs if "epochs" in recipe.model_fields_set else BOTTLENECK_EPOCHS
+        return recipe.conditioned(lr=BOTTLENECK_LR, epochs=epochs, cautious=False)
     return recipe.conditioned(lr=recipe.lr * min(1, WIDTH / setting.dim), cautious=False)
 
 
@@ -58,8 +92,8 @@ class Gate(Plugin):
         """No parameters."""
 
     def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
-        """The model, with 2 (D^2 + D) parameters."""
-        return AttentionGate(setting.texts, setting.scale, generator)
+        """The model, with 2 (D^2 + D) parameters. On standardised features it has 32 hidden units in place of D."""
+        return gate_for(setting, generator)
 
     def recipe(self, asked: Recipe, setting: Setting) -> Recipe:
         """With `auto_steps`, the features are centred, and the learning rate follows their length."""

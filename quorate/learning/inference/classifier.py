@@ -26,8 +26,9 @@ from quorate.learning.inference._flags import Flags
 from quorate.learning.inference.adapter_file import Adapter, is_own, personal_steps, shared_part
 from quorate.learning.linear.personal_model import PersonalModel, fits
 from quorate.learning.linear.visitors import can_mix, with_zero_shot
-from quorate.learning.method import Method
+from quorate.learning.method import ONCE, Method
 from quorate.learning.objectives import log_odds
+from quorate.learning.opening import with_opening
 from quorate.learning.setting import Setting, agree
 from quorate.learning.training import one_thread
 from quorate.models._clip import Clip
@@ -236,6 +237,8 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
     facts = adapter.facts
     setting = agree(_setting(facts), features)
     method: Method = _loaded("quorate.learning.methods", facts.method, allowed)
+    if facts.standardised:
+        method = with_opening(method)
     if method.traits.mixed:
         method = method.variant(facts.group or ALL, facts.client or "")
     if facts.inner_blocks and not (method.traits.inner_blocks and setting.statistics):
@@ -291,7 +294,7 @@ def _contradiction(adapter: Adapter, method: Method, setting: Setting, shared: T
     facts = adapter.facts
     if facts.objective not in method.traits.objectives:
         return f"the method does not have the objective {facts.objective}"
-    personal = type(method).personal is not Method.personal
+    personal = method.has_personal_models
     if private and not personal:
         return "the adapter is one owner's, but the method has no personal models"
     if (len(shared) < len(adapter.tensors)) != is_own(facts):
@@ -304,7 +307,7 @@ def _contradiction(adapter: Adapter, method: Method, setting: Setting, shared: T
 
 
 def _form(tensors: Tensors) -> dict[str, torch.Size]:
-    return {name: t.shape for name, t in tensors.items()}
+    return {name: t.shape for name, t in tensors.items() if not name.startswith(ONCE)}
 
 
 def _loaded(package: str, choice: Choice, allowed: Collection[str] | None) -> Any:

@@ -53,7 +53,7 @@ def with_zero_shot(model: nn.Module, setting: Setting, share: float) -> nn.Modul
 def can_mix(method: Method) -> bool:
     """Whether the method has one model for all, which takes the features that zero-shot needs."""
     traits = method.traits
-    return traits.cached and not (traits.groups or traits.mixed) and type(method).personal is Method.personal
+    return traits.cached and not (traits.groups or traits.mixed or method.has_personal_models)
 
 
 def is_scored_as_visitor(setting: Setting, *, is_held_out: bool) -> bool:

@@ -31,6 +31,7 @@ from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.learning.method import INNER, ONCE, SOLVER, Client, Examples, State
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
+from quorate.learning.standardised import variance_of
 from quorate.learning.training import Recipe, fit, one_thread
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
@@ -208,9 +209,7 @@ def with_fixed_moments(state: State) -> State:
     model, fixed = dict(state.tensors[ALL]), below(FIXED, state.server)
     for prefix in ("", INNER):
         if (moments := model.pop(_moments(prefix), None)) is not None and moments.any():
-            mean, squares = moments
-            deviation = (squares - mean.square()).clamp(min=0).sqrt()
-            fixed |= _named(prefix, {"mean": mean.clone(), "deviation": deviation})
+            fixed |= _named(prefix, {"mean": moments[0].clone(), "deviation": variance_of(moments).sqrt()})
     return replace(state, tensors=state.tensors | {ALL: model | fixed}, server=state.server | _named(FIXED, fixed))
 
 

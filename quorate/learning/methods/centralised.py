@@ -24,7 +24,7 @@ class Centralised(LocalTraining):
     sends = "Up and down: the adapter. The worker reads the images of all owners."
     paper = "none: the baseline without privacy"
     deviations = ("the optimiser's state is reset in every version",)
-    traits = Traits(pools=True, objectives=OBJECTIVES)
+    traits = Traits(pools=True, objectives=OBJECTIVES, standardised=True)
 
     class Params(Training):
         """The adapter, and how it is trained."""

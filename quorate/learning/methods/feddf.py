@@ -49,7 +49,7 @@ class FedDF(SeveralAdapters, LocalMethod):
         "uses labelled validation images at the server",
         "adapters other than the linear head are trained with AdamW instead of SGD",
     )
-    traits = Traits(needs_public=True, sees_each=True, groups=True, ensembles=True)
+    traits = Traits(needs_public=True, sees_each=True, groups=True, ensembles=True, standardised=True)
 
     class Params(AdaptersOfClients, Teaching):
         """The adapters, each with the parameters of `fedavg` and its `clients`, and how a worker distils.
@@ -63,7 +63,7 @@ class FedDF(SeveralAdapters, LocalMethod):
     def __init__(self, params: Params) -> None:
         super().__init__(params)
         self.params: FedDF.Params = params
-        self.traits = replace(self.traits, needs_public=params.distilled > 0)
+        self.traits = replace(self.traits, needs_public=params.distilled > 0, standardised=len(self.kinds) == 1)
         for kind in self.kinds.values():
             kind.traits = replace(kind.traits, groups=True)
 

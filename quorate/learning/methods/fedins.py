@@ -17,7 +17,7 @@ from quorate.data.encoding.lazy_images import in_batches
 from quorate.learning.adapters._image_tower import image_tower
 from quorate.learning.adapters._scaled_layers import scaled, widths
 from quorate.learning.local import Fit, LocalMethod
-from quorate.learning.method import Client, Update
+from quorate.learning.method import Client, Traits, Update
 from quorate.learning.recipe_warnings import recipe_warnings
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe
@@ -51,6 +51,7 @@ class FedIns(LocalMethod):
         "the heads start from the class texts, so that version 0 is close to zero-shot",
         "owners train on batches with AdamW, not image by image with SGD",
     )
+    traits = Traits(standardised=True)
 
     class Params(Recipe):
         """The pool, and how a client trains it.

@@ -82,7 +82,7 @@ class FedLalr(LocalTraining):
         "nothing unless a codec or a transform has changed the moments",
         "the form that merges v^ by its maximum (corollary 3) is missing",
     )
-    traits = Traits(means=(FIRST, SECOND), objectives=OBJECTIVES)
+    traits = Traits(means=(FIRST, SECOND), objectives=OBJECTIVES, standardised=True)
 
     class Params(AutoSteps):
         """The adapter, and how a client trains it with AMSGrad.

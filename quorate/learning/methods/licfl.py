@@ -74,7 +74,7 @@ class Licfl(LocalTraining):
         "rule in every round of Quorate's runs; `loss` is Quorate's own, and rates a rule by the training losses of "
         "the next round relative to those of the round before",
     )
-    traits = Traits(sees_each=True, groups=True, objectives=OBJECTIVES)
+    traits = Traits(sees_each=True, groups=True, objectives=OBJECTIVES, standardised=True)
 
     class Params(Training):
         """The adapter, how a client trains it, and how the server finds cohorts and updates their models.

@@ -56,7 +56,7 @@ class PerAda(PenalisedTraining):
         "in the unit `step`, the pull has the weight 0.1 pull / lr, and is applied after each step",
         "late updates are discounted, but all teachers have equal weight, whichever version they started from",
     )
-    traits = Traits(needs_public=True, sees_each=True)
+    traits = Traits(needs_public=True, sees_each=True, standardised=True)
     strengths = ("pull",)
     is_cautious = True
 

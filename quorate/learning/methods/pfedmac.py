@@ -57,7 +57,7 @@ class PFedMac(PenalisedTraining):
         "save no uploads",
     )
 
-    traits = Traits(seeded=True)
+    traits = Traits(seeded=True, standardised=True)
     strengths = ("lam", "gamma", "shrink")
 
     class Params(Penalised):

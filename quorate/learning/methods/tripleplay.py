@@ -10,7 +10,7 @@ from pydantic import Field, NonNegativeInt, PositiveFloat, PositiveInt
 from torch import nn
 
 from quorate.compute.tensors import Tensors, generator
-from quorate.learning.adapters.gate import AttentionGate
+from quorate.learning.adapters.gate import AttentionGate, gate_for
 from quorate.learning.layers import freeze_linear, random_linear
 from quorate.learning.local import Fit, LocalMethod
 from quorate.learning.method import Client, Examples, Traits, Update
@@ -105,11 +105,12 @@ class TriplePlay(LocalMethod):
         "alpha and the threshold for rare classes",
         "the base of the adapter is frozen in 4 bits, but CLIP itself is not quantised: it encodes each image once",
         "the gate is that of the released code; the attention of the paper's text is `adapter: sdpa`, with 8 tokens",
+        "with `model.standardise` the gate has 32 hidden units, and its second layer starts at 0",
         "cross-entropy over the classes and AdamW with a learning rate of 0.003; the released code has `loss: "
         "contrastive`, `optimiser: adam`, `lr: 5e-5`, `weight_decay: 0.2`, `smallest: 2`, `weight: uniform`",
     )
 
-    traits = Traits(seeded=True)
+    traits = Traits(seeded=True, standardised=True)
 
     class Params(Recipe):
         """The three parts, and how a client trains.
@@ -146,7 +147,8 @@ class TriplePlay(LocalMethod):
         At first it is the untrained adapter of `fedclip` with the same seed, apart from the rounding to 4 bits.
         """
         seeded = first_generator(setting)
-        module = ADAPTERS[self.params.adapter](setting.texts, setting.scale, seeded)
+        kind = self.params.adapter
+        module = gate_for(setting, seeded) if kind == "gate" else ADAPTERS[kind](setting.texts, setting.scale, seeded)
         if self.params.rank:
             freeze_linear(module, self.params.rank, self.params.alpha, seeded)
         return module

@@ -58,7 +58,7 @@ class UserCentric(LocalTraining):
         "an owner that joins later gets the stream whose weights are most similar to its own",
         "owners do not share streams by default; at most 20 are tried, and owners with equal weights share one",
     )
-    traits = Traits(aggregates=False, sees_each=True, groups=True, means=("",))
+    traits = Traits(aggregates=False, sees_each=True, groups=True, means=("",), standardised=True)
 
     class Params(Training):
         """The adapter, how an owner trains it, and how the server mixes.

@@ -13,7 +13,7 @@ from torch.nn import functional
 from quorate.compute.tensors import Tensors
 from quorate.data.encoding.lazy_images import in_batches
 from quorate.learning.conditioning import caution
-from quorate.learning.method import Client, Examples, Method, State, Update
+from quorate.learning.method import Client, Examples, Method, State, Traits, Update
 from quorate.learning.methods._black_box import BUILT_IN, Querying, black_box
 from quorate.learning.setting import Setting
 from quorate.learning.training import AutoSteps, Recipe, accuracy, batches, fit, make_update, one_thread
@@ -64,6 +64,7 @@ class ZooPFL(Method):
         "while the auto-encoder is trained, the embedding is the mean code of a batch; afterwards it starts from 0",
         "a late update from that stage still changes the encoder, but never the frozen decoder",
     )
+    traits = Traits(standardised=True)
 
     class Params(Querying, AutoSteps):
         """The black box, the auto-encoder, and the three stages of training.

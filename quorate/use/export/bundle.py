@@ -224,7 +224,7 @@ def _described(adapter: Adapter, source: Source) -> dict[str, object]:
     """The entry of config.json that says which model this is. The exact scores of a private run stay in the card."""
     is_private = source.started.experiment.get("privacy")
     description = describe(adapter, replace(source, report=None) if is_private else source)
-    return {KEY: description.model_dump()} if description else {}
+    return {KEY: description.model_dump() if description else None}
 
 
 def _other_models(adapter: Adapter, clients: dict[str, Adapter]) -> dict[Path, Adapter]:

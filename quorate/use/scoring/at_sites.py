@@ -44,6 +44,7 @@ def experiment_for(wanted: Wanted, sites: Sequence[str], overrides: Iterable[str
             "backbone": facts.backbone.model_dump(mode="json"),
             "classes": list(facts.classes) or None,
             "inner_blocks": facts.inner_blocks,
+            "standardise": facts.standardised,
             "zero_shot_for_visitors": facts.zero_shot_share,
         },
         "rounds": dict(ROUNDS),

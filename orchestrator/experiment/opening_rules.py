@@ -1,0 +1,50 @@
+"""Says when a run cannot have the opening round of `model.standardise`, and takes the key out of such a run."""
+
+from collections.abc import Iterator
+
+from quorate.infra import plugins
+from quorate.learning.method import Method
+from quorate.learning.opening import can_open
+from quorate.orchestrator.experiment import starting_model
+from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note, with_unset
+from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from quorate.schemas.experiment import Experiment
+
+
+def drop_opening(draft: Draft) -> Iterator[Change | Conflict | Note]:
+    """Turn `model.standardise` off if the run cannot have it. Raises ConfigError, PluginError."""
+    e = draft.experiment
+    earlier = starting_model.read(e.start_from).facts if e.start_from else None
+    reason = against_opening(e, draft.method) if e.model.standardise else ""
+    if earlier and earlier.standardised:
+        if not (reason or (e.model.standardise, e.model.inner_blocks) == (True, earlier.inner_blocks)):
+            reason = "model.standardise or model.inner_blocks differs from that run"
+        if reason:
+            yield Conflict(f"start_from: the model takes standardised features, but {reason}; undo that, or start anew")
+    elif earlier and e.model.standardise:
+        reason = "the model of start_from has other features"
+    elif reason and not draft.is_written("model.standardise"):
+        yield Note(f"this run has no opening round, and may be less accurate, because {reason}")
+    if reason:
+        yield Change(_turned_off(draft), reason)
+
+
+def _turned_off(draft: Draft) -> Experiment:
+    e = draft.experiment
+    if not draft.is_written("model.standardise"):
+        return with_unset(e, {"model.standardise": False})
+    return e.model_copy(update={"model": e.model.model_copy(update={"standardise": False})})
+
+
+def against_opening(e: Experiment, method: Method) -> str:
+    """Return why the run cannot have an opening round; empty if it can. Raises PluginError."""
+    exact = "{} would change the moments of the features, which must be exact".format
+    reasons = {
+        f"method {e.method.name} cannot take standardised features here": not can_open(method.unwrapped),
+        "a run on captions keeps the backbone's embedding": e.objective == "captions",
+        "the privacy budget does not cover the exact moments of the features": e.privacy,
+        exact("transforms"): e.transforms,
+        exact(f"codec {e.codec.name}"): not plugins.load(FAMILIES["codec"], e.codec).lossless,
+        exact(f"aggregator {e.aggregator.name}"): e.aggregator.name != "mean",
+    }
+    return next((reason for reason, holds in reasons.items() if holds), "")

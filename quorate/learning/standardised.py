@@ -1,0 +1,79 @@
+"""The features that a method gets with `model.standardise`, and the moments from which they follow.
+
+A standardised feature has two parts. The first is the embedding with a fixed length, which keeps every method's first
+model at zero-shot. The second has the inputs of `frozen_probe`, each centred and divided by its deviation. It is 0
+until the moments are known. So the class texts only need zeros at their end, and do not depend on the moments.
+"""
+
+from dataclasses import replace
+
+import torch
+from torch import nn
+from torch.nn import functional
+
+from quorate.compute.tensors import Tensors
+from quorate.learning.linear import frozen_probe
+from quorate.learning.setting import Setting
+
+MOMENTS = "moments."
+OF_EMBEDDING, OF_INNER_BLOCKS = MOMENTS + "embedding", MOMENTS + "inner_blocks"
+"""The tensors (2, inputs) of a model with the mean and the mean square of each input."""
+
+LENGTH, EMBEDDING_SHARE = 15.0, 0.3
+"""The second part is about as long as a raw embedding, which hidden layers expect. The first has this share of that."""
+
+DAMPING = 1e-3
+"""The share of the mean variance that is added to each, so that a constant number is not stretched without bound."""
+
+
+def empty_moments(setting: Setting) -> Tensors:
+    """Return zeros with the names and the shapes of `moments_of`."""
+    return moments_of(torch.zeros(1, setting.dim + sum(setting.statistics)), setting.dim)
+
+
+def moments_of(features: torch.Tensor, dim: int) -> Tensors:
+    """Return the moments of some features. dim: the length of the embedding."""
+    x = frozen_probe.inputs(features, dim).double()
+    both = torch.stack([x.mean(dim=0), x.square().mean(dim=0)]).float()
+    parts = {OF_EMBEDDING: both[:, :dim], OF_INNER_BLOCKS: both[:, dim:]}
+    return {name: part.contiguous() for name, part in parts.items() if part.numel()}
+
+
+def variance_of(moments: torch.Tensor) -> torch.Tensor:
+    """Return the variances from a mean and a mean square: (2, N) -> (N,)."""
+    mean, squares = moments
+    return (squares - mean.square()).clamp(min=0)
+
+
+def standardised_setting(setting: Setting) -> Setting:
+    """Return the setting as a method on standardised features sees it."""
+    more = len(frozen_probe.input_shares(setting.dim, setting.statistics))
+    return replace(
+        setting,
+        texts=functional.pad(setting.texts, (0, more)),
+        dim=setting.dim + more,
+        statistics=(),
+        is_standardised=True,
+    )
+
+
+class Standardiser(nn.Module):
+    """Turns the features of a run into standardised ones. model: has the moments."""
+
+    mean: torch.Tensor
+    factor: torch.Tensor
+
+    def __init__(self, setting: Setting, model: Tensors) -> None:
+        super().__init__()
+        moments = torch.cat([model[name] for name in (OF_EMBEDDING, OF_INNER_BLOCKS) if name in model], dim=1)
+        variance, shares = variance_of(moments), frozen_probe.input_shares(setting.dim, setting.statistics)
+        damped = variance + DAMPING * variance.mean()
+        self.register_buffer("mean", moments[0].clone())
+        self.register_buffer("factor", torch.where(damped > 0, shares.to(damped.device) / damped, 0).sqrt())
+        self.dim = setting.dim
+
+    def forward(self, x: torch.Tensor) -> torch.Tensor:
+        """(B, D + statistics) -> (B, D + inputs)."""
+        inputs = frozen_probe.inputs(x, self.dim)
+        embedding, standardised = inputs[:, : self.dim], (inputs - self.mean) * self.factor
+        return LENGTH * torch.cat([EMBEDDING_SHARE * embedding, standardised], dim=1)

@@ -1,0 +1,168 @@
+"""`model.standardise` in whole runs: in a simulation with inner blocks, and at four sites."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+import quorate
+from quorate.learning.inference import onnx_model
+from quorate.learning.inference.adapter_file import by_group, read_adapter
+from quorate.learning.method import ONCE, Traits
+from quorate.learning.methods.fedavg import FedAvg
+from quorate.learning.opening import Opening
+from quorate.learning.standardised import LENGTH, MOMENTS, OF_EMBEDDING
+from quorate.schemas.errors import ConfigError
+from tests.support import four_sites, stripes
+from tests.support.four_sites import FOUR, four, images, joint
+from tests.support.hospitals import BACKBONE, Trouble, assert_sites_survive_crashes
+from tests.support.stripes import files, folder, run, share_right
+
+__all__ = ["folder", "images"]
+
+PUBLIC = {"public": {"name": "folder", "params": {"root": "images/striped"}}}
+ROUNDS = {"in_flight": 2, "quorum": 2, "floor": 2}
+
+
+def model(inner_blocks=True):
+    return stripes.model(inner_blocks, "vit-for-gates")
+
+
+def opened(method="fedavg", versions=5, **changes):
+    settings = {"model": model() | {"standardise": True}, "evaluate": {"alone": False, "every": 0}}
+    return run(**settings | {"method": method, "rounds": ROUNDS | {"versions": versions}} | changes)
+
+
+def moments(result):
+    """Of each variant."""
+    models = by_group(read_adapter(result.adapter_file)).values()
+    return [{name: t for name, t in own.items() if name.startswith((MOMENTS, ONCE))} for own in models]
+
+
+@pytest.fixture(scope="module")
+def head():
+    return opened()
+
+
+@pytest.mark.parametrize("has_blocks", [True, False])
+def test_a_model_starts_as_zero_shot_and_learns_with_or_without_inner_blocks(head, has_blocks):
+    result = head if has_blocks else opened(model=model(inner_blocks=False) | {"standardise": True})
+    assert result.history[0]["accuracy"] == pytest.approx(result.zero_shot)
+    assert result.accuracy > 0.9 and share_right(result, "flat") > 0.9
+    assert read_adapter(result.adapter_file).facts.inner_blocks == has_blocks
+
+
+def test_the_method_gets_features_whose_variances_add_up_to_one(monkeypatch):
+    seen, train_many = [], FedAvg.train_many
+    monkeypatch.setattr(FedAvg, "train_many", lambda self, clients: seen.extend(clients) or train_many(self, clients))
+    opened(versions=2)
+    assert [(client.base, set(client.incoming)) for client in seen] == [(0, {"weight", "bias"})] * 2
+    x = torch.cat([client.train.x for client in seen])
+    embedding, standardised = x[:, :16], x[:, 16:] / LENGTH
+    torch.testing.assert_close(embedding.norm(dim=1), embedding[0].norm().expand(len(x)))
+    assert standardised.mean(dim=0).abs().max() < 1e-3
+    assert standardised.var(dim=0, correction=0).sum() == pytest.approx(1, abs=0.1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "method",
+    ["centralised", "fedins", "fedlalr", "licfl", "pfedmac", "user_centric", "zoopfl", "feddf", "fedmd", "perada",
+     {"name": "tripleplay", "params": {"generator_steps": 2}}],
+    ids=lambda method: method if isinstance(method, str) else method["name"],
+)  # fmt: skip
+def test_each_model_of_a_method_stores_the_moments_and_learns(head, method):
+    changes = PUBLIC if method in ("feddf", "fedmd", "perada") else {}
+    changes = {"rounds": {"versions": 5}} if method == "centralised" else changes
+    result = opened(method, **changes)
+    for found in moments(result):
+        torch.testing.assert_close(found, moments(head)[0], atol=1e-5, rtol=0)
+    owner = {} if method in ("centralised", "fedins", "fedlalr", "feddf") or "name" in method else {"owner": "flat-0"}
+    assert share_right(quorate.load(result.folder, **owner), "flat") > 0.6
+
+
+@pytest.mark.slow
+def test_the_export_and_onnx_predict_the_same(head):
+    exported = quorate.load(head.export("standardised"))  # it checks that load.py answers as the model does
+    np.testing.assert_allclose(exported.predict_proba(files("noisy")), head.predict_proba(files("noisy")), atol=1e-5)
+    assert onnx_model.write(head._classifier, Path("head.onnx")) <= onnx_model.TOLERANCE
+    assert "visitors" not in Path("standardised/README.md").read_text(encoding="utf-8")
+
+
+def test_start_from_keeps_the_moments_of_other_owners(head):
+    data = {"params": {"root": "images"}, "partition": "by_domain", "hold_out": ["flat"]}
+    again = opened(versions=2, model={"backbone": model()["backbone"]}, data=data, start_from=str(head.folder))
+    torch.testing.assert_close(moments(again), moments(head), atol=0, rtol=0)
+    assert again.history[0]["accuracy"] > 0.9
+
+
+@pytest.mark.parametrize("change", [{"method": "logistic"}, {"model": model(inner_blocks=False)}, {"codec": "int8"}])
+def test_start_from_refuses_other_features(head, change):
+    with pytest.raises(ConfigError, match=r"start_from: .*standardised features"):
+        opened(start_from=str(head.folder), **change)
+
+
+class Mine(four_sites.Halfway):
+    traits = Traits(standardised=True)
+
+
+MINE = f"{__name__}:Mine"
+
+
+def at_sites(**changes):
+    settings = {"defaults": "0.36", "model": {"backbone": BACKBONE, "standardise": True}, "method": MINE}
+    return joint(**settings | {"rounds": {"versions": 4, "min_updates": 2}} | changes)
+
+
+def federation(root, images, **more):
+    made = four(root, images, **more)
+    made.plugins = (MINE,)
+    return made
+
+
+@pytest.fixture
+def senders(monkeypatch):
+    """The owner and the base version of each update that holds moments."""
+    found, train = [], Opening.train
+
+    def watched(self, client):
+        update = train(self, client)
+        found.extend([(client.name, client.base)] if ONCE + OF_EMBEDDING in update.tensors else [])
+        return update
+
+    monkeypatch.setattr(Opening, "train", watched)
+    return found
+
+
+def test_a_method_from_outside_needs_one_trait_and_masks_sum_the_moments_once(images, tmp_path, senders):
+    seconds = dict.fromkeys(FOUR, 1.0) | {"west": 6.0}
+    plain, masked = (
+        federation(tmp_path / str(masks), images, seconds=seconds).run(at_sites(secure_aggregation=masks))
+        for masks in (False, True)
+    )
+    assert sorted(senders) == sorted((site, 0) for site in FOUR * 2)
+    sums = [(e.version, e.facts["counted"]) for e in masked.events if e.event == "closed" and e.facts.get("constants")]
+    assert sums == [(1, 4)]
+    assert plain.report.status == masked.report.status == "finished"
+
+
+def test_a_late_site_trains_with_the_moments_of_the_others(images, tmp_path, senders):
+    late = {"troubles": [Trouble("west", "describe", seconds=100)], "seconds": dict.fromkeys(FOUR[:3], 20.0)}
+    outcome = federation(tmp_path, images, **late).run(at_sites(rounds={"versions": 6, "min_updates": 2}))
+    assert {name for name, _ in senders} == set(FOUR) - {"west"}
+    assert outcome.report.ledger["west"].accepted
+
+
+def test_a_site_whose_policy_forbids_it_sends_no_moments(images, tmp_path, senders):
+    policy = {"west": {"policy": {"inner_blocks": False}}}
+    outcome = federation(tmp_path, images, settings=policy).run(at_sites())
+    assert {name for name, _ in senders} == set(FOUR) - {"west"}
+    (refusal,) = (event.facts for event in outcome.events if event.event == "refused")
+    assert "model.standardise: false" in str(refusal)
+
+
+@pytest.mark.slow
+def test_a_masked_run_survives_crashes(images, tmp_path, sweep):
+    experiment = at_sites(secure_aggregation=True, rounds={"versions": 2, "min_updates": 1})
+    assert_sites_survive_crashes(lambda root: federation(root, images), experiment, tmp_path, sweep)
