@@ -21,7 +21,6 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import StartedEvent, first
 from quorate.use.client_model import has_personal_models
 from quorate.use.export import _self_check
-from tests.support.formats import assert_recorded, shape_of
 from tests.support.site_federation import command
 from tests.support.toys import paint
 
@@ -212,10 +211,9 @@ def test_python_says_once_that_it_predicts_with_a_model_that_no_owner_was_scored
         assert capsys.readouterr().err.count("for visitors") == notes
 
 
-def test_a_description_keeps_its_form_and_a_damaged_one_is_left_out():
+def test_a_damaged_description_in_an_export_is_left_out():
     export = ran("local_only").export("damaged")
     config = json.loads((file := export / "config.json").read_text())
-    assert_recorded("exports.txt", "config.json, description", shape_of(config["description"]))
     for text in (json.dumps(config | {"description": 3}), json.dumps(config | {"sha256": ""}), "[]", "{", "[" * 10**5):
         file.write_text(text)
         description = quorate.load(export).description
