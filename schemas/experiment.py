@@ -474,10 +474,12 @@ class Setting(Frozen):
 
         `use_all_labels: auto` is `true` for them, until the run decides otherwise.
         """
+        has_new_grace = experiment.has_defaults_of("0.36") and experiment.rounds.grace_factor
         experiment = experiment.with_plain_defaults().with_all_labels(bool(experiment.use_all_labels))
         rounds = experiment.rounds.for_workers()
         if experiment.method.name == "logistic":  # releases before 0.16 refuse any other value with it
-            rounds = rounds.model_copy(update={"server_lr": 1.0})
+            grace_s = Rounds().grace_s if has_new_grace else rounds.grace_s  # a new default keeps a site's approval
+            rounds = rounds.model_copy(update={"server_lr": 1.0, "grace_s": grace_s})
         values = serialise(experiment.model_copy(update={"rounds": rounds})).items()
         return {key: value for key, value in values if (key, value) != ("defaults", "0.3") and key != "pause_s"}
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from benchmarks import machine, saved_results
-from benchmarks.photos import all_methods, experiments, page, plot, results
+from benchmarks.photos import all_methods, choice, experiments, page, plot, results
 from benchmarks.photos.runner import Numbers, Runner
 from benchmarks.photos.sets import sets_in
 from quorate.infra import logs, settings
@@ -15,7 +15,7 @@ from quorate.schemas.errors import QuorateError
 from quorate.schemas.experiment import Experiment
 
 FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path)
-TABLES = [*experiments.ON_SETS, "methods"]
+TABLES = [*experiments.ON_SETS, "methods", "choice"]
 
 
 @click.command()
@@ -38,7 +38,7 @@ def main(sets: Path, wanted: tuple[str, ...], out: Path | None) -> None:
                     run = special.get(name, runner.last_version)
                     measure(experiments.ON_SETS[name](folders), run, results.file_of(name, kept))
                 elif real:
-                    cells = all_methods.cells(real, Path(stores, "images"))
+                    cells = (choice if name == "choice" else all_methods).cells(real, Path(stores, name))
                     measure(cells, all_methods.on_outside_images, results.file_of(name, kept))
                 (docs / page.PAGE.name).write_text(page.text(kept), encoding="utf-8")
         except QuorateError as e:
@@ -55,9 +55,10 @@ def measure(cells: Iterable[experiments.Cell], run: Callable[[Experiment], Numbe
     wanted = {(cell.row, cell.column, cell.experiment.seed + cell.draw): cell.experiment for cell in cells}
     for (row, column, seed), experiment in wanted.items():
         if (row, column, seed) not in known:
-            numbers = {name: round(value, 5) for name, value in run(experiment).items()}
+            found = run(experiment)
+            numbers, hits = {name: round(value, 5) for name, value in found.items()}, getattr(found, "hits", ())
             click.echo(f"{row}, {column}, seed {seed}: {numbers}")
-            known[row, column, seed] = results.Measured(row=row, column=column, seed=seed, numbers=numbers)
+            known[row, column, seed] = results.Measured(row=row, column=column, seed=seed, numbers=numbers, hits=hits)
             saved_results.keep(file, results.Table(where=begun.where, runs=tuple(known.values())))
     saved_results.keep(
         file, results.Table(where=begun.where, runs=tuple(known[key] for key in wanted), is_complete=True)

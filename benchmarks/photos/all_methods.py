@@ -13,7 +13,8 @@ import numpy as np
 import quorate
 from benchmarks.photos import baselines
 from benchmarks.photos.experiments import LAST_ONLY, Cell, Changes, written
-from benchmarks.photos.runner import Numbers, features_of
+from benchmarks.photos.results import WithHits
+from benchmarks.photos.runner import features_of
 from quorate.api.functions import read
 from quorate.infra import plugins, settings
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
@@ -28,19 +29,31 @@ PROMPT_VERSIONS = 3
 """Rounds of a method whose steps pass through the text tower. Twenty take an hour on a CPU."""
 
 
-def cells(sets: Sequence[Path], scratch: Path) -> Iterator[Cell]:
+FAMILY = ("feddf", "fedins", "fedlalr", "fedmd", "licfl", "perada", "pfedmac", "tripleplay", "user_centric", "zoopfl")
+PERSONAL = "logistic, personal"
+"""The row in which each owner has adapted the model of `logistic`."""
+
+
+def label(row: str) -> str:
+    """A row's name in Markdown."""
+    method, comma, kind = row.partition(",")
+    return f"`{method}`{comma}{kind}"
+
+
+def cells(sets: Sequence[Path], scratch: Path, rows: Sequence[str] = ()) -> Iterator[Cell]:
     """A method that needs public images gets those of the set before. sets: with a folder for each owner."""
     roots = [set_aside(folder, scratch / folder.name) for folder in sets]
     names = [name for name in plugins.names(FAMILIES["method"]) if name not in ELSEWHERE]
-    for (i, root), name in product(enumerate(roots), names):
+    for (i, root), row in product(enumerate(roots), rows or (*names, PERSONAL)):
+        name = row.partition(",")[0]
         method = plugins.load(FAMILIES["method"], Choice(name=name))
-        changes: Changes = {"method": name, "evaluate": LAST_ONLY}
+        changes: Changes = {"method": name, "evaluate": LAST_ONLY | {"personal": row == PERSONAL}}
         if method.learns_words:
             changes["rounds"] = {"versions": PROMPT_VERSIONS}
         if method.traits.needs_public:
             changes["public"] = {"name": "folder", "params": {"root": roots[i - 1]}}
         if len(roots) > 1 or not method.traits.needs_public:
-            yield Cell(name, root.parent.name, read(written(root) | changes, None, {}))
+            yield Cell(row, root.parent.name, read(written(root) | changes, None, {}))
 
 
 def set_aside(images: Path, to: Path) -> Path:
@@ -55,17 +68,19 @@ def set_aside(images: Path, to: Path) -> Path:
     return to / "inside"
 
 
-def on_outside_images(experiment: Experiment) -> Numbers:
+def on_outside_images(experiment: Experiment) -> WithHits:
     """The owners' mean accuracy, each with the model that it gets. With `logistic`, also that of pooled data."""
     assert experiment.data is not None
     outside = Path(str(experiment.data.params["root"])).with_name("outside")
     tests = {owner.name: sorted(owner.glob("*/*")) for owner in sorted(outside.iterdir())}
-    found: Numbers = {"images": sum(map(len, tests.values()))}
+    found = WithHits(images=sum(map(len, tests.values())))
     with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
         run = quorate.run(experiment, verbose=False).folder
         answers = [_answers(run, owner, files) for owner, files in tests.items()]
     found["joint"] = fmean(map(_accuracy, answers, tests.values()))
-    if experiment.method.name == "logistic":
+    hits = (_hits(*pair) for pair in zip(answers, tests.values(), strict=True))
+    found.hits = tuple("".join(str(int(hit)) for hit in own) for own in hits)
+    if experiment.method.name == "logistic" and not experiment.evaluate.personal:
         found["pooled"] = _pooled(experiment, list(tests.values()))
     return found
 
@@ -88,4 +103,8 @@ def _pooled(experiment: Experiment, tests: Sequence[Sequence[Path]]) -> float:
 
 
 def _accuracy(answers: Sequence[str], files: Sequence[Path]) -> float:
-    return fmean(reading(str(answer)) == reading(file.parent.name) for answer, file in zip(answers, files, strict=True))
+    return fmean(_hits(answers, files))
+
+
+def _hits(answers: Sequence[str], files: Sequence[Path]) -> list[bool]:
+    return [reading(str(answer)) == reading(file.parent.name) for answer, file in zip(answers, files, strict=True)]

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 from benchmarks import machine, markdown
-from benchmarks.photos import all_methods, experiments
+from benchmarks.photos import all_methods, choice, experiments
 from benchmarks.photos.results import QUESTIONS, Table, newest
 
 RESULTS, PAGE = machine.ROOT / "benchmarks" / "results", machine.ROOT / "docs" / "photos.md"
@@ -17,7 +17,12 @@ Sections = Mapping[Callable[..., str], tuple[str, ...]]
 
 def text(folder: Path) -> str:
     """The page, with the sections whose tables are complete in a folder of results."""
-    default: Sections = {_default: ("default",), _questions: ("default",), _methods: ("methods",)}
+    default: Sections = {
+        _default: ("default",),
+        _questions: ("default",),
+        _methods: ("methods",),
+        choice.section: ("methods", "choice"),
+    }
     fixed_split: Sections = {
         _fixed_split: ("recommended",),
         _visitors: ("visitors",),
@@ -104,7 +109,7 @@ So `init` chooses SigLIP, which is smaller.
 
 
 def _methods(found: Table) -> str:
-    rows = {f"`{row}`": found.means(row, "joint") for row in found.rows} | {
+    rows = {all_methods.label(row): found.means(row, "joint") for row in found.rows} | {
         "*pooled*": found.means("logistic", "pooled")
     }
     images = sum(run.numbers["images"] for run in found.runs if run.row == "logistic")
@@ -115,10 +120,11 @@ Every method runs once on the rest, with the file from `init` and its own name a
 then classifies its share of the same {images:,.0f} images. {markdown.by_commit(found.where)}
 
 {_table(found, dict(sorted(rows.items(), key=lambda row: -row[1][-1])))}
-- **The table compares Quorate's defaults, and not the papers' ideas.** Only `logistic`, `fedclip` and *pooled* read
-  inner blocks, and train on all of the run's images. The others train on 60 % of them, and we tuned them less.
-- That includes `local_only` and `centralised`, so they are weaker than the baselines of the first table. Use that table
-  to judge what joining gains.
+- **The table compares Quorate's defaults, and not the papers' ideas.** `logistic`, `fedclip` and *pooled* train on
+  all of the run's images, and the methods with [standardised features](methods.md#standardised-features) on seven
+  eighths. We chose the settings of these on the training images of `blood-cells` and `cracks`.
+- `gda`, `ridge`, `promptfl` and `local_only` read only the embedding, and train on 60 %. So use the first table to
+  judge what joining gains.
 - `promptfl` had only {all_methods.PROMPT_VERSIONS} rounds, because it is slow.
 - Methods that need public images got those of another set, which is a poor choice for distillation.
 - [`lora`](lora.md#measurements) and [`clipped_logistic`](private-runs.md#the-cost-in-accuracy) have their own

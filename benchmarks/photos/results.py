@@ -1,7 +1,10 @@
 """The measured numbers of one table."""
 
+import operator
 from pathlib import Path
 from statistics import fmean
+
+from pydantic import Field
 
 from benchmarks import saved_results
 from quorate.schemas.base import Frozen
@@ -15,12 +18,19 @@ QUESTIONS = {
 
 
 class Measured(Frozen):
-    """Accuracies of one run, 0 to 1."""
+    """Accuracies of one run, 0 to 1. hits: for each owner, a 1 for each right answer and a 0 for each wrong one."""
 
     row: str
     column: str
     seed: int
     numbers: dict[str, float]
+    hits: tuple[str, ...] = Field(default=(), exclude_if=operator.not_)
+
+
+class WithHits(dict[str, float]):
+    """The numbers of a run that also has `Measured.hits`."""
+
+    hits: tuple[str, ...] = ()
 
 
 class Table(saved_results.Kept):

@@ -240,12 +240,17 @@ def evaluate(
     logs.set_up_library()
     from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
     from quorate.discovery.reading import Choices  # noqa: PLC0415
+    from quorate.use.open_model import open_other  # noqa: PLC0415
     from quorate.use.scoring import evaluation  # noqa: PLC0415
 
     choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
     site = model._wanted.site if isinstance(model, Result) else None
     with standard_settings(), ExitStack() as stack:
-        models = [_opened(named, stack) for named in (model, against) if named is not None]
+        models = [_opened(model, stack)]
+        if isinstance(against, Result):
+            models.append(against._opened)
+        elif against is not None:
+            models.append(stack.enter_context(open_other(Wanted(str(against)), models[0])))
         found = evaluation.evaluate(models, Path(images), choices, [by] if isinstance(by, str) else by, site)
     if html is not None:
         evaluation.write_page(shortened(found, read_short_names(models[0].file.parent)), Path(html).expanduser())

@@ -127,7 +127,7 @@ NO_SUM = "secure_aggregation={running_sum: false}"
         (["codec=int8", "method.params.preset=narrow"], "method.params.preset is narrow, but preset narrow needs"),
         (["codec=int8", "method.params.hidden=4"], "method.params.hidden is 4, but preset narrow needs"),
         (["method=fedavg", "use_all_labels=true"], "use_all_labels is true, but method fedavg cannot cross-validate"),
-        (["method=fedavg", "model.inner_blocks=true"], "model.inner_blocks is true, but method fedavg reads only"),
+        (["method=ridge", "model.inner_blocks=true"], "model.inner_blocks is true, but method ridge reads only"),
         (
             ["defaults=0.29", "rounds.tolerance=0.1"],
             "rounds.tolerance is 0.1, but method fedclip always makes all versions",

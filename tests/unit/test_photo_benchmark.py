@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 import quorate
-from benchmarks.photos import all_methods, baselines, page, privacy_price, results
+from benchmarks.photos import all_methods, baselines, choice, page, privacy_price, results
 from benchmarks.photos.__main__ import measure
 from benchmarks.photos.experiments import Cell
 from benchmarks.photos.runner import Runner
@@ -94,3 +94,20 @@ def test_joint_and_personal_models_are_scored_on_the_outside_images(tmp_path, mo
     monkeypatch.setattr(quorate, "load", partial(quorate.load, plugins=[made.model.backbone.name]))
     found = all_methods.on_outside_images(made)
     assert found["joint"] == 1 / len([right, *others]) < 1
+
+
+def test_half_of_the_new_owners_swap_two_classes(tmp_path):
+    images = paint(tmp_path / "images", per_class=4)
+    first, second, *_ = sorted({folder.name for folder in images.glob("*/*")})
+    files = list(choice.dealt(images, tmp_path / "dealt", choice.relabelled).glob("*/*/*"))
+    swapped = {(file.parts[-3], file.parent.name) for file in files if f"-{file.parent.name}-" not in file.name}
+    assert len(files) == len(names_in(images))
+    assert swapped == {(owner, name) for owner in "bd" for name in (first, second)}
+
+
+def test_the_gain_of_a_method_is_paired_and_counts_owners_alike():
+    ours, theirs = (
+        [results.Measured(row="", column="", seed=0, numbers={}, hits=hits)]
+        for hits in (("1111", "10"), ("1100", "10"))
+    )
+    assert choice.gain(ours, theirs) == pytest.approx((25, 196 * (1 / 3 / 4) ** 0.5 / 2))
