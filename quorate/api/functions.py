@@ -240,17 +240,12 @@ def evaluate(
     logs.set_up_library()
     from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
     from quorate.discovery.reading import Choices  # noqa: PLC0415
-    from quorate.use.open_model import open_other  # noqa: PLC0415
     from quorate.use.scoring import evaluation  # noqa: PLC0415
 
     choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
     site = model._wanted.site if isinstance(model, Result) else None
     with standard_settings(), ExitStack() as stack:
-        models = [_opened(model, stack)]
-        if isinstance(against, Result):
-            models.append(against._opened)
-        elif against is not None:
-            models.append(stack.enter_context(open_other(Wanted(str(against)), models[0])))
+        models = _compared(_opened(model, stack), against, stack)
         found = evaluation.evaluate(models, Path(images), choices, [by] if isinstance(by, str) else by, site)
     if html is not None:
         evaluation.write_page(shortened(found, read_short_names(models[0].file.parent)), Path(html).expanduser())
@@ -304,6 +299,17 @@ def _opened(model: str | Path | Result, stack: ExitStack, check: "Check | None" 
     from quorate.use.open_model import open_model  # noqa: PLC0415
 
     return model._opened if isinstance(model, Result) else stack.enter_context(open_model(Wanted(str(model)), check))
+
+
+def _compared(first: "Opened", against: str | Path | Result | None, stack: ExitStack) -> "list[Opened]":
+    """The model, and the same owner's or variant's model of another run."""
+    from quorate.use.open_model import open_other  # noqa: PLC0415
+
+    if against is None:
+        return [first]
+    if isinstance(against, Result):
+        return [first, against._opened]
+    return [first, stack.enter_context(open_other(Wanted(str(against)), first))]
 
 
 def check(experiment: Source, **changes: Any) -> Findings:

@@ -41,8 +41,7 @@ def moments_of(features: torch.Tensor, dim: int) -> Tensors:
 
 def variance_of(moments: torch.Tensor) -> torch.Tensor:
     """Return the variances from a mean and a mean square: (2, N) -> (N,)."""
-    mean, squares = moments
-    return (squares - mean.square()).clamp(min=0)
+    return (moments[1] - moments[0].square()).clamp(min=0)
 
 
 def standardised_setting(setting: Setting) -> Setting:

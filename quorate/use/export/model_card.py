@@ -309,7 +309,7 @@ def _personal_accuracy(card: CardData, evaluations: Evaluations) -> Iterator[str
     if not _is_adapted(card):
         return
     benefit = evaluations.benefit(card.facts.version)
-    if benefit and (own := benefit.clients.get(card.facts.client)):
+    if benefit and (own := benefit.clients.get(card.facts.client or "")):
         yield (
             f"This personal model has {'a balanced' if benefit.balanced else 'an'} accuracy of {percent(own.personal)} "
             f"on its owner's test images. The joint model has {percent(own.joint)}, and a model of the owner's images "
