@@ -18,7 +18,8 @@ def may_repeat(plan: Plan) -> bool:
 def against_older_site(plan: Plan) -> str:
     """Return why the opening round or the masks of this run rule out an older site, with the cure; else empty."""
     if plan.experiment.model.standardise:
-        return "its worker is too old for model.standardise: upgrade it, or set model.standardise: false"
+        cure = "" if plan.experiment.start_from else ", or set model.standardise: false"
+        return f"its worker is too old for model.standardise: upgrade it{cure}"
     if plan.experiment.has_running_sum:
         return 'its worker is too old for secure_aggregation.running_sum: upgrade it, or use defaults: "0.29"'
     if plan.constants_once and not may_repeat(plan):

@@ -73,6 +73,8 @@ def fit_to_standardised(draft: Draft) -> Iterator[Change]:
     """Add the method's parameters for standardised features, once it is certain that the run has them."""
     e = draft.experiment
     best = STANDARDISED_PARAMS.get(e.method.name, {})
+    if e.start_from:  # the form of the model follows the earlier run
+        best = {name: value for name, value in best.items() if name not in ("adapter", "slots", "chosen")}
     if e.model.standardise and e.has_defaults_of("0.36") and best.keys().isdisjoint(e.method.params):
         e = with_unset(e, {f"method.params.{name}": value for name, value in best.items()})
         yield Change(e, "these are the best settings for standardised features")

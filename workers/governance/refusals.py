@@ -55,8 +55,8 @@ def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refu
     if has_narrow_preset(experiment.method.params) and not policy.inner_blocks:
         hint = "set method.params.preset: default and model.inner_blocks: false"
         yield Refused("this site's policy does not allow the means and deviations of preset narrow", hint=hint)
-    if experiment.model.standardise and not (policy.inner_blocks or experiment.start_from):
-        hint = "set model.standardise: false"
+    if experiment.model.standardise and experiment.rounds.versions and not policy.inner_blocks:
+        hint = "set model.standardise: false" + (", and leave out start_from" if experiment.start_from else "")
         yield Refused("this site's policy does not allow the means and deviations of the opening round", hint=hint)
     if experiment.model.inner_blocks and not policy.inner_blocks:
         yield Refused("this site's policy does not allow inner blocks", hint="set model.inner_blocks: false")

@@ -12,7 +12,8 @@ from quorate.schemas.base import Frozen, Plugin
 WIDTH = 256
 """The length of features up to which a gate takes the whole learning rate."""
 
-UNITS, GAIN, BOTTLENECK_LR, BOTTLENECK_EPOCHS = 32, 10, 1e-3, 3
+BOTTLENECK_RECIPE = {"lr": 1e-3, "epochs": 3}
+UNITS, GAIN = 32, 10
 """Of `BottleneckGate`. Its second layer has few inputs, so without a gain on its outputs it would hardly move."""
 
 
@@ -76,8 +77,8 @@ def for_gate(recipe: Recipe, setting: Setting) -> Recipe:
     Adam moves every weight by about the learning rate, so the outputs of a wider layer move further.
     """
     if setting.is_standardised:
-        epochs = recipe.epochs if "epochs" in recipe.model_fields_set else BOTTLENECK_EPOCHS
-        return recipe.conditioned(lr=BOTTLENECK_LR, epochs=epochs, cautious=False)
+        unset = {name: value for name, value in BOTTLENECK_RECIPE.items() if name not in recipe.model_fields_set}
+        return recipe.conditioned(**unset, cautious=False)
     return recipe.conditioned(lr=recipe.lr * min(1, WIDTH / setting.dim), cautious=False)
 
 
