@@ -385,7 +385,7 @@ class Result:
     def _classifier(self) -> "Classifier":
         opened, wanted = self._opened, self._wanted
         if opened.description and not (opened.description.is_scored or wanted.group):
-            print_note(f"{opened.description}; quorate.load(..., owner=) of its run takes an owner's model")
+            print_note(str(opened.description))
         return opened.classifier
 
     @cached_property

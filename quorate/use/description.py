@@ -15,7 +15,7 @@ from quorate.learning.inference.adapter_file import Adapter, by_group, personal_
 from quorate.orchestrator.outcome import private_scores, summary
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, headline
 from quorate.orchestrator.storage import run_folder
-from quorate.orchestrator.storage.journal import read_ends, read_journal, read_short_names
+from quorate.orchestrator.storage.journal import read_beginning, read_ends, read_journal, read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.snapshots import is_snapshot
 from quorate.reports.next_steps import owner_option
@@ -70,7 +70,7 @@ class Source:
         report = run_folder.read_report(folder / run_folder.REPORT) if run_folder.is_of_run_folder(file) else None
         if report and report.version != version:
             report = summary.at_version(report, read_journal(folder), version)
-        return cls(file, wanted, report, first(read_ends(folder), StartedEvent))
+        return cls(file, wanted, report, first(read_beginning(folder), StartedEvent))
 
     @property
     def adapts(self) -> bool:

@@ -1,12 +1,14 @@
 """`model.standardise` in whole runs: in a simulation with inner blocks, and at four sites."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 import torch
 
 import quorate
+from quorate.api.functions import read
 from quorate.learning.inference import onnx_model
 from quorate.learning.inference.adapter_file import by_group, read_adapter
 from quorate.learning.method import ONCE, Traits
@@ -14,6 +16,9 @@ from quorate.learning.methods.fedavg import FedAvg
 from quorate.learning.opening import Opening
 from quorate.learning.standardised import LENGTH, MOMENTS, OF_EMBEDDING
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Data, SiteData
+from quorate.schemas.policy import Policy
+from quorate.workers.governance import refusals
 from tests.support import four_sites, stripes
 from tests.support.four_sites import FOUR, four, images, joint
 from tests.support.hospitals import BACKBONE, Trouble, assert_sites_survive_crashes
@@ -97,6 +102,13 @@ def test_start_from_keeps_the_moments_of_other_owners(head):
     assert again.history[0]["accuracy"] > 0.9
 
 
+def test_start_from_keeps_the_adapter_that_the_defaults_would_replace(head):
+    values = {"data": {"params": {"root": "images"}}, "method": "perada", "defaults": "0.36", **PUBLIC}
+    values |= {"model": {"backbone": model()["backbone"]}}
+    new, continued = (read(values | more, "r", {}).method.params for more in ({}, {"start_from": str(head.folder)}))
+    assert new["adapter"] == "gate" and "adapter" not in continued
+
+
 @pytest.mark.parametrize("change", [{"method": "logistic"}, {"model": model(inner_blocks=False)}, {"codec": "int8"}])
 def test_start_from_refuses_other_features(head, change):
     with pytest.raises(ConfigError, match=r"start_from: .*standardised features"):
@@ -152,6 +164,13 @@ def test_a_late_site_trains_with_the_moments_of_the_others(images, tmp_path, sen
     outcome = federation(tmp_path, images, **late).run(at_sites(rounds={"versions": 6, "min_updates": 2}))
     assert {name for name, _ in senders} == set(FOUR) - {"west"}
     assert outcome.report.ledger["west"].accepted
+
+
+def test_start_from_does_not_waive_the_policy():
+    site = SiteData(data=Data(), policy=Policy(inner_blocks=False))
+    experiment = at_sites().model_copy(update={"start_from": "first@0"})
+    (refusal,) = refusals.of_task(site, SimpleNamespace(kind="train"), experiment)
+    assert "opening round" in refusal.message
 
 
 def test_a_site_whose_policy_forbids_it_sends_no_moments(images, tmp_path, senders):
