@@ -1,7 +1,7 @@
 """Measures the generated tables of docs/photos.md. It continues after an interruption."""
 
 import tempfile
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
 import click
@@ -15,7 +15,12 @@ from quorate.schemas.errors import QuorateError
 from quorate.schemas.experiment import Experiment
 
 FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path)
-TABLES = [*experiments.ON_SETS, "methods", "choice"]
+ON_OUTSIDE_IMAGES: dict[str, Callable[[Sequence[Path], Path], Iterable[experiments.Cell]]] = {
+    "methods": all_methods.cells,
+    "prompts": all_methods.prompt_cells,
+    "choice": choice.cells,
+}
+TABLES = [*experiments.ON_SETS, *ON_OUTSIDE_IMAGES]
 
 
 @click.command()
@@ -38,7 +43,7 @@ def main(sets: Path, wanted: tuple[str, ...], out: Path | None) -> None:
                     run = special.get(name, runner.last_version)
                     measure(experiments.ON_SETS[name](folders), run, results.file_of(name, kept))
                 elif real:
-                    cells = (choice if name == "choice" else all_methods).cells(real, Path(stores, name))
+                    cells = ON_OUTSIDE_IMAGES[name](real, Path(stores, name))
                     measure(cells, all_methods.on_outside_images, results.file_of(name, kept))
                 (docs / page.PAGE.name).write_text(page.text(kept), encoding="utf-8")
         except QuorateError as e:

@@ -23,7 +23,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.names import reading
 
-ELSEWHERE = ("clipped_logistic", "lora")
+ELSEWHERE = ("clipped_logistic", "lora", "promptfl")
 """These have their own measurements."""
 PROMPT_VERSIONS = 3
 """Rounds of a method whose steps pass through the text tower. Twenty take an hour on a CPU."""
@@ -54,6 +54,11 @@ def cells(sets: Sequence[Path], scratch: Path, rows: Sequence[str] = ()) -> Iter
             changes["public"] = {"name": "folder", "params": {"root": roots[i - 1]}}
         if len(roots) > 1 or not method.traits.needs_public:
             yield Cell(row, root.parent.name, read(written(root) | changes, None, {}))
+
+
+def prompt_cells(sets: Sequence[Path], scratch: Path) -> Iterator[Cell]:
+    """The same for `promptfl`, which is slow and has a table of its own."""
+    return cells(sets, scratch, ("promptfl",))
 
 
 def set_aside(images: Path, to: Path) -> Path:

@@ -20,7 +20,7 @@ def text(folder: Path) -> str:
     default: Sections = {
         _default: ("default",),
         _questions: ("default",),
-        _methods: ("methods",),
+        _methods: ("methods", "prompts"),
         choice.section: ("methods", "choice"),
     }
     fixed_split: Sections = {
@@ -108,7 +108,7 @@ So `init` chooses SigLIP, which is smaller.
 """
 
 
-def _methods(found: Table) -> str:
+def _methods(found: Table, prompts: Table) -> str:
     rows = {all_methods.label(row): found.means(row, "joint") for row in found.rows} | {
         "*pooled*": found.means("logistic", "pooled")
     }
@@ -123,9 +123,10 @@ then classifies its share of the same {images:,.0f} images. {markdown.by_commit(
 - **The table compares Quorate's defaults, and not the papers' ideas.** `logistic`, `fedclip` and *pooled* train on
   all of the run's images, and the methods with [standardised features](methods.md#standardised-features) on seven
   eighths. We chose the settings of these on the training images of `blood-cells` and `cracks`.
-- `gda`, `ridge`, `promptfl` and `local_only` read only the embedding, and train on 60 %. So use the first table to
+- `gda`, `ridge` and `local_only` read only the embedding, and train on 60 %. So use the first table to
   judge what joining gains.
-- `promptfl` had only {all_methods.PROMPT_VERSIONS} rounds, because it is slow.
+- `promptfl` is slow, so `--table prompts` gives it only {all_methods.PROMPT_VERSIONS} rounds. Its mean was
+  {_mean(prompts, "promptfl"):.1f} %. {markdown.by_commit(prompts.where)}
 - Methods that need public images got those of another set, which is a poor choice for distillation.
 - [`lora`](lora.md#measurements) and [`clipped_logistic`](private-runs.md#the-cost-in-accuracy) have their own
   measurements.

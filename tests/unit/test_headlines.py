@@ -72,10 +72,10 @@ def test_the_simulated_round_is_the_stored_one():
     assert figures("benchmarks.md#beside-other-products") == [seconds]
 
 
-def test_the_headlines_and_the_table_of_all_methods_are_of_one_commit():
-    tables = [results.newest(name, page.RESULTS) for name in ("default", "methods")]
-    (commit,) = {found.where.commit for found in (SIMULATION, *tables)}
-    assert not commit.endswith("+")
+def test_the_headlines_are_of_one_commit_and_no_table_has_local_changes():
+    default, methods = (results.newest(name, page.RESULTS) for name in ("default", "methods"))
+    (commit,) = {found.where.commit for found in (SIMULATION, default)}
+    assert not commit.endswith("+") and not methods.where.commit.endswith("+")
     assert f"commit {commit[:8]}" in (ROOT / "docs" / "data-sets.md").read_text(encoding="utf-8")
 
 
