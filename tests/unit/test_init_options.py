@@ -43,7 +43,9 @@ def test_each_method_gets_a_file_that_passes_the_check(method):
     e = found("data", "--method", method).experiment
     assert e.method.name == method and bool(e.rounds.tolerance) == (method in ("logistic", "fedclip"))
     assert e.use_all_labels == (method in ("logistic", "fedclip"))
-    assert e.model.inner_blocks == (method in ("logistic", "fedclip", "lora"))
+    others = ("clipped_logistic", "fedclip", "gda", "local_only", "logistic", "lora", "promptfl", "ridge", "zero_shot")
+    assert e.model.standardise == (method not in others)
+    assert e.model.inner_blocks == (e.model.standardise or method in ("logistic", "fedclip", "lora"))
     assert not quorate.check(quorate.init("data", method=method, backbone="tiny")).problems
 
 
