@@ -8,6 +8,7 @@ import pytest
 import torch
 
 import quorate
+from benchmarks.photos.all_methods import FAMILY
 from quorate.api.functions import read
 from quorate.learning.inference import onnx_model
 from quorate.learning.inference.adapter_file import by_group, read_adapter
@@ -70,21 +71,20 @@ def test_the_method_gets_features_whose_variances_add_up_to_one(monkeypatch):
     assert standardised.var(dim=0, correction=0).sum() == pytest.approx(1, abs=0.1)
 
 
+MORE_STEPS = {"tripleplay": {"epochs": 15}, "zoopfl": {"pretrain_versions": 0, "epochs": 5, "map_epochs": 10}}
+"""An epoch is one step here."""
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "method",
-    ["centralised", "fedins", "fedlalr", "licfl", "pfedmac", "user_centric", "zoopfl", "feddf", "fedmd", "perada",
-     {"name": "tripleplay", "params": {"generator_steps": 2}}],
-    ids=lambda method: method if isinstance(method, str) else method["name"],
-)  # fmt: skip
+@pytest.mark.parametrize("method", ["centralised", *FAMILY])
 def test_each_model_of_a_method_stores_the_moments_and_learns(head, method):
     changes = PUBLIC if method in ("feddf", "fedmd", "perada") else {}
     changes = {"rounds": {"versions": 5}} if method == "centralised" else changes
-    result = opened(method, **changes)
+    result = opened({"name": method, "params": MORE_STEPS.get(method, {})}, **changes)
     for found in moments(result):
         torch.testing.assert_close(found, moments(head)[0], atol=1e-5, rtol=0)
-    owner = {} if method in ("centralised", "fedins", "fedlalr", "feddf") or "name" in method else {"owner": "flat-0"}
-    assert share_right(quorate.load(result.folder, **owner), "flat") > 0.6
+    has_one_model = method in ("centralised", "fedins", "fedlalr", "feddf", "tripleplay")
+    assert share_right(quorate.load(result.folder, owner=None if has_one_model else "flat-0"), "flat") > 0.6
 
 
 @pytest.mark.slow
