@@ -20,7 +20,7 @@ from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.messages import VISITORS
+from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.scores._doubt import FEWEST_DISTANCES
 from quorate.use import backbone_copy
 from quorate.use.client_model import adapter_for
@@ -86,6 +86,7 @@ def open_other(wanted: Wanted, first: Opened) -> Iterator[Opened]:
     """As `open_model`, for the second model of a comparison.
 
     Unless an owner or a variant is wanted, it takes that of the first, if it has one and is of another run or version.
+    The variant ALL also names the joint model of a run without variants.
     """
     own = first.adapter.facts
     client = own.client or first.wanted.client
@@ -100,6 +101,10 @@ def open_other(wanted: Wanted, first: Opened) -> Iterator[Opened]:
         if not (wanted.client or wanted.group) and alike != wanted:
             with suppress(ConfigError):
                 other = stack.enter_context(open_model(alike, check))
+        elif wanted.group == ALL:
+            with suppress(ConfigError):
+                other = stack.enter_context(open_model(wanted))
+            wanted = replace(wanted, group=None)
         yield other or stack.enter_context(open_model(wanted))
 
 

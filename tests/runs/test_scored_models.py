@@ -176,6 +176,10 @@ def test_a_comparison_takes_the_same_owner_s_model_of_the_other_run(method, othe
     start = f"evaluate {method} images/south/test --owner south --json --against"
     found = json.loads(done(f"{start} {other}").stdout)
     assert found["other"]["sha256"] == quorate.evaluate(quorate.load(other, owner="south"), "images/south/test").sha256
+    in_python = quorate.evaluate(quorate.load(method, owner="south"), "images/south/test", against=other)
+    assert in_python.other.sha256 == found["other"]["sha256"]
+    joint = json.loads(done(f"{start} {other} --against-variant all").stdout)
+    assert joint["other"]["sha256"] != found["other"]["sha256"]
     same_run = done(f"{start} {method}")
     assert json.loads(same_run.stdout)["other"]["sha256"] != found["sha256"]
     assert "--against-owner east" in same_run.stderr and "--owner" not in same_run.stderr

@@ -60,7 +60,7 @@ def _facts(fields: Mapping[str, str], path: Path) -> AdapterFacts:
 
 
 def of_group(adapter: Adapter, group: str | None) -> Adapter:
-    """The model of one group. group None: the only model, or the one for visitors. The only model is also ALL.
+    """The model of one group. group None: the only model, or the one for visitors.
 
     Raises ConfigError if there is no such group, or if there are several and none is for visitors.
     """
@@ -69,7 +69,7 @@ def of_group(adapter: Adapter, group: str | None) -> Adapter:
     models = by_group(adapter)
     groups = [] if set(models) == {ALL} else sorted(models)
     wanted = group or (VISITORS if VISITORS in groups else None)
-    if not groups and group in (None, ALL):
+    if not groups and group is None:
         return adapter
     if wanted not in groups:
         hint = f"--variant takes one of {', '.join(groups)}; or use --owner" if groups else "leave out --variant"
