@@ -84,7 +84,7 @@ class Traits:
     has_constants: its updates hold something that is the same in every round. Two masked sums of different owners
     would reveal it, so with `Setting.constants_once` it must go into tensors whose names begin with `solver.once.`.
     probes: round 1 only averages moments of `Client.frozen` in such tensors, also without masks. They give a linear
-    probe (see `learning.linear.frozen_probe`), with which the run compares its result.
+    probe (see `learning.linear.frozen_probe`), with which the run compares its result, and the model's head.
     standardised: it can take the features of `model.standardise`, which are longer and usually more accurate. It may
     say so if it knows the backbone only by `setting.dim`, `texts` and `scale`, and has one model at version 0.
     """

@@ -17,6 +17,7 @@ from quorate.infra import activity
 from quorate.learning.adapters._image_tower import Precision, image_tower, matrices, with_faster_attention
 from quorate.learning.adapters.linear import LinearHead
 from quorate.learning.adapters.lora import Lora, LowRank
+from quorate.learning.class_texts import SAME
 from quorate.learning.linear import frozen_probe
 from quorate.learning.linear.frozen_probe import PROBE, Moments, empty_moments, mean_moments
 from quorate.learning.method import ONCE, SOLVER, Client, Method, State, Traits, Update
@@ -192,6 +193,13 @@ def _head(moments: Moments, before: torch.Tensor) -> Tensors:
     weights = moments.ridge(SHRINKAGE * len(moments.mean)) / shares[:, None]
     bias = shares.log() - (weights * moments.with_labels.T).sum(dim=1) / (2 * shares)
     length = weights.norm(dim=1).max() if is_present.sum() > 1 else before.norm(dim=1).max()
-    directions = functional.normalize((before - before.mean(dim=0)).double(), dim=1)
-    weights = weights.where(is_present[:, None], length * directions)
+    weights = weights.where(is_present[:, None], length * _directions(before))
     return {WEIGHT: weights.float().contiguous(), BIAS: (bias - weights @ moments.mean).float()}
+
+
+def _directions(head: torch.Tensor) -> torch.Tensor:
+    """A unit row for each class. Classes with equal texts get random ones, or no tower could tell them apart."""
+    rows = functional.normalize(head, dim=1)
+    is_shared = (rows @ rows.T >= SAME).sum(dim=1, keepdim=True) > 1
+    drawn = torch.randn(head.shape, generator=torch.Generator().manual_seed(0)).to(head)
+    return functional.normalize(drawn.where(is_shared, head - head.mean(dim=0)).double(), dim=1)
