@@ -87,6 +87,7 @@ class Traits:
     probe (see `learning.linear.frozen_probe`), with which the run compares its result, and the model's head.
     standardised: it can take the features of `model.standardise`, which are longer and usually more accurate. It may
     say so if it knows the backbone only by `setting.dim`, `texts` and `scale`, and has one model at version 0.
+    trains_shared: its shared model learns. If false, only the personal ones do, and commands say so.
     """
 
     sums: bool = True
@@ -113,6 +114,7 @@ class Traits:
     has_constants: bool = False
     probes: bool = False
     standardised: bool = False
+    trains_shared: bool = True
 
 
 @dataclass(frozen=True)

@@ -58,7 +58,7 @@ class FedMD(SeveralAdapters):
         "scores that arrive after their round has closed are not aggregated",
         "the shared model, with which held-out owners are evaluated, stays zero-shot",
     )
-    traits = Traits(needs_public=True, lossy=False, aggregates=False, standardised=True)
+    traits = Traits(needs_public=True, lossy=False, aggregates=False, standardised=True, trains_shared=False)
 
     class Params(AdaptersOfClients):
         """The adapters, each with the parameters of `fedavg` and its `clients`, and what is exchanged.

@@ -30,7 +30,7 @@ class LocalOnly(LocalTraining):
     sends = "Only messages, in both directions."
     paper = "none: the baseline without federation"
     deviations = ()
-    traits = Traits(objectives=OBJECTIVES)
+    traits = Traits(objectives=OBJECTIVES, trains_shared=False)
     is_cautious = True
 
     class Params(Training):
