@@ -120,11 +120,16 @@ def _groups(texts: torch.Tensor, least: float) -> list[list[int]]:
 def _can_learn(setting: Setting, method: Method, backbone: Backbone, one: int, other: int) -> bool:
     """Whether the method's model can learn to tell apart two classes of the same text.
 
-    Its parameters are changed at random. A model with a head for each class then has different logits for the two; a
-    model that compares features with texts has them only if the texts differ. A model that ignores the texts may have
-    equal logits in both cases, and passes too.
+    A method that `probes` fits its head to the images. Of any other, the parameters are changed at random. A model with
+    a head for each class then has different logits for the two; a model that compares features with texts has them only
+    if the texts differ. A model that ignores the texts may have equal logits in both cases, and passes too.
     """
-    if _tells_apart(setting, method, backbone, one, other):
+    equal = setting.texts.clone()
+    equal[other] = equal[one]
+    if method.traits.probes or _tells_apart(replace(setting, texts=equal), method, backbone, one, other):
+        return True
+    of_owners = getattr(method.unwrapped, "kinds", {}).values()  # their adapters need not be in the shared model
+    if of_owners and all(_can_learn(setting, kind, backbone, one, other) for kind in of_owners):
         return True
     if method.learns_words:
         return False  # it encodes the texts itself, so other `setting.texts` would change nothing
@@ -144,7 +149,8 @@ def _tells_apart(setting: Setting, method: Method, backbone: Backbone, one: int,
     if not method.traits.cached:
         x = torch.stack([backbone.preprocess(Image.new("RGB", (64, 64), colour)) for colour in ("white", "red")])
     logits = model(x)
-    return bool((logits[:, one] - logits[:, other]).abs().max() > 0.05 * logits.abs().max())
+    least = 0.05 if method.learns_words else 1e-4  # its own texts are only nearly equal; otherwise, more than rounding
+    return bool((logits[:, one] - logits[:, other]).abs().max() > least * logits.abs().max())
 
 
 def _hint(setting: Setting, backbone: Backbone, names: Sequence[str]) -> str:

@@ -71,6 +71,8 @@ def test_the_line_that_chooses_a_real_clip_is_one_of_an_experiment() -> None:
     [
         ("fedavg", "linear", True),
         ("ridge", None, True),
+        ("gda", None, True),
+        ("lora", None, True),
         ("fedavg", "gate", False),
         ("promptfl", None, False),
         ("zero_shot", None, False),
@@ -83,6 +85,14 @@ def test_only_a_method_with_a_head_of_its_own_may_learn_classes_of_one_text(
     found = _checked(features, "cat", "dog", method=method, **({"adapter": adapter} if adapter else {}))
     assert (found.refused is None) == learns
     assert any("does not know 'cat' and 'dog'" in warning for warning in found.warnings) == learns
+
+
+@pytest.mark.parametrize(("adapters", "learns"), [(["linear"], True), (["gate"], False), (["linear", "gate"], False)])
+def test_owners_that_keep_their_adapters_may_learn_classes_of_one_text_if_all_have_a_head(
+    features: Features, adapters: list[str], learns: bool
+) -> None:
+    own = {name: {"adapter": name, "clients": [name]} for name in adapters}
+    assert (_checked(features, "cat", "dog", method="fedmd", adapters=own).refused is None) == learns
 
 
 def test_a_prompt_that_is_cut_before_the_class_name_is_refused(features: Features) -> None:
