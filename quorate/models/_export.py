@@ -9,7 +9,7 @@ from typing import Any
 
 import torch
 
-from quorate.compute.tensors import pack
+from quorate.compute.tensors import Tensors, pack
 from quorate.infra.disk.file_status import exists
 from quorate.models import _block_statistics
 from quorate.models._build import Checkpoint, build, library
@@ -20,6 +20,12 @@ from quorate.models._towers import TEXT_CONFIG, siglip_sizes
 from quorate.models._transformers import TOKENIZER
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
+
+TANH = """
+for layer in clip.visual.modules():  # open_clip ignores the config's activation for this tower
+    if isinstance(layer, torch.nn.GELU):
+        layer.approximate = 'tanh'"""
+"""What a program must do to its model `clip` if the backbone `needs_tanh`."""
 
 
 class ImageEncoder(torch.nn.Module):
@@ -65,10 +71,10 @@ def tag(backbone: Choice) -> tuple[str, str] | None:
     return None if elsewhere or not model or not published else (str(model), str(published))
 
 
-def write(backbone: Any, folder: Path) -> None:
+def write(backbone: Any, folder: Path, tower: Tensors | None = None) -> None:
     """Write a folder with the weights, in float32 and without pickled code, the config and the tokenizer.
 
-    Raises ConfigError for a backbone that is not open_clip's; OSError.
+    tower: other weights for the image tower. Raises ConfigError for a backbone that is not open_clip's; OSError.
     """
     if not isinstance(backbone, Clip):
         raise ConfigError(f"{type(backbone).__name__} is not a CLIP of open_clip, which therefore cannot load it")
@@ -77,8 +83,10 @@ def write(backbone: Any, folder: Path) -> None:
         "model_cfg": found.model_config,
         "preprocess_cfg": {k: v for k, v in found.preprocess.items() if k != "size"},  # set by the architecture
     }
-    model = build(found, torch.device("cpu")).float()
-    folder.mkdir()
+    model: Any = build(found, torch.device("cpu")).float()
+    if tower:
+        model.visual.load_state_dict(tower)
+    folder.mkdir(exist_ok=True)
     (folder / CONFIG).write_text(json.dumps(config, indent=2) + "\n", encoding="utf-8")
     (folder / WEIGHTS).write_bytes(pack({name: t.clone() for name, t in model.state_dict().items()}))
     if found.architecture["text_cfg"].get("hf_tokenizer_name"):

@@ -52,6 +52,23 @@ SIGLIP_VISION = {
 }
 """Parts of names, replaced in this order. SigLIP's image tower is timm's."""
 
+IMAGE_LAYERS = {
+    "trunk.": "",
+    ".weight": "",
+    "conv1": "embeddings.patch_embedding",
+    "patch_embed.proj": "embeddings.patch_embedding",
+    "transformer.resblocks": "encoder.layers",
+    "blocks": "encoder.layers",
+    "in_proj_weight": "qkv",
+    "attn.proj": "attn.out_proj",
+    ".attn.": ".self_attn.",
+    "c_fc": "fc1",
+    "c_proj": "fc2",
+    "attn_pool.mlp": "head.mlp",
+    "attn_pool": "head.attention",
+}
+"""The way back, for the matrices of both image towers."""
+
 
 def for_open_clip(tensors: Tensors) -> Tensors:
     """The converted tensors. Unknown ones stay, so that loading them fails with their name."""
@@ -60,6 +77,14 @@ def for_open_clip(tensors: Tensors) -> Tensors:
         parts = [query.replace(".q_proj.", f".{part}_proj.") for part in "qkv"]
         found[query.replace(".q_proj.", ".qkv.")] = torch.cat([found.pop(p) for p in parts if p in found])
     return _siglip(found) if "logit_bias" in found else _clip(found)
+
+
+def image_layer(matrix: str) -> str:
+    """The layer of transformers for a matrix of open_clip's image tower.
+
+    Where they divide attention differently, the last part stays: `qkv`, and `q`, `kv` or `proj` in SigLIP's pool.
+    """
+    return f"vision_model.{_renamed(matrix, IMAGE_LAYERS)}"
 
 
 def _clip(tensors: Tensors) -> Tensors:

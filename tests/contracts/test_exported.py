@@ -1,4 +1,7 @@
-"""The model of every method and every adapter becomes a torch.export program that answers alike, for any batch."""
+"""The model of every method and every adapter becomes a torch.export program that answers alike, for any batch.
+
+It moves to another device like any module.
+"""
 
 import io
 from pathlib import Path
@@ -43,6 +46,7 @@ def test_the_program_gives_the_probabilities_of_the_model_and_holds_no_path(meth
             rounded = x.half().float() if cached else x  # as the features of a run are
             assert torch.allclose(program(x), torch.softmax(judged(rounded), dim=1), atol=1e-5)
         assert torch.allclose(program(x).sum(dim=1), torch.ones(count), atol=1e-5)
+    assert program.to("meta")(x.to("meta")).is_meta  # any tensor or assertion of the CPU would raise
     assert str(Path(__file__).parents[2]).encode() not in archive
     if plugin.traits.cached:
         assert len(archive) < 1_000_000  # the adapter and class texts; the towers are not in it

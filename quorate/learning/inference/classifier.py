@@ -21,9 +21,11 @@ from quorate.data.encoding.features import Features
 from quorate.data.encoding.lazy_images import in_batches, pixel_stream
 from quorate.infra.plugins import load
 from quorate.learning.inference._answer import Answer
+from quorate.learning.inference._any_device import forget_device
 from quorate.learning.inference._familiar import distance_of
 from quorate.learning.inference._flags import Flags
 from quorate.learning.inference.adapter_file import Adapter, is_own, personal_steps, shared_part
+from quorate.learning.inference.tuned_tower import TunedTower
 from quorate.learning.linear.personal_model import PersonalModel, fits
 from quorate.learning.linear.visitors import can_mix, with_zero_shot
 from quorate.learning.method import ONCE, Method
@@ -97,6 +99,7 @@ class Classifier:
     """An adapter on its backbone. Other images in the same batch change a probability in the last bits at most.
 
     _tuned: with the method `lora`, the module in two parts that are faster: a backbone, and a head on the CPU.
+    tuned_tower: the parts of the module for an export, if it has changed the weights of the image tower.
     """
 
     facts: AdapterFacts
@@ -104,6 +107,7 @@ class Classifier:
     module: Probabilities
     _flags: Flags = field(default_factory=lambda: Flags(None, None))
     _tuned: tuple[Clip, Probabilities] | None = None
+    tuned_tower: TunedTower | None = None
 
     def among(self, texts: Sequence[str]) -> "Classifier":
         """The classifier that chooses among texts. Only one that was trained on captions takes them, and needs them.
@@ -187,8 +191,8 @@ class Classifier:
     def program(self) -> bytes:
         """The module as a torch.export archive, from features (B, D) or images to probabilities (B, K), for any B.
 
-        The graph holds everything, also the class texts, so it runs without Quorate. Raises ConfigError if torch cannot
-        export the method's model.
+        The graph holds everything, also the class texts, so it runs without Quorate. It names no device. Raises
+        ConfigError if torch cannot export the method's model.
         """
         return self._exported(self.module.cpu(), self._example)
 
@@ -207,6 +211,7 @@ class Classifier:
         sizes = ({0: torch.export.Dim("images")},) * len(inputs)
         try:
             program = torch.export.export(module, inputs, dynamic_shapes=sizes)
+            forget_device(program)
             for node in program.graph.nodes:
                 node.meta.pop("stack_trace", None)  # paths of this machine
             archive = io.BytesIO()
@@ -252,12 +257,9 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
         raise ConfigError("the tensors of the personal model do not fit the classes and the backbone of the adapter")
     if contradiction := _contradiction(adapter, method, setting, shared, private):
         raise ConfigError(f"the adapter does not belong to method {facts.method.name}: {contradiction}")
-    try:
-        module = method.personal(setting, facts.group or ALL, shared, private)
-        settled: nn.Module = getattr(module, "settled", lambda: module)()  # e.g. without the text tower
-    except Exception as e:  # whatever a method or torch raises here, these are not the method's tensors
-        reason = " ".join(str(e).split())[:200]
-        raise ConfigError(f"the tensors of the adapter do not fit method {facts.method.name}: {reason}") from e
+    settled, tower = _settled(facts, method, setting, shared, private)
+    if tower and (personal or facts.zero_shot_share):
+        tower = replace(tower, head=None)
     settled = with_zero_shot(settled, setting, facts.zero_shot_share)
     for step in personal:
         settled = PersonalModel(settled, step)
@@ -267,7 +269,20 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
     module = Probabilities(settled, cached=method.traits.cached, objective=facts.objective, temperature=temperature)
     flags = Flags(facts.doubt, distance_of(shared, widths))
     tuned = _in_two_parts(module, features.backbone) if method.traits.probes else None
-    return Classifier(facts, features, module.eval().requires_grad_(False), flags, tuned)
+    return Classifier(facts, features, module.eval().requires_grad_(False), flags, tuned, tower)
+
+
+def _settled(
+    facts: AdapterFacts, method: Method, setting: Setting, shared: Tensors, private: Tensors
+) -> tuple[nn.Module, TunedTower | None]:
+    """The method's model without what only training needs, such as the text tower. Raises ConfigError."""
+    try:
+        module = method.personal(setting, facts.group or ALL, shared, private)
+        settled: nn.Module = getattr(module, "settled", lambda: module)()
+    except Exception as e:  # whatever a method or torch raises here, these are not the method's tensors
+        reason = " ".join(str(e).split())[:200]
+        raise ConfigError(f"the tensors of the adapter do not fit method {facts.method.name}: {reason}") from e
+    return settled, TunedTower.of(module, settled)
 
 
 def _in_two_parts(module: Probabilities, backbone: object) -> tuple[Clip, Probabilities] | None:

@@ -1,10 +1,11 @@
 """Runs the load.py of an export on drawn pictures, and compares its answers with those of `quorate predict`.
 
-With `precision: bf16` or `fp16`, it only checks that the program runs. It does not run those in `visitors/` and
-`clients/`.
+It does the same with the model card's code for a tuned tower in open_clip. With `precision: bf16` or `fp16`, it only
+checks that the program runs. It does not run those in `visitors/` and `clients/`.
 """
 
 import io
+import json
 import sys
 import warnings
 from collections.abc import Iterator
@@ -27,10 +28,14 @@ from quorate.learning.inference.onnx_model import TOLERANCE
 from quorate.models import _export
 from quorate.models._weights import one_line
 from quorate.schemas.errors import ConfigError
+from quorate.use.description import CONFIG
+from quorate.use.export import tuned_files
 
 PICTURES = 3
 TEXTS = ("a drawing", "a photograph")
 """What a model that was trained on captions chooses from."""
+
+TUNED = "the tuned tower in open_clip"
 
 COPIED = ("decoding", "encoder", "towers")
 """The modules that load.py imports from its folder."""
@@ -43,11 +48,18 @@ def check(folder: Path, model: Classifier) -> None:
         return
     with TemporaryDirectory(prefix="quorate-") as temporary:
         files = _draw(Path(temporary))
-        expected, found = _expected(model.among(texts), files), _answers(folder / "load.py", files, texts)
+        expected = _expected(model.among(texts), files)
+        _compare("load.py", _answers(folder / "load.py", files, texts), expected, model)
+        if code := tuned_files.program(model):
+            _compare(TUNED, _answer_of_card(code, folder, files[0]), expected[:1], model)
+
+
+def _compare(program: str, found: torch.Tensor, expected: torch.Tensor, model: Classifier) -> None:
     difference = float((found - expected).abs().max())
     backbone: Any = model.features.backbone
     if backbone.checkpoint.precision == "fp32" and not difference <= TOLERANCE:  # others compute in another precision
-        message = f"load.py differs from `quorate predict` by {difference:.2g} in a probability, so nothing is exported"
+        how = f"by {difference:.2g} in a probability"
+        message = f"{program} differs from `quorate predict` {how}, so nothing is exported"
         raise ConfigError(message, hint="an export needs a backbone that prepares and encodes images as open_clip does")
 
 
@@ -74,18 +86,26 @@ def _answers(program: Path, files: list[Path], texts: tuple[str, ...]) -> torch.
     """The program's probabilities for each file. It runs in this process, because a new one needs ten seconds."""
     names: dict[str, Any] = {"__file__": str(program), "__name__": "load"}
     options = [word for text in texts for word in ("--text", text)]
-    try:
-        with _as_a_program([str(program), str(files[0]), *options]):
-            exec(compile(program.read_text(encoding="utf-8"), program.name, "exec"), names)
-            return torch.tensor([names["classify"](file) for file in files])
-    except (Exception, SystemExit) as e:  # torch and open_clip raise dozens of kinds
-        hint = "try pip install --upgrade torch open_clip_torch"
-        raise ConfigError(f"load.py fails, so nothing is exported: {one_line(e)}", hint=hint) from e
+    with _as_a_program(program.name, [str(program), str(files[0]), *options]):
+        exec(compile(program.read_text(encoding="utf-8"), program.name, "exec"), names)
+        return torch.tensor([names["classify"](file) for file in files])
+
+
+@torch.no_grad()
+def _answer_of_card(code: str, folder: Path, file: Path) -> torch.Tensor:
+    """The probabilities (1, K) of the card's code."""
+    config = json.loads((folder / CONFIG).read_bytes())
+    with _as_a_program(TUNED, [""]), Image.open(file) as image:
+        sys.path.insert(0, str(folder))
+        names: dict[str, Any] = {"torch": torch, "folder": folder, "image": image, "config": config}
+        exec(code, names)
+    probabilities: torch.Tensor = names["probabilities"]
+    return probabilities
 
 
 @contextmanager
-def _as_a_program(arguments: list[str]) -> Iterator[None]:
-    """Give a program its arguments and hide its output. Afterwards this process is as it was."""
+def _as_a_program(name: str, arguments: list[str]) -> Iterator[None]:
+    """Give a program its arguments and hide its output. Afterwards this process is as it was. Raises ConfigError."""
     before = sys.argv, sys.path[:], sys.dont_write_bytecode
     hidden, output = _take_copied_modules(), io.TextIOWrapper(io.BytesIO(), encoding="utf-8")
     sys.argv, sys.dont_write_bytecode = arguments, True
@@ -97,6 +117,9 @@ def _as_a_program(arguments: list[str]) -> Iterator[None]:
             torch.random.fork_rng(devices=[]),
         ):
             yield
+    except (Exception, SystemExit) as e:  # torch and open_clip raise dozens of kinds
+        hint = "try pip install --upgrade torch open_clip_torch"
+        raise ConfigError(f"{name} fails, so nothing is exported: {one_line(e)}", hint=hint) from e
     finally:
         sys.argv, sys.path[:], sys.dont_write_bytecode = before
         _take_copied_modules()

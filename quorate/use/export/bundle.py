@@ -20,6 +20,7 @@ from quorate.learning.inference import adapter_file, onnx_model
 from quorate.learning.inference.adapter_file import Adapter
 from quorate.learning.inference.classifier import Classifier, attached
 from quorate.models import _block_statistics, _export, _towers
+from quorate.models._export import TANH
 from quorate.models._fit import RESIZE_MODES, fit_of
 from quorate.orchestrator.storage import _lineage, run_folder
 from quorate.orchestrator.storage.journal import read_journal
@@ -36,7 +37,7 @@ from quorate.schemas.messages import VISITORS
 from quorate.use import backbone_copy
 from quorate.use.client_model import CLIENTS, has_personal_models, personal_adapters
 from quorate.use.description import CONFIG, KEY, Source, describe
-from quorate.use.export import _card_privacy, _self_check, decoding_copy, model_card
+from quorate.use.export import _card_privacy, _self_check, decoding_copy, model_card, tuned_files
 from quorate.use.export.export_copy import copy_export
 from quorate.use.export.onnx_files import write_onnx
 from quorate.use.open_model import Opened, open_file, site_weights
@@ -123,11 +124,6 @@ with torch.no_grad():
 """
 """The part of load.py that reads the texts to choose from, for a model that was trained on captions."""
 
-TANH = """
-for layer in clip.visual.modules():  # open_clip ignores the config's activation for this tower
-    if isinstance(layer, torch.nn.GELU):
-        layer.approximate = 'tanh'"""
-
 INPUT = {
     True: ("raw features", "encode(clip.eval(), image, config['inner_block_numbers'])"),
     False: ("images", "image"),
@@ -179,6 +175,7 @@ def new_export(opened: Opened, to: Path, lineage: object, clients: dict[str, Ada
             _export.write(model.features.backbone, part / backbone_copy.FOLDER)
             backbone_copy.record(opened.adapter.facts, part)
         _write_all(part, opened, clients or {}, lineage)
+        tuned_files.write(model, _shown(opened.adapter.facts), part)
         yield part
         if not (tag and opened.wanted.weights):  # load.py would download the tag, perhaps on a machine without internet
             _self_check.check(part, model)
@@ -201,6 +198,8 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
             is_for_visitors=wanted.group == VISITORS and not adapter.facts.group,
             onnx_flags=() if single_output else model._flags.names,
             needs_transformers=_export.needs_transformers(model.features.backbone), description=opened.description,
+            tuned_files=tuple(tuned_files.rows(model)),
+            in_other_libraries=tuple(tuned_files.section(model, _shown(adapter.facts))),
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
     return "\n".join(filter(None, [card.personal_note, *_card_privacy.exact_figures(first(events, StartedEvent))]))

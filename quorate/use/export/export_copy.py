@@ -4,11 +4,14 @@ import shutil
 from pathlib import Path
 
 from quorate.infra.disk.file_status import exists, is_dir, is_file, resolve
+from quorate.models import _folder
+from quorate.models._model_files import TOKENIZER
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
 from quorate.use.export._card_privacy import EXACT_AT_SITE
 from quorate.use.export.model_card import onnx_content
 from quorate.use.export.onnx_files import ONNX, write_onnx
+from quorate.use.export.tuned_files import HEAD, PEFT
 from quorate.use.open_model import Opened
 
 CARD = "README.md"
@@ -17,6 +20,11 @@ PARTS = (
     *("towers.py", "decoding", "backbone", "visitors", "clients"),
 )
 """What an export may hold. Other files in its folder are the user's, and must not be passed on with it."""
+TUNED_PARTS = (
+    *(_folder.CONFIG, _folder.WEIGHTS, HEAD, PEFT, "text_tower", *TOKENIZER),
+    *("vocab.txt", "merges.txt", "added_tokens.json", "special_tokens_map.json", "sentencepiece.bpe.model"),
+)
+"""The further parts of an export with a tuned tower. The last ones are those of other tokenizers."""
 ONNX_PARTS = (ONNX, f"{ONNX}.data")
 ONNX_ROW = f"| `{ONNX}` |"
 
@@ -33,8 +41,9 @@ def copy_export(opened: Opened, to: Path, *, onnx: bool, single_output: bool) ->
         raise ConfigError(f"a new model card needs the report of the run, which is not beside {opened.file}", hint=hint)
     if resolve(to).is_relative_to(resolve(source)):
         raise ConfigError(f"{to} is inside the export", hint="name a folder beside it")
+    names = (*PARTS, *(TUNED_PARTS if opened.classifier.tuned_tower else ()), *(() if onnx else ONNX_PARTS))
     with run_folder.atomic_folder(to) as part:
-        for path in filter(exists, (source / name for name in (*PARTS, *(() if onnx else ONNX_PARTS)))):
+        for path in filter(exists, (source / name for name in names)):
             copy = shutil.copytree if is_dir(path) else shutil.copyfile
             copy(path, part / path.name)
         if onnx:

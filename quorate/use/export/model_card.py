@@ -82,6 +82,10 @@ PROGRAM = {
     False: "preprocessed images to {} as a `torch.export` program, image tower included",
 }
 """What `adapter.pt2` is, by whether the method learns from features."""
+ENCODER = {
+    True: "computes the features of an image exactly as in training",
+    False: "computes the features of an image with any CLIP; `adapter.pt2` does not need it",
+}
 OTHER_BACKBONES = {
     True: "The adapter does not work with the features of any other backbone.",
     False: "The adapter changes the image tower of this backbone and fits no other.",
@@ -98,6 +102,7 @@ class CardData:
     is_for_visitors: whether this is the model that a run has for new owners, beside its main one.
     onnx_flags: the further outputs of the ONNX model. needs_transformers: for the text tower.
     description: which model this is and its score, if its run has several.
+    tuned_files, in_other_libraries: the rows and the paragraphs for a tuned tower in the formats of other libraries.
     """
 
     facts: AdapterFacts
@@ -114,6 +119,8 @@ class CardData:
     onnx_flags: Sequence[str] = ()
     needs_transformers: bool = False
     description: Description | None = None
+    tuned_files: Sequence[tuple[str, str]] = ()
+    in_other_libraries: Sequence[str] = ()
 
     @property
     def site(self) -> str:
@@ -149,6 +156,7 @@ def write(card: CardData) -> str:
     paragraphs = [
         *_head(card, len(evaluations.clients.keys() - unheard), is_joint=report.scored_with == "joint"),
         *_use(card, has_held_out=bool(evaluations.held_out & scores.keys())),
+        *card.in_other_libraries,
         *_data(card, evaluations, scores),
         *_card_lineage.section(card.events),
         *(_auc(card, evaluations, report) if report.ranking else _accuracy(card, evaluations, report, scores)),
@@ -179,10 +187,11 @@ def _head(card: CardData, clients: int, *, is_joint: bool) -> list[str]:
     sites = {*(first(card.events, StartedEvent).experiment.get("sites") or ())}
     sites -= {*facts.early.lacks} if facts.early else set()
     owners = f"{len(sites)} sites" if card.site else f"{clients} owners"
+    kind = "An adapter for a frozen CLIP" if card.is_cached else "A CLIP with a tuned image tower"
     return [
         f"---\nlibrary_name: open_clip\npipeline_tag: {pipeline}\ntags: [clip, federated-learning]\n---",
         f"# {facts.run}: {text(facts.method.name)} on {text(_backbone(card))}",
-        f"An adapter for a frozen CLIP that {purpose}. It has {size(card.bytes)} of "
+        f"{kind} that {purpose}. It has {size(card.bytes)} of "
         f"tensors and {origin} {owners}, up to version {facts.version}."
         + (f" All figures are those of the site `{card.site}`, which made this export." if card.site else ""),
         *([f"**This is {text(which.model)};** {text(which.score)}."] if which else []),
@@ -212,7 +221,8 @@ def _use(card: CardData, *, has_held_out: bool) -> list[str]:
         ("`adapter.safetensors`", "the tensors and their metadata, for `quorate predict`"),
         ("`config.json`", "classes in the order of the probabilities, prompts, method, backbone, preprocessing"),
         ("`decoding/`", f"reads images exactly as in training; {DECODING_NEEDS}"),
-        ("`encoder.py`", "computes the features of an image exactly as in training"),
+        ("`encoder.py`", ENCODER[card.is_cached]),
+        *card.tuned_files,
     ]
     if (doubt := card.facts.doubt) and (doubt.unfamiliar_from is not None or doubt.error_rate):
         rows.append(("`flags.pt2`", "the input and the output of `adapter.pt2` to the model's flags, by name"))
@@ -221,7 +231,8 @@ def _use(card: CardData, *, has_held_out: bool) -> list[str]:
     if card.onnx_difference is not None:
         rows.append(("`model.onnx`", onnx_content(card.facts, card.onnx_flags, card.onnx_difference)))
     if card.tag is None:
-        rows.append(("`backbone/`", "the frozen CLIP, in open_clip's `local-dir:` layout"))
+        state = "frozen" if card.is_cached else "untuned"
+        rows.append(("`backbone/`", f"the {state} CLIP, in open_clip's `local-dir:` layout"))
     if card.clients:
         rows.append(("`clients/OWNER/`", PERSONAL_FILES.format(len(card.clients))))
     return [
