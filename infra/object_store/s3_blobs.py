@@ -6,6 +6,8 @@ Ceph). Grants are signed for the endpoint that the workers see. `presigned` has 
 `s3_signing` the signatures.
 """
 
+import base64
+import hashlib
 import io
 import re
 from collections.abc import Callable, Iterator
@@ -106,7 +108,7 @@ class S3Blobs:
 
     def grant(self, key: str, method: Literal["GET", "PUT"], ttl_s: float) -> Grant:
         """As BlobStore: a presigned URL for the workers' endpoint. It lasts a week at most."""
-        return self._grant(self._signer, self._path(key), method, ttl_s)
+        return self._grant(self._signer, self._path(key), method, ttl_s, _WRITE_ONCE if method == "PUT" else {})
 
     def delete(self, *keys: str) -> None:
         """As BlobStore, with one request for up to a thousand keys."""
@@ -145,8 +147,12 @@ class S3Blobs:
             yield from self._list(prefix, delimiter)
 
     def _put_once(self, key: str, path: str, data: bytes) -> None:
+        """Without a checksum, SeaweedFS stores an empty object if the writer dies before the first byte of the body."""
+        checksum = base64.b64encode(hashlib.md5(data, usedforsecurity=False).digest()).decode()
+
         def write() -> None:
-            presigned.put(self._grant(self._own, path, "PUT", _OWN_GRANT_S), data)
+            headers = _WRITE_ONCE | {"content-md5": checksum}
+            presigned.put(self._grant(self._own, path, "PUT", _OWN_GRANT_S, headers), data)
 
         try:
             write()
@@ -194,8 +200,10 @@ class S3Blobs:
                 raise
             return call()
 
-    def _grant(self, signer: Signer, path: str, method: Literal["GET", "PUT"], ttl_s: float) -> Grant:
-        headers, now = _WRITE_ONCE if method == "PUT" else {}, self._clock.now()
+    def _grant(
+        self, signer: Signer, path: str, method: Literal["GET", "PUT"], ttl_s: float, headers: dict[str, str]
+    ) -> Grant:
+        now = self._clock.now()
         url = signer.presign(method, path, at=now, ttl_s=ttl_s, headers=headers)
         expires = now.timestamp() + min(ttl_s, LONGEST_S)
         return Grant(url=SecretStr(url), method=method, headers=headers, expires=expires)

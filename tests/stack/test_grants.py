@@ -2,6 +2,7 @@
 
 import http.client
 import http.server
+import socket
 import ssl
 import threading
 from collections.abc import Iterator, Mapping
@@ -9,6 +10,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
+from urllib.parse import urlsplit
 from uuid import uuid4
 
 import pytest
@@ -18,6 +20,7 @@ from quorate.infra.local.child_process import start, wait_for
 from quorate.infra.local.free_ports import free_port
 from quorate.infra.network import tls
 from quorate.infra.object_store import blobs as worker
+from quorate.infra.object_store import presigned
 from quorate.infra.object_store.blobs import readable, upload_target
 from quorate.infra.object_store.s3_blobs import S3Blobs
 from quorate.infra.object_store.s3_signing import Signer
@@ -258,6 +261,24 @@ class TestRealStores:
         with pytest.raises(BlobExists):
             worker.put(target, b"second")
         assert worker.fetch(target.get, limit=size) == store.blobs.get(blob) == data
+
+    def test_a_loop_that_dies_before_the_body_of_a_commit_leaves_no_object(
+        self, store: Store, run: str, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        def only_headers(grant: Grant, data: bytes) -> None:
+            url = urlsplit(url_of(grant))
+            headers = {"host": url.netloc, **grant.headers, "content-length": len(data)}
+            lines = [f"PUT {url.path}?{url.query} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items())]
+            with socket.create_connection((url.hostname, url.port)) as connection:
+                connection.sendall("\r\n".join([*lines, "", ""]).encode())
+                connection.shutdown(socket.SHUT_WR)
+                connection.recv(1)  # the store is done with the request
+
+        with monkeypatch.context() as patch:
+            patch.setattr(presigned, "put", only_headers)
+            store.blobs.put(keys.version(run, 0), b"commit", if_absent=True)
+        assert content(store, run) == {}
+        store.blobs.put(keys.version(run, 0), b"commit", if_absent=True)
 
     def test_a_grant_allows_its_one_operation_and_nothing_else(self, store: Store, run: str) -> None:
         own, other, free = (update_of(site, run) for site in ("north", "south", "east"))
