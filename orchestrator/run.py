@@ -269,7 +269,7 @@ def _run_to_end(
             journal.record("extended", commit.at, commit.version, **_grown(plan.experiment))
         outages.record(journal, commit)
         loop.run_to_end()
-        loop.refinement.judge(commits, runtime.bus.clock.now())
+        loop.refinement.warn_of_failures(commits, runtime.bus.clock.now())
         reason = loop.state.stopped
     except RunFailed as e:
         status, reason, code = "cancelled" if isinstance(e, Cancelled) else "failed", str(e), e.code

@@ -44,6 +44,15 @@ def resolve(path: Path) -> Path:
     return Path(os.path.realpath(path))
 
 
+def path_from(folder: Path, path: Path) -> str:
+    """The path for a file in the folder to name. It is relative, unless `..` would lead elsewhere because of a link."""
+    with suppress(ValueError):  # on another drive of Windows
+        relative = os.path.relpath(path, folder)
+        if resolve(folder / relative) == resolve(path):
+            return relative
+    return str(path.absolute())
+
+
 def other_spelling(path: Path) -> str | None:
     """The name that the path leads to, if it differs in case. File systems of macOS and Windows ignore case."""
     if not (os.path.exists(path.parent / path.name.swapcase()) and os.path.exists(path)):

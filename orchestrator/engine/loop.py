@@ -109,6 +109,8 @@ class Loop:
         self.replay()
         with self._adopting():
             self._stop_if_done()
+            if self.state.has_last_version():
+                self.refinement.require_success(self.commits)
             self.scheduler.evaluate()
             is_on_hold = self.state.stopped == ON_HOLD
             if self.state.has_last_version() and not is_on_hold:

@@ -2,10 +2,12 @@
 
 Meanwhile the round is closed, and updates that arrive for it are held for the next one. Other groups go on if the
 method `ensembles`, and workers may refine their models at the same time. Whatever happens to a task, a version is
-committed: with the refined model, or else with the merged one. But if no task has succeeded, the run fails at its end.
+committed: with the refined model, or else with the merged one. But if no task has succeeded, the run fails at its last
+version, which is then neither scored nor delivered.
 """
 
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 from quorate.compute.tensors import Tensors, pack, unpack
 from quorate.infra.object_store.blobs import BlobStore
@@ -36,7 +38,7 @@ class Refinement:
     """The refinement tasks of one run, at most one per group. instant: tasks run as soon as they are sent.
 
     merged: the models of closed rounds by group, and the version in which each was merged.
-    has_warned: of a task that has failed.
+    has_warned: of a task that has failed. has_succeeded: the journal is known to have one that has not.
     """
 
     plan: Plan
@@ -46,6 +48,7 @@ class Refinement:
     instant: bool
     merged: dict[str, tuple[int, State]] = field(default_factory=dict)
     has_warned: bool = False
+    has_succeeded: bool = False
 
     def is_wanted(self, closed: Closed) -> bool:
         """Whether a worker refines the model that this closing makes."""
@@ -121,17 +124,25 @@ class Refinement:
         del self.merged[group]
         return closed, result
 
-    def judge(self, commits: Commits, at: float) -> None:
-        """At the end of a run, warn if some tasks have failed. Raises AggregationError if all have."""
-        if not any(map(self.plan.method.refines, range(1, self.state.version + 1))):
-            return
-        tasks = [event.facts for event in commits.journal() if event.event == "refined"]
-        failed = [facts["reason"] for facts in tasks if not facts["model"]]
-        if failed and len(failed) == len(tasks):
-            raise AggregationError(f"every {self._task_name} has failed: {self._explained(failed[-1])}")
-        if failed:
-            reason = f"the {self._task_name} has failed in {len(failed):,} of {len(tasks):,} versions"
+    def require_success(self, commits: Commits) -> None:
+        """Raise AggregationError if there were tasks, and all have failed."""
+        if not self.has_succeeded and (tasks := self._ended(commits)):
+            self.has_succeeded = any(task["model"] for task in tasks)
+            if not self.has_succeeded:
+                raise AggregationError(f"every {self._task_name} has failed: {self._explained(tasks[-1]['reason'])}")
+
+    def warn_of_failures(self, commits: Commits, at: float) -> None:
+        """At the end of a run, say how many tasks have failed."""
+        tasks = self._ended(commits)
+        if failed := sum(not task["model"] for task in tasks):
+            reason = f"the {self._task_name} has failed in {failed:,} of {len(tasks):,} versions"
             self.state.journal.record("warned", at, self.state.version, reason=reason)
+
+    def _ended(self, commits: Commits) -> list[dict[str, Any]]:
+        """What the journal says of each task."""
+        if not any(map(self.plan.method.refines, range(1, self.state.version + 1))):
+            return []
+        return [event.facts for event in commits.journal() if event.event == "refined"]
 
     @property
     def _task_name(self) -> str:

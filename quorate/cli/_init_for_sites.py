@@ -1,6 +1,5 @@
 """`quorate init` without images: the coordinator's experiment for the sites that have joined."""
 
-import os
 from collections.abc import Container, Iterator, Mapping
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from quorate.discovery.show.new_experiment import Training, run_name
 from quorate.discovery.show.private_run import PrivateRun
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.keyring import Member
+from quorate.infra.disk.file_status import path_from
 from quorate.infra.settings import Settings
 from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced, announced_objective, announced_terms
@@ -56,7 +56,7 @@ def write_experiment(
         method=method or "logistic",
         objective=announced_objective(environment, sites),
         private=private,
-        public=os.path.relpath(public, target.absolute().parent) if public else "",
+        public=path_from(target.absolute().parent, public) if public else "",
     )
     if method:
         plan(experiment)  # refuses a method that does not go with sites or masks

@@ -13,7 +13,7 @@ from quorate.cli import choosing
 from quorate.cli._reading_options import READING, take_choices
 from quorate.cli.options import FILE
 from quorate.infra import settings
-from quorate.infra.disk.file_status import exists, is_dir
+from quorate.infra.disk.file_status import exists, is_dir, path_from
 from quorate.infra.terminal.formatting import counted, plain, print_error
 from quorate.schemas.errors import ConfigError, DataError
 
@@ -195,7 +195,7 @@ def _propose(
     from quorate.data._opened_once import remembering_files  # noqa: PLC0415
     from quorate.discovery.show.new_experiment import propose, propose_site  # noqa: PLC0415
 
-    path, cache = _relative(images, target.absolute().parent), settings.read().cache
+    path, cache = path_from(target.absolute().parent, images), settings.read().cache
     with remembering_files():
         try:
             if name:
@@ -236,13 +236,6 @@ def _check_target(target: Path, *, force: bool) -> None:
         raise ConfigError(f"{target} exists already", hint="replace it with --force, or name another file with --to")
     if not is_dir(target.absolute().parent):
         raise ConfigError(f"there is no folder {target.parent}", hint="create it, or name another file with --to")
-
-
-def _relative(path: Path, folder: Path) -> str:
-    try:
-        return os.path.relpath(path, folder)
-    except ValueError:  # on another drive of Windows
-        return str(path.absolute())
 
 
 def _print(proposal: "Proposal", target: Path, page: Path, *, site: bool) -> None:

@@ -118,7 +118,7 @@ def open_file(file: Path, wanted: Wanted, check: Check | None = None) -> Opened:
     facts, source = adapter.facts, Source.of(file, adapter.facts.version, wanted)
     description = describe(adapter, source)
     which = [note_on(adapter, source, description)] if description else []
-    on_choice = (*early_notes(facts), *which, *threshold_notes(facts, wanted))
+    on_choice = (*_failure_notes(source), *early_notes(facts), *which, *threshold_notes(facts, wanted))
     return Opened(model, adapter, file, wanted, on_choice, tuple(_notes(model, wanted, file)), description)
 
 
@@ -159,6 +159,11 @@ def _with_error_rate(adapter: Adapter, error_rate: float | None, folder: Path) -
         raise ConfigError(f"this copy of the model has only the error rate {facts.doubt.error_rate:g}", hint=hint)
     doubt = ReportedDoubt(Evaluations(events), facts.version).for_model(error_rate)
     return Adapter(facts.model_copy(update={"doubt": doubt}), adapter.tensors)
+
+
+def _failure_notes(source: Source) -> list[str]:
+    report = source.report
+    return [f"run {report.run} has failed: {report.reason}"] if report and report.status == "failed" else []
 
 
 def early_notes(facts: AdapterFacts) -> list[str]:

@@ -1,5 +1,7 @@
 """Public images: `init` names them, `check` reads them, and a run uses them or fails."""
 
+import json
+import re
 import shutil
 import tempfile
 from pathlib import Path
@@ -14,6 +16,7 @@ from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import AggregationError, ConfigError, DataError
+from quorate.workers.governance.kept_results import KeptResults
 from tests.support import embedded
 from tests.support.capabilities import as_nobody
 from tests.support.layouts import photos, run_init
@@ -106,6 +109,14 @@ def test_the_folder_is_relative_to_the_file(monkeypatch):
     assert Path(read_experiment(Path("../plans/e.yaml")).public.params["root"]).resolve() == spare
 
 
+def test_a_file_in_a_linked_folder_finds_the_images():
+    Path("deep/down").mkdir(parents=True)
+    Path("link").symlink_to("deep/down")
+    init("fedmd", "--to", "link/e.yaml")
+    found = read_experiment(Path("link/e.yaml"))
+    assert Path(found.public.params["root"]).samefile("spare") and Path(found.data.params["root"]).samefile("data")
+
+
 def test_a_folder_among_the_owners_images_is_no_owner():
     photos("data/unlabelled/{i}.png", i=range(6))
     assert "2 owners, 2 classes" in init("fedmd", public="data/unlabelled")
@@ -163,12 +174,34 @@ def test_a_run_in_which_some_distillations_fail_finishes_and_counts_them(tmp_pat
 
 
 @pytest.mark.slow
+def test_a_run_in_which_every_distillation_fails_reads_as_a_success_nowhere():
+    init("fedmd")
+    Path("spare/0.png").write_bytes(Path("spare/0.png").read_bytes()[:-30])
+    ran = command("run", "data.yaml", "--set", "rounds.versions=2")
+    assert ran.exit_code == 1 and "0.png" in ran.stdout
+    assert command("report", "data", "--html").exit_code == 0
+    shown = [
+        ran.output,
+        *(
+            command(*words.split()).output
+            for words in ("report data", "report data -v", "runs", "predict data spare/1.png")
+        ),
+    ]
+    for text in (*shown, Path("data.html").read_text()):
+        assert "failed" in text and "ready to use" not in text and not re.search("gain (in points|over alone)", text)
+    report = json.loads(command("report", "data", "--json").stdout)["report"]
+    assert (report["status"], report["accuracy"]["mean"], report.get("benefit")) == ("failed", None, None)
+
+
+@pytest.mark.slow
 def test_with_sites_the_pool_distils_and_a_run_without_any_distillation_fails(tmp_path):
     federation, asked = Federation(tmp_path), {"method": {"name": "feddf"}, "public": folder("spare")}
     assert federation.run("whole", **asked).report.status == "finished"
     shutil.rmtree("spare")
     report = federation.run("without", **asked).report
     assert report.status == "failed" and "spare" in report.reason
+    kept = KeptResults(tmp_path / "north" / "private")
+    assert kept.has_final("whole") and not kept.has_final("without")
     send = federation.send
     federation.send = lambda task, site: site and send(task, site)
     report = federation.run("no-pool", **asked).report
