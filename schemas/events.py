@@ -68,6 +68,7 @@ class StartedEvent(Facts):
     """The run began. virtual: its clock is simulated. site: the one that has kept this copy of a result.
 
     earlier: in a site's copy, the run that this one started from.
+    personal_models, untrained_shared: what the method is like. A site's copy and runs before 0.37 do not say it.
     """
 
     experiment: dict[str, Any] = {}
@@ -76,6 +77,8 @@ class StartedEvent(Facts):
     virtual: bool = True
     site: str = ""
     earlier: str = ""
+    personal_models: bool = False
+    untrained_shared: bool = False
 
     @property
     def protection(self) -> str:

@@ -162,6 +162,7 @@ class Report(Frozen):
         exclude_if=lambda models: models == "joint",
         description="whether all owners were scored with one joint model, or each with its variant or personal model",
     )
+    untrained_shared: bool = Field(False, exclude_if=operator.not_, description="only the personal models have learned")
     overall: Overall | None = Field(None, exclude_if=operator.not_, description="accuracy over all test images")
     ranking: Ranking | None = Field(None, exclude_if=operator.not_, description="if multi-label: the AUC")
     missing: tuple[Absence, ...] = Field((), exclude_if=operator.not_, description="who missed versions or scores")

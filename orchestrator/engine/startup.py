@@ -84,6 +84,8 @@ class Startup:
         """Make and commit version 0. Raises RunFailed if no site answers, or their answers do not fit together."""
         experiment, began = self.plan.experiment, self.clock.now()
         facts: dict[str, object] = {"seed": experiment.seed, "code_version": code_version, "virtual": self.virtual}
+        facts |= {"personal_models": True} if self.plan.method.has_personal_models else {}
+        facts |= {} if self.plan.method.traits.trains_shared else {"untrained_shared": True}
         self.journal.record("started", began, 0, experiment=experiment.model_dump(mode="json"), **facts)
         described = self.describe()
         setting = self.agree(described)

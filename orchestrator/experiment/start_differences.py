@@ -60,10 +60,13 @@ class Differences:
         adapter, experiment, run = self.adapter, self.experiment, self.adapter.facts.run
         if changes := "; ".join(dict.fromkeys(self._of_models())):
             yield f"version 0 may not answer as the model of run {run} did: {changes} (undo that to keep its answers)"
-        yield from starting_model.warnings(adapter, experiment.seed, self.method, experiment.model.prompts)
+        trains = not experiment.evaluate.all_images
+        yield from starting_model.warnings(
+            adapter, experiment.seed, self.method, experiment.model.prompts, trains=trains
+        )
         yield from starting_model.lost_inner_blocks(adapter, experiment, self.method)
         yield from starting_model.lost_validation(adapter, experiment)
-        if adapter.facts.zero_shot_share and not experiment.evaluate.all_images:
+        if adapter.facts.zero_shot_share and trains:
             yield f"the model for visitors of run {run} is mixed with zero-shot, and version 0 is not"
         if changes := "; ".join(self._of_features()):
             yield (

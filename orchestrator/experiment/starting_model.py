@@ -220,14 +220,16 @@ def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Ite
             )
 
 
-def warnings(adapter: Adapter, seed: int, method: Method, prompts: Sequence[str] = ()) -> Iterator[str]:
+def warnings(
+    adapter: Adapter, seed: int, method: Method, prompts: Sequence[str] = (), *, trains: bool = True
+) -> Iterator[str]:
     """What the user may not expect of a run that starts from this adapter. Its seed makes no difference."""
     if prompts and tuple(prompts) != adapter.facts.prompts:
         yield (
             f"run {adapter.facts.run} had other prompts, so version 0 may differ from its model (leave out "
             "model.prompts to keep them)"
         )
-    if method.has_personal_models:
+    if method.has_personal_models and trains:
         yield "start_from takes only the shared model, so personal ones start again (more rounds.versions keep them)"
 
 

@@ -314,6 +314,7 @@ class ProgressDisplay(LiveDisplay):
         if self.is_on_hold:
             start = self.totals.evaluations.early_start
             late = [site for site in start.deferred.sites if site not in start.joined]
+            late = late or sorted(self.totals.evaluations.silent_sites())
             who = f"{self._names(late, 'sites') or 'a site'} {'are' if len(late) > 1 else 'is'}"
             self._tell(f"{self._label(version)} scoring this version as the early model, while {who} not ready")
         else:
@@ -324,7 +325,7 @@ class ProgressDisplay(LiveDisplay):
         label, model = self._label(version), self.totals.evaluations.early_start.model_at(version)
         if model and set(model.lacks).isdisjoint(facts.expected):  # a resumed loop does not say who has joined
             model = None
-        left_out = sorted({*facts.left_out, *(model.lacks if model else ())})
+        left_out = sorted({*facts.left_out, *(model.lacks if model else ()), *self.totals.evaluations.silent_sites()})
         for line in self.scores.delivered(version, facts.model_copy(update={"left_out": left_out})):
             self._tell(f"{label} {line}")
         if facts.expected:

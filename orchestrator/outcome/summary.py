@@ -158,6 +158,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         reason=finished.reason,
         code=finished.code,
         objective=started.experiment.get("objective", "single_label"),
+        untrained_shared=totals.evaluations.untrained_shared,
         **scores_at(totals.evaluations, totals.version),
         missing=absences.find(events, totals.evaluations, totals.version),
         **_waits(events, totals),

@@ -15,6 +15,8 @@ from quorate.schemas.scores.benefit import Gain, Question
 
 Row = tuple[str, ...]
 
+COLUMNS = {"joint": "joint", "personal": "personal", "variants": "variant"}
+"""The heading of the run's scores, by `Report.scored_with`."""
 WITHIN_OWNERS = "These AUCs compare images within each owner, so they differ from the result."
 _FIGURES = {
     "accuracy": "For the second question, alone is fitted with each class counting the same. For the third, validation "
@@ -56,11 +58,16 @@ class GainCell(str):
 def meaning(report: Report) -> str:
     """How to read the tables of the questions."""
     has_personal = report.benefit and report.benefit.mean.personal is not None
+    model = "the model of the run" if report.scored_with == "joint" else "that owner's model of the run"
     return (
-        "Alone is a tuned logistic regression on one owner's images, and joint is the model of the run. "
+        f"Alone is a tuned logistic regression on one owner's images, and {_column(report)} is {model}. "
         f"{_FIGURES[measure_of(report)]} The intervals count patients or other groups, and all of them together have "
         "95 % confidence. A gain is unclear if its interval is too wide to say anything."
-        + (" Personal is the joint model, adapted by the owner." if has_personal else "")
+        + (
+            f" {_adapted(report).capitalize()} is the {_column(report)} model, adapted by the owner."
+            if has_personal
+            else ""
+        )
     )
 
 
@@ -72,7 +79,7 @@ def questions(report: Report) -> Rows | None:
         if topic.personal:
             rows.append(("   the same with personal models", *_cells(topic.personal.mean)))
     title = "mean AUC in % within each owner" if report.ranking else ""
-    return Rows(title, ("did joining help?", "alone", "joint", "gain"), rows) if rows else None
+    return Rows(title, ("did joining help?", "alone", _column(report), "gain"), rows) if rows else None
 
 
 def owners(report: Report, most: int, *, with_commonest: bool = False) -> Rows | None:
@@ -90,8 +97,8 @@ def owners(report: Report, most: int, *, with_commonest: bool = False) -> Rows |
         return tuple(cells)
 
     least_first = sorted(benefit.clients.items(), key=lambda item: item[1].joint - item[1].alone)
-    head = ["owner", *(["commonest class"] if with_commonest else []), "zero-shot", "alone", "joint"]
-    head += ["gain", "personal", "gain"] if topic.personal else ["gain over alone"]
+    head = ["owner", *(["commonest class"] if with_commonest else []), "zero-shot", "alone", _column(report)]
+    head += ["gain", _adapted(report), "gain"] if topic.personal else ["gain over alone"]
     rows = first_rows([row(name, gain, name) for name, gain in least_first], most)
     return Rows(f"accuracy in % {topic.words}", tuple(head), rows, row("all", benefit.mean, None))
 
@@ -104,8 +111,8 @@ def details(report: Report, most: int, *, with_commonest: bool = False) -> Itera
             continue
         title = f"{measure_of(report)} in % {topic.words}"
         names = ("images of", "the others, alone") if topic.key == "other_owners" else ("owner", "alone")
-        yield from _of_question(topic.joint, title, (*names, "joint"), most)
-        yield from _of_question(topic.personal, f"{title}, with personal models", (*names, "personal"), most)
+        yield from _of_question(topic.joint, title, (*names, _column(report)), most)
+        yield from _of_question(topic.personal, f"{title}, with personal models", (*names, _adapted(report)), most)
 
 
 def change(report: Report, most: int) -> Iterator[Rows]:
@@ -124,6 +131,15 @@ def first_rows(rows: Sequence[Row], most: int) -> list[Row]:
     """The first rows in the order of their names, and how many more there are."""
     more = [(f"{len(rows) - most:,} more", *[""] * (len(rows[0]) - 1))] if len(rows) > most else []
     return [*sorted(rows[:most]), *more]
+
+
+def _column(report: Report) -> str:
+    return COLUMNS[report.scored_with]
+
+
+def _adapted(report: Report) -> str:
+    """The heading of the scores of `evaluate.personal`."""
+    return "adapted" if report.scored_with == "personal" else "personal"
 
 
 def _of_question(question: Question | None, title: str, head: Row, most: int) -> Iterator[Rows]:

@@ -62,6 +62,11 @@ def method_name(experiment: Mapping[str, Any]) -> str:
     return _name(experiment.get("method"))
 
 
+def has_untrained_shared(report: Report, method: str) -> bool:
+    """Whether the run's shared model has learned nothing. Without that fact, the name of a bundled method tells."""
+    return report.untrained_shared or method in UNTRAINED_SHARED
+
+
 def owner_option(report: Report, variants: Mapping[str, str]) -> str:
     """The option for the model of an owner, if possible one that has trained and was scored; empty without owners.
 
@@ -95,11 +100,11 @@ def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sam
     is_personal = owner and (method in PERSONAL_METHODS or report.scored_with == "personal")
     if is_personal and has_sites:  # a site's personal model never leaves it
         yield Step("at a site, use its model", f"quorate predict {run} NEW_IMAGES{plugins} --owner OWNER")
-        if method in UNTRAINED_SHARED:
+        if has_untrained_shared(report, method):
             return
     scored = f"{plugins} {owner}" if owner and (variants or (is_personal and not has_sites)) else plugins
     # An export has the personal models of all owners, and a new owner has none.
-    options = scored if variants or method in UNTRAINED_SHARED else plugins
+    options = scored if variants or has_untrained_shared(report, method) else plugins
     if report.objective == "captions":
         yield Step("choose among texts", f"quorate predict {run} NEW_IMAGES --text 'a cat' --text 'a dog'{scored}")
     elif not is_sample:

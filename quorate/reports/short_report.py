@@ -19,7 +19,8 @@ from quorate.orchestrator.outcome._sentences import (
 from quorate.orchestrator.outcome._topics import topics
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.reports import _sections
-from quorate.reports._tables import WITHIN_OWNERS
+from quorate.reports._tables import COLUMNS, WITHIN_OWNERS
+from quorate.reports.next_steps import has_untrained_shared
 from quorate.reports.screen import HEIGHT, Step, screen
 from quorate.schemas.events import WaitingEvent
 from quorate.schemas.from_events.evaluations import EarlyStart
@@ -28,7 +29,7 @@ from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Accuracies, Report
 from quorate.schemas.run_records import Event
-from quorate.schemas.scores.benefit import AVERAGE_FOR_VISITORS, PERSONAL_METHODS, UNTRAINED_SHARED, Question
+from quorate.schemas.scores.benefit import AVERAGE_FOR_VISITORS, PERSONAL_METHODS, Question
 from quorate.schemas.scores.class_scores import ranking_scores
 
 _UNCLEAR = "unclear"
@@ -74,8 +75,8 @@ def result(report: Report, method: str = "") -> Iterator[str]:
         yield said
     answers = (s for section in _sections.sections(report) for s in section.sentences if isinstance(s, Answer))
     yield from map(_sentence, answers)
-    if method in UNTRAINED_SHARED and report.status == "finished":
-        yield f"The shared model of {method} stays untrained."
+    if has_untrained_shared(report, method) and report.status == "finished":
+        yield f"The shared model of {method or 'this method'} stays untrained."
 
 
 def _scored_with(report: Report, method: str) -> str:
@@ -247,7 +248,7 @@ def _questions(report: Report, method: str) -> Iterator[str]:
     if report.benefit is None:
         return
     subject = report.benefit.baseline or "joining"
-    model = {"personal": "personal", "variants": "variant"}.get(_scored_with(report, method), "  joint")
+    model = f"{COLUMNS[_scored_with(report, method)]:>7}"
     title = f"Did {subject} help?" + (" (mean AUC)" if report.ranking else "")
     yield f"{title:<35} {'answer':<10} {'alone':>7} {model}  gain in points"
     for words, question in _asked(report):

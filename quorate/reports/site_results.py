@@ -14,7 +14,9 @@ from quorate.orchestrator.storage.kept_versions import (  # noqa: F401 - earlier
     journal,
 )
 from quorate.schemas.early_model import EarlyModel
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ClientResult
+from quorate.schemas.scores.benefit import PERSONAL_METHODS
 from quorate.schemas.scores.ranking import AUC, ZERO_SHOT_AUC
 from quorate.schemas.scores.review import Review, ReviewCounts
 from quorate.workers.governance.kept_results import KeptResults
@@ -50,7 +52,14 @@ def own_scores(results: KeptResults) -> Iterator[dict[str, Any]]:
             balanced = bool(result.baselines) and experiment.evaluate.score != "accuracy"
             split = last.clients.get(owner)
             in_folds = {"cross_validated": True} if split and split.cross_validated and not split.test else {}
-            yield facts | {"owner": owner, "balanced": balanced} | scores | in_folds | _aucs(result, untrained)
+            whose = {"scored_with": "personal"} if split and last.version and _is_personal(experiment, result) else {}
+            yield facts | {"owner": owner, "balanced": balanced} | scores | whose | in_folds | _aucs(result, untrained)
+
+
+def _is_personal(experiment: Experiment, result: ClientResult) -> bool:
+    """Whether the score `joint` is that of a personal model, which the method itself has trained."""
+    name = experiment.method.name
+    return name in PERSONAL_METHODS or (":" in name and "no_shared_model" in result.metrics)
 
 
 def _review(counts: ReviewCounts | None) -> dict[str, Any]:
@@ -75,11 +84,15 @@ def print_scores(rows: Sequence[dict[str, Any]], console: Console) -> None:
         _print_table(others, "accuracy", console)
 
 
+def _percents(row: dict[str, Any]) -> list[str]:
+    """Each score under the heading of the model that has it."""
+    if row.get("scored_with") == "personal":
+        row = row | {"joint": None, "personal": row["joint"] if row["personal"] is None else row["personal"]}
+    return [percent(row[score], "") for score in SCORES]
+
+
 def _print_table(rows: Sequence[dict[str, Any]], measure: str, console: Console) -> None:
-    cells = [
-        (r["run"], r["owner"], f"{r['version']}/{r['versions']}", ago(r["last"]), *(percent(r[s], "") for s in SCORES))
-        for r in rows
-    ]
+    cells = [(r["run"], r["owner"], f"{r['version']}/{r['versions']}", ago(r["last"]), *_percents(r)) for r in rows]
     head = ("run", "owner", "version", "last", "zero-shot", "alone", "joint", "personal")
     title = f"Results at this site: {measure} in % on its own test images"
     if folded := dict.fromkeys(row["run"] for row in rows if row.get("cross_validated")):

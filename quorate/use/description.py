@@ -10,6 +10,7 @@ from statistics import fmean
 from quorate.compute.tensors import fingerprint
 from quorate.infra.disk import files
 from quorate.infra.disk.file_status import is_dir, matching
+from quorate.infra.plugins import plugin_class
 from quorate.infra.terminal.formatting import listed, percent
 from quorate.learning.inference.adapter_file import Adapter, by_group, personal_steps, read_adapter
 from quorate.orchestrator.outcome import private_scores, summary
@@ -26,7 +27,7 @@ from quorate.schemas.from_events.measure import owner_scores
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.report import Report
-from quorate.schemas.scores.benefit import AVERAGE_FOR_VISITORS, UNTRAINED_SHARED
+from quorate.schemas.scores.benefit import AVERAGE_FOR_VISITORS
 from quorate.use.client_model import CLIENTS, has_personal_models
 
 CONFIG, KEY = "config.json", "description"
@@ -112,7 +113,8 @@ def _described(adapter: Adapter, source: Source) -> Description | None:
         return _of_variant(facts, source)
     if has_personal_models(facts.method.name, source.wanted.plugins):
         is_first = report and not (facts.version or source.started.experiment.get("start_from"))
-        model = _named("the shared model", is_untrained=bool(is_first) or facts.method.name in UNTRAINED_SHARED)
+        method = plugin_class("quorate.learning.methods", facts.method.name, allowed=source.wanted.plugins)
+        model = _named("the shared model", is_untrained=bool(is_first) or not method.traits.trains_shared)
         return Description(model=model, score=_of_held_out(report), is_scored=False)
     if source.wanted.group == VISITORS and facts.visitors_get != "this":
         return Description(model="the model for visitors", score=_of_held_out(report), is_scored=False)
@@ -195,6 +197,8 @@ def _way_to_owners(facts: AdapterFacts, source: Source) -> str:
         return f"--owner {exported[0].name} takes one" if exported else f"they are in run {facts.run}"
     if has_personal_models(facts.method.name, source.wanted.plugins) and not _is_last(facts.version, folder):
         return "only the last version keeps them"
+    if source.started.site and not any(event.event == "evaluated" for event in read_journal(folder)):
+        return "this site took no part, and has none"
     groups = read_adapter(source.file).facts.groups if facts.group else {}
     is_elsewhere = bool(source.started.experiment.get("sites")) and not source.started.site
     if is_elsewhere and not facts.group:

@@ -123,6 +123,7 @@ class Evaluations:
     earlier_thresholds: those of that model, by label. class_changes: what has become of its classes.
     tests: as in the event `described`. early_start: which versions lack the sites that were not ready.
     variants: those that a round has changed, and the adapters of the owners if these differ.
+    personal_models, untrained_shared: as in the event `started`.
     """
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
@@ -144,7 +145,7 @@ class Evaluations:
         self.method = ""
         self.code_version = ""
         self.sites: set[str] = set()
-        self.keeps_scores = False
+        self.keeps_scores = self.personal_models = self.untrained_shared = False
         self.start_differs = ""
         self.has_other_settings = False
         self.earlier_thresholds: dict[str, float] = {}
@@ -164,6 +165,8 @@ class Evaluations:
             self.experiment = experiment = facts.get("experiment", {})
             self.spec, self.method = experiment.get("evaluate", {}), experiment.get("method", {}).get("name", "")
             self.code_version = facts.get("code_version", "")
+            self.personal_models = bool(facts.get("personal_models")) or self.method in PERSONAL_METHODS
+            self.untrained_shared = bool(facts.get("untrained_shared"))
             self.keeps_scores = bool(experiment.get("sites")) and keeps_scores(experiment)
             self.sites = set() if facts.get("site") else set(experiment.get("sites") or ())
         if event.event == "invited":
@@ -231,8 +234,8 @@ class Evaluations:
 
     def scored_with(self, version: int) -> ScoredWith:
         """The models of the owners. Where visitors have a variant, `all` is only that of owners without one yet."""
-        if self.method in PERSONAL_METHODS:
-            return "personal"
+        if self.personal_models:
+            return "joint" if self.spec.get("all_images") else "personal"  # an evaluation takes the shared model
         if len(self.variants - ({ALL, VISITORS} if VISITORS in self.variants else set())) > 1:
             return "variants"
         return "personal" if ":" in self.method and self.reported(version, "no_shared_model") else "joint"

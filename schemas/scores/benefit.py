@@ -19,7 +19,9 @@ BASELINES = ("zero_shot", "local_only", "centralised")
 """Methods whose results say nothing about joining a federation."""
 
 PERSONAL_METHODS = ("fedmd", "local_only", "perada", "pfedmac", "zoopfl")
-"""Methods whose scores are those of each owner's personal model. Reports cannot ask a method: that imports torch."""
+"""Methods whose scores are those of each owner's personal model, for records that do not say it.
+
+Reports cannot ask a method: that imports torch."""
 
 UNTRAINED_SHARED = ("fedmd", "local_only")
 """Those of them whose shared model learns nothing."""

@@ -65,6 +65,20 @@ def ask(model, *words, code=0):
     return json.loads(done.stdout) if "--json" in words else " ".join(done.stdout.split())
 
 
+@pytest.mark.slow
+def test_sites_score_the_shared_model_of_a_standardised_run_as_they_would_themselves(connect):
+    connect()
+    asked = {"data": {"params": {"root": paint(Path("images").absolute(), domains=("striped",))}}, "method": "pfedmac"}
+    asked |= {"model": {"backbone": TOY, "standardise": True}, "rounds": ROUNDS | {"versions": 3}}
+    model = quorate.run(asked, name="model", verbose=False).folder
+    found = ask(model, "--json")
+    for site in ("north", "south"):
+        own = quorate.evaluate(quorate.load(model, plugins=[TOY]), f"{site}/site.yaml").scores
+        assert found["owners"][site]["accuracy"] == pytest.approx(own.accuracy.model_dump())
+    assert not any("personal" in warning for warning in found["warnings"])
+    assert quorate.load(found["run"], plugins=[TOY]).details.scored_with == "joint"
+
+
 def test_sites_score_all_their_images_as_they_would_themselves_and_send_no_update(trained, connect, tmp_path):
     connect()
     for number in range(4):

@@ -3,6 +3,7 @@
 import contextlib
 import shutil
 from math import inf
+from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
@@ -20,7 +21,8 @@ from quorate.workers.governance.kept_results import KeptResults
 from tests.support.crashes import NEVER
 from tests.support.embedded import Fuse, Killed, ignore
 from tests.support.four_sites import NARROW, four, images, joint, sites
-from tests.support.hospitals import REFUSES, Bus, Trouble
+from tests.support.hospitals import BACKBONE, REFUSES, Bus, Trouble
+from tests.support.site_federation import command
 from tests.support.toys import ToyBackbone
 
 __all__ = ["images", "sites"]
@@ -69,6 +71,18 @@ def test_a_site_that_was_off_gets_the_model_within_a_week_and_encodes_nothing(si
     monkeypatch.setattr(ToyBackbone, "encode_images", None)
     assert expires >= WEEK_S and not [line for line in connect(sites) if line["log_level"] != "info"]
     assert_has_model(sites, outcome)
+
+
+@pytest.mark.slow
+def test_it_is_not_advised_to_take_a_personal_model_that_it_lacks(sites, monkeypatch):
+    without_south(sites, SHORT | {"method": "pfedmac"})
+    connect(sites)
+    monkeypatch.chdir(sites.root)
+    image = str(next(sites.images.rglob("*.png")))
+    for site in ("north", "south"):
+        Path("site.yaml").write_text(f"data: {{params: {{root: {sites.images / site}}}}}\nprivate: {site}")
+        said = command("predict", "r", image, "--plugin", BACKBONE)
+        assert said.exit_code == 0 and ("--owner" in said.stderr) == (site == "north")
 
 
 def test_it_gets_the_version_with_which_an_operator_has_ended_the_run(sites):

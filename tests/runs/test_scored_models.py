@@ -15,10 +15,12 @@ from quorate.cli import serve
 from quorate.infra.plugins import names, plugin_class
 from quorate.infra.terminal.formatting import percent
 from quorate.learning.inference.classifier import Classifier
+from quorate.learning.methods.local_only import LocalOnly
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports import next_steps
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import StartedEvent, first
+from quorate.schemas.scores.benefit import UNTRAINED_SHARED
 from quorate.use.client_model import has_personal_models
 from quorate.use.export import _self_check
 from tests.support.site_federation import command
@@ -117,6 +119,21 @@ def test_every_method_with_several_models_is_tried():
         name for name in names(package) if has_personal_models(name) or plugin_class(package, name).traits.groups
     }
     assert several | {"logistic"} == METHODS.keys()
+    untrained = {name for name in several if not plugin_class(package, name).traits.trains_shared}
+    assert untrained == set(UNTRAINED) == set(UNTRAINED_SHARED)
+
+
+class Mine(LocalOnly):
+    """A method from outside, with the trait of its base."""
+
+
+def test_the_untrained_shared_model_of_a_method_from_outside_is_named_too():
+    mine, data = f"{__name__}:Mine", {"name": "csv", "params": {"file": "images.csv"}, "partition": "by_domain"}
+    asked = {"data": data, "model": "tiny", "method": mine, "rounds": {"versions": 1}}
+    result = quorate.run(asked, evaluate={"alone": False}, name="mine", verbose=False)
+    assert result.details.scored_with == "personal" and result.details.untrained_shared
+    assert "untrained" in done("report mine").stdout
+    assert "untrained" in quorate.load("mine", plugins=[mine]).description
 
 
 @pytest.mark.parametrize("method", METHODS)
@@ -161,6 +178,7 @@ def test_the_result_names_its_models_and_its_next_steps_work(method):
     assert result.details.scored_with == kind and f"Result: the {kind}" in said
     assert ("untrained" in said) == (method in UNTRAINED)
     if benefit := result.details.benefit:
+        assert f"alone {kind.removesuffix('s')} gain" in on_one_line(done(f"report {method} --verbose").stdout)
         assert benefit.own_images.mean and (benefit.other_owners.mean is None) == (kind != "joint")
     experiment = first(read_journal(result.folder), StartedEvent).experiment
     for step in next_steps.after_run(result.details, result.folder, experiment):

@@ -85,6 +85,12 @@ def test_a_site_has_its_own_model_also_after_keep_days(federation, tmp_path, cha
     assert "has no owner south" in str(command("predict", "r", IMAGE, "--client", "south", "--plugin", TOY).exception)
 
 
+def test_a_site_lists_the_score_of_a_method_s_personal_model_as_personal(federation):
+    report = federation.run(method={"name": "local_only"}, rounds={"versions": 1}).report
+    joint, personal = command("runs").stdout.splitlines()[-1].split()[-2:]
+    assert (joint, personal) == ("–", f"{100 * report.accuracy.final['north']:.1f}")
+
+
 def test_a_site_knows_its_own_scores_also_those_that_it_withheld_and_nobody_else_s(federation):
     report = federation.run(method={"name": "logistic"}, evaluate={"personal": True}).report
     assert "cells" not in str([record.content for record in ledger_of(Path())])
