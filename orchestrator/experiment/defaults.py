@@ -6,6 +6,7 @@ from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
 
 from quorate.infra import plugins
+from quorate.learning.adapters.gate import BOTTLENECK_RECIPE, Gate
 from quorate.learning.training import AutoSteps
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
@@ -29,6 +30,10 @@ def with_defaults(plan: Plan) -> dict[str, Any]:
         params["weight"] = getattr(plan.method.params, "weight", None)
     if plan.penalty_unit:
         params["penalty_unit"] = plan.penalty_unit
+    has_gate = isinstance(getattr(plan.method.unwrapped, "adapter", None), Gate)
+    if has_gate and model.standardise and params.get("auto_steps"):
+        unset = params.keys() - experiment.method.params.keys()
+        params |= {name: value for name, value in BOTTLENECK_RECIPE.items() if name in unset}
     return document
 
 

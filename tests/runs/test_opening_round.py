@@ -6,16 +6,21 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 import torch
+from starlette.testclient import TestClient
 
 import quorate
 from benchmarks.photos.all_methods import FAMILY
 from quorate.api.functions import read
+from quorate.cli import serve
+from quorate.learning.adapters.gate import BOTTLENECK_RECIPE
 from quorate.learning.inference import onnx_model
 from quorate.learning.inference.adapter_file import by_group, read_adapter
 from quorate.learning.method import ONCE, Traits
 from quorate.learning.methods.fedavg import FedAvg
 from quorate.learning.opening import Opening
 from quorate.learning.standardised import LENGTH, MOMENTS, OF_EMBEDDING
+from quorate.orchestrator.experiment.defaults import with_defaults
+from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.policy import Policy
@@ -23,6 +28,8 @@ from quorate.workers.governance import refusals
 from tests.support import four_sites, stripes
 from tests.support.four_sites import FOUR, four, images, joint
 from tests.support.hospitals import BACKBONE, Trouble, assert_sites_survive_crashes
+from tests.support.site_federation import command
+from tests.support.small_runs import events
 from tests.support.stripes import files, folder, run, share_right
 
 __all__ = ["folder", "images"]
@@ -95,6 +102,31 @@ def test_the_export_and_onnx_predict_the_same(head):
     assert "visitors" not in Path("standardised/README.md").read_text(encoding="utf-8")
 
 
+@pytest.mark.slow
+def test_the_server_predicts_the_same(head, monkeypatch):
+    answers, file = [], files("noisy")[0]
+
+    def ask(app):
+        with TestClient(app, base_url="http://localhost") as client:
+            answers.append(client.post("/predict", content=file.read_bytes(), headers={"content-type": "image/png"}))
+
+    monkeypatch.setattr(serve, "make_server", lambda app: SimpleNamespace(run=lambda sockets: ask(app)))
+    assert command("serve", str(head.folder), "--port", "0").exit_code == 0
+    assert answers[0].json()["top"][0]["probability"] == pytest.approx(head.predict_proba([file]).max(), abs=1e-5)
+
+
+@pytest.mark.parametrize("written", [{}, {"lr": 3e-3}, {"lr": 3e-3, "auto_steps": True}, {"epochs": 1}])
+def test_the_gate_keeps_what_is_written_and_check_shows_what_is_in_force(written):
+    """These are the defaults of other adapters."""
+    made = plan(at_sites(method={"name": "fedavg", "params": {"adapter": "gate", **written}}))
+    recipe = made.method.unwrapped.recipe_for(SimpleNamespace(experiment=made.experiment, is_standardised=True))
+    assert recipe.lr == written.get("lr", BOTTLENECK_RECIPE["lr"]) and recipe.epochs == written.get(
+        "epochs", recipe.epochs
+    )
+    shown = with_defaults(made)["method"]["params"]
+    assert (shown["lr"], shown["epochs"]) == (recipe.lr, recipe.epochs)
+
+
 def test_start_from_keeps_the_moments_of_other_owners(head):
     data = {"params": {"root": "images"}, "partition": "by_domain", "hold_out": ["flat"]}
     again = opened(versions=2, model={"backbone": model()["backbone"]}, data=data, start_from=str(head.folder))
@@ -164,6 +196,18 @@ def test_a_late_site_trains_with_the_moments_of_the_others(images, tmp_path, sen
     outcome = federation(tmp_path, images, **late).run(at_sites(rounds={"versions": 6, "min_updates": 2}))
     assert {name for name, _ in senders} == set(FOUR) - {"west"}
     assert outcome.report.ledger["west"].accepted
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_an_older_site_is_told_the_cause_and_the_cure(images, tmp_path, senders, is_late):
+    older = {"code": "client", "message": "the run uses Quorate 0.37.0, but this worker uses 0.34.0"}
+    troubles = [Trouble("west", "describe", seconds=100)] * is_late + [Trouble("west", "describe", failure=older)]
+    sites = federation(tmp_path, images, troubles=troubles, seconds=dict.fromkeys(FOUR[:3], 20.0))
+    outcome = sites.run(at_sites(rounds={"versions": 6, "min_updates": 2}))
+    (refused,) = events(outcome.events, "refused")
+    assert refused.facts["site"] == "west" and bool(refused.version) == is_late
+    assert all(fact in refused.facts["reason"] for fact in ("too old", "upgrade", "model.standardise: false"))
+    assert outcome.report.status == "finished" and {name for name, _ in senders} == set(FOUR[:3])
 
 
 def test_start_from_does_not_waive_the_policy():

@@ -17,6 +17,7 @@ from quorate.infra.settings import Settings
 from quorate.infra.sites._classes import CLASSES, TERMS
 from quorate.infra.sites.events import EVENTS
 from quorate.infra.state_store.redis_state import client
+from quorate.learning.standardised import OF_EMBEDDING
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
@@ -123,6 +124,25 @@ def test_a_site_answers_for_no_task_of_another(stack: Stack, workers: dict[str, 
     report = runs.execute(private_plan(), runtime, "forged", watch).report
     assert [report.ledger[site].accepted for site in SITES] == [3, 3] and len(forged) == 14
     assert [e.facts["reason"] for e in Commits("forged", runtime.blobs).journal() if e.event == "ignored"] == forged
+
+
+def test_a_masked_opening_round_outlasts_a_crash_and_sums_the_moments_once(
+    stack: Stack, workers: dict[str, Child]
+) -> None:
+    def crash(event: Event) -> None:
+        if event.event == "accepted":
+            raise KeyboardInterrupt
+
+    model = {"backbone": {"name": "tests.support.toys:ToyBackbone"}, "standardise": True}
+    opened = {"method": {"name": "pfedmac"}, "model": model, "secure_aggregation": True}
+    made, runtime = plan(experiment(sites=SITES, rounds=ROUNDS, start_s=60, **opened)), connect(stack.settings)
+    with pytest.raises(KeyboardInterrupt):
+        runs.execute(made, runtime, "opened", crash)
+    outcome = runs.execute(made, runtime, "opened", ignore)
+    assert outcome.report.status == "finished" and outcome.tensors["all"][OF_EMBEDDING].any()
+    assert [bool(e.facts.get("constants")) for e in outcome.events if e.event == "closed"] == [True, False, False]
+    assert [outcome.report.ledger[site].accepted for site in SITES] == [3, 3]
+    whole(Commits("opened", runtime.blobs))
 
 
 def test_a_run_outlasts_new_keys_and_a_crash_right_after_them(stack: Stack, workers: dict[str, Child]) -> None:
