@@ -81,7 +81,7 @@ def _ours(clip: Clip, pixels: torch.Tensor) -> Callable[[], object]:
 
 def _plain(clip: Clip, pixels: torch.Tensor) -> Callable[[], object]:
     """The same layers, rank, batches and optimiser. The tower is a copy, because PEFT changes it."""
-    from peft import LoraConfig, get_peft_model  # type: ignore[import-not-found]  # noqa: PLC0415
+    from peft import LoraConfig, get_peft_model  # noqa: PLC0415
 
     config = LoraConfig(r=RANK, lora_alpha=ALPHA, target_modules=["c_fc", "c_proj"])
     model = get_peft_model(copy.deepcopy(clip.image_tower()), config)

@@ -130,7 +130,7 @@ def _check_time(
         findings.add_fact(training_time.NO_TURNS, is_main=True)
     if tunes and owners:
         with findings.step("timing a step of the training", LOADING_S):
-            training_time.check_training_time(plan, owners, findings)
+            training_time.check_training_time(plan, owners, paths, findings)
     elif tunes:
         findings.add_fact(training_time.ELSEWHERE, is_main=True)
 

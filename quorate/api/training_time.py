@@ -1,19 +1,35 @@
-"""Estimates how long this machine needs for the method `lora`, and warns if it has no GPU."""
+"""Estimates how long this machine needs for the method `lora`, and how many cores keep a card supplied with images."""
 
 import time
+from collections import deque
+from collections.abc import Sequence
+from math import ceil
+from pathlib import Path
+
+import torch
 
 from quorate.api.findings import Findings
 from quorate.api.gpu_check.trials import Side, updates
+from quorate.compute.tensors import generator
+from quorate.data.encoding import tensor_cache
+from quorate.data.encoding.augmentation import Augmentation
+from quorate.data.encoding.lazy_images import LazyImages
+from quorate.data.encoding.prefetch import MAX_DECODERS, decoder_count
 from quorate.data.splitting.owners import Owners
 from quorate.infra.terminal.formatting import counted, duration
 from quorate.learning.methods.lora import SMALLEST_BATCH
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.schemas.errors import DataError
 
 ELSEWHERE = "workers need GPUs: per image and round, a CPU takes 0.5 s with ViT-B/32, and 1.3 s with SigLIP"
 NO_TURNS = "in our trials, lora beat logistic only with `augment: [crop, flip, turn]`: set it if it suits your images"
 
+FAST_CARD = 1000.0
+"""Images per second that a card such as an A100 should train. It stands in if this machine has none."""
+SAMPLES = 16
 
-def check_training_time(plan: Plan, owners: Owners, findings: Findings) -> None:
+
+def check_training_time(plan: Plan, owners: Owners, paths: Sequence[Path], findings: Findings) -> None:
     """Time a task on made-up images, after one that loads the weights."""
     device, images = plan.backbone.device, sum(len(owner.parts.train) for owner in owners.clients.values())
     side, count = Side(plan.experiment, plan.backbone, device), SMALLEST_BATCH * (1 if device.type == "cpu" else 16)
@@ -21,9 +37,47 @@ def check_training_time(plan: Plan, owners: Owners, findings: Findings) -> None:
     task = updates(plan.experiment.method, side, count)
     began = time.monotonic()
     task()
+    rate = count / (time.monotonic() - began)
     asked = min(1, plan.experiment.rounds.in_flight / len(owners.clients))
-    round_s, rounds = asked * images * (time.monotonic() - began) / count, plan.versions - 1
+    core_s = _seconds_to_prepare(plan, paths)
+    round_s, rounds = asked * images * max(1 / rate, core_s / decoder_count()), plan.versions - 1
     total = f"about {duration(rounds * round_s)} on this machine"
     findings.add_fact(f"training takes {total}: {counted(rounds, 'round')} of {duration(round_s)}", is_main=True)
     if device.type == "cpu" and plan.backbone.is_slow:
         findings.warnings.append(f"without a GPU, method lora takes {total} (use a GPU, or method logistic)")
+    if core_s:
+        _note_cores(rate if device.type == "cuda" else None, core_s, findings)
+
+
+def _note_cores(rate: float | None, core_s: float, findings: Findings) -> None:
+    """rate: the images per second of this machine's card, if it has one."""
+    card = f"{'this card' if rate else 'a card'}, at {rate or FAST_CARD:,.0f} per second,"
+    cores = 1 + ceil((rate or FAST_CARD) * core_s)  # one of them drives the card
+    fact = f"a core prepares about {1 / core_s:,.0f} of these images per second, so {card} needs {cores} cores"
+    if cores > 1 + MAX_DECODERS:
+        fact += f"; a worker decodes on at most {MAX_DECODERS}, so store smaller images"
+    findings.add_fact(fact, is_main=True)
+
+
+def _seconds_to_prepare(plan: Plan, paths: Sequence[Path]) -> float:
+    """A core's mean time for an image after the first epoch; 0 if a file cannot be read, which another check reports.
+
+    It includes decoding the images for which the cache has no room. A backbone with its own preprocessing has no cache.
+    """
+    transform = plan.backbone.transform
+    cached = min(1, tensor_cache.MAX_BYTES / (len(paths) * 3 * transform.size**2)) if transform else 0
+    sample = paths[:: ceil(len(paths) / SAMPLES)] if cached < 1 else paths[:1]
+    augmentation = Augmentation(plan.experiment.augment, generator(0))
+    images = LazyImages(sample, plan.backbone, decoded=tensor_cache.TensorCache(None), augmentation=augmentation)
+    try:
+        first, later = cpu_seconds(images, len(sample)), cpu_seconds(images, 4 * SAMPLES)
+    except DataError:
+        return 0.0
+    return (1 - cached) * first + cached * later
+
+
+def cpu_seconds(images: LazyImages, count: int) -> float:
+    """Prepare so many of the images, and return the CPU time for each."""
+    began = time.process_time()
+    deque(images.batches((torch.arange(count) % len(images)).split(SMALLEST_BATCH)), maxlen=0)
+    return (time.process_time() - began) / count

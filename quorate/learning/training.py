@@ -21,7 +21,7 @@ from quorate.compute.device import within_memory
 from quorate.compute.gpu_errors import may_lack_memory
 from quorate.compute.lasting_threads import spare_threads
 from quorate.compute.tensors import Tensors, keep_freed_memory
-from quorate.data.encoding.lazy_images import in_batches
+from quorate.data.encoding.lazy_images import each_batch, in_batches
 from quorate.learning import conditioning, objectives
 from quorate.learning.local_steps import Batches, LocalSteps
 from quorate.learning.method import Client, Examples, Update
@@ -338,9 +338,9 @@ def fit(
     with one_thread(), steps.stretching(module), _training_on(batch_loss, examples) as prepared:
         for own in steps.choose(partial(epochs, examples, recipe), generator):
             losses = []
-            for chosen in own:
+            for chosen, x in zip(own, each_batch(prepared.x, own), strict=True):
                 optimiser.zero_grad()
-                losses.append(batch_loss.backward(prepared.x[chosen], prepared.y[chosen]))
+                losses.append(batch_loss.backward(x, prepared.y[chosen]))
                 optimiser.step()
                 batch_loss.after_step(module.parameters())
     module.eval()

@@ -73,11 +73,10 @@ class ImageTransform:
         left, top = (round((side - self.size) / 2) for side in (width, height))
         return (width, height), (left, top, left + self.size, top + self.size)
 
-    def scaled(self, pixels: Bytes) -> npt.NDArray[np.float32]:
-        """The input of the model from the pixels in its size, float32 (3, size, size)."""
+    def scaled(self, pixels: Bytes, out: npt.NDArray[np.float32] | None = None) -> npt.NDArray[np.float32]:
+        """The input of the model from the pixels in its size, float32 (3, size, size). out: receives it."""
         mean, std = (np.array(values, dtype=np.float32)[:, None, None] for values in (self.mean, self.std))
-        found = pixels.astype(np.float32)
-        found /= np.float32(255)
+        found: npt.NDArray[np.float32] = np.divide(pixels, np.float32(255), out=out, dtype=np.float32)
         found -= mean
         found /= std
         return found

@@ -1,6 +1,7 @@
 """`quorate check --gpu`: its trials on a simulated GPU, and its answer if the worker hangs or crashes."""
 
 import os
+import random
 import re
 import sys
 from pathlib import Path
@@ -13,9 +14,11 @@ from click.testing import CliRunner
 
 from quorate.api.gpu_check import supervisor, worker
 from quorate.api.gpu_check.supervisor import Note, check_gpu
+from quorate.api.gpu_check.trials import Trial
 from quorate.cli.check import check
 from quorate.compute import device
 from quorate.infra.plugins import load
+from quorate.learning.adapters import _image_tower
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import WorkerFault
 from tests.support.fork_server import ROOT
@@ -57,7 +60,7 @@ def test_the_command_reports_on_a_healthy_gpu_and_writes_no_file(tmp_path: Path,
     assert done.exit_code == 0 and "simulated, sm_75" in done.stdout and "The GPU works" in done.stdout
     rows = re.findall(r"(?m)^(.+?) +[\d,.]+ \w+/s +\d+ MB +[\d.]+% +ok$", done.stdout)
     assert rows == ["images in fp32", "texts in fp32", "fedclip", "fedclip, narrow", "logistic", "LoRA", "method lora"]
-    assert list(home.iterdir()) == []
+    assert re.search(r"waits for cached images \d+%", done.stdout) and list(home.iterdir()) == []
 
 
 @pytest.mark.gpu
@@ -142,3 +145,20 @@ def test_each_trial_reports_its_own_peak_memory_with_the_weights(tmp_path: Path)
     weights = sum(p.nbytes for p in load("quorate.models", Choice(name="tiny"))._model.parameters()) // 10**6
     assert 500 + weights <= peaks.pop("texts") < 600
     assert len(peaks) == 5 and all(0 < weights <= peak < 500 for peak in peaks.values()), report
+
+
+@pytest.mark.gpu
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["", "wrong", "unordered"])
+def test_fused_attention_must_agree_with_the_plain_kernel_and_repeat(fault: str, tmp_path: Path, monkeypatch) -> None:
+    def defect(name: str, x: Any) -> Any:
+        is_fused = name == "conv2d" and torch.backends.cuda.flash_sdp_enabled()
+        if not (is_fused and fault):
+            return x
+        return -x if fault == "wrong" else x * (1 + 1e-4 * random.random())
+
+    monkeypatch.setattr(_image_tower, "has_fast_bf16", lambda _: True)
+    monkeypatch.setattr(worker, "trials", lambda gpu: [Trial("nothing", lambda *_: lambda: {"x": torch.ones(1)}, 1, 1)])
+    report, end = checked(tmp_path, defect)
+    assert end.kind == ("failed" if fault else "passed") and ("fast_attention: false" in end.cure) == bool(fault)
+    assert ("NOT" in report) == (fault == "unordered"), report

@@ -1,5 +1,7 @@
 """Runs of the method `lora`: at sites with tasks of an hour, with masks and absences, and from `init` to a model."""
 
+import re
+
 import pytest
 import torch
 from PIL import Image
@@ -101,6 +103,7 @@ def test_on_a_transformer_the_mlps_train_and_the_probe_reads_inner_blocks(images
     assert any(warning.startswith("without a GPU, method lora takes") for warning in checked.warnings)
     facts = " ".join(checked.facts)
     assert all(words in facts for words in ("of memory", "traffic is", "training takes about", "flip, turn"))
+    assert re.search(r"1,000 per second, needs \d+ cores", facts)
     result = quorate.run(document, verbose=False)
     model, setting = clients[-1].incoming, clients[-1].setting
     assert {"mlp" in name for name in model if name.endswith("-up")} == {True}

@@ -1,5 +1,6 @@
 """Training images are changed at random and repeatably, and each file is decoded once."""
 
+import threading
 from dataclasses import replace
 
 import pytest
@@ -7,13 +8,15 @@ import torch
 from PIL import Image
 
 from quorate.compute.tensors import generator
-from quorate.data.encoding import lazy_images
+from quorate.data.encoding import features, lazy_images, prefetch
 from quorate.data.encoding.augmentation import Augmentation
+from quorate.data.encoding.backbone_input import read_input
 from quorate.data.encoding.lazy_images import LazyImages, in_batches
 from quorate.data.encoding.tensor_cache import TensorCache
 from quorate.models.tiny import Tiny
 from quorate.schemas.errors import DataError
 from tests.support.toys import paint
+from tests.support.up_process import eventually
 
 ROWS, COLUMNS = torch.meshgrid(torch.arange(40.0), torch.arange(40.0), indexing="ij")
 IMAGES = torch.stack([ROWS, COLUMNS, ROWS]).expand(60, 3, 40, 40)
@@ -44,18 +47,51 @@ def files(tmp_path):
 
 
 def test_scores_see_the_plain_images(files):
-    changed, plain = replace(files, augmentation=torch.neg), files[torch.arange(3)]
-    assert changed[torch.arange(3)].equal(-plain) and next(in_batches(changed)).equal(plain)
+    changed, plain = replace(files, augmentation=Augmentation(["crop"], generator(0))), files[torch.arange(3)]
+    assert not changed[torch.arange(3)].equal(plain) and next(in_batches(changed)).equal(plain)
+
+
+@pytest.mark.parametrize("cores", [1, 5])
+def test_batches_that_are_prepared_ahead_follow_the_seed_on_any_number_of_cores(files, cores, monkeypatch):
+    monkeypatch.setattr(prefetch, "usable_cores", lambda: cores)
+    chosen = torch.randint(3, (50,), generator=generator(1)).split(4)
+    one_by_one, ahead = (Augmentation(["crop", "flip", "turn"], generator(0)) for _ in range(2))
+    expected = torch.cat([one_by_one(files[batch]) for batch in chosen])
+    found = torch.cat(list(replace(files, augmentation=ahead).batches(chosen)))
+    one_level = 1 / 255 / min(files.backbone.transform.std)
+    torch.testing.assert_close(found, expected, atol=1.01 * one_level, rtol=0)  # crops of bytes are rounded
+
+
+def test_the_next_batches_are_read_during_a_step_and_no_more(files, monkeypatch):
+    decoded, read = [], features.read_resized
+    monkeypatch.setattr(features, "read_resized", lambda path, how: decoded.append(path) or read(path, how))
+    threads, batches = threading.active_count(), files.batches(torch.zeros(400, dtype=torch.long).split(8))
+    next(batches)
+    eventually(lambda: len(decoded) >= 8 + lazy_images.AHEAD, "the next batches are read")
+    batches.close()
+    assert len(decoded) <= 16 + lazy_images.AHEAD and files.used.images == 8 and threading.active_count() <= threads
+
+
+def test_a_broken_file_fails_the_step_that_needs_it(files):
+    files.paths[2].write_text("none")
+    batches = files.batches(torch.arange(3).split(1))
+    assert len(next(batches)) == len(next(batches)) == 1
+    with pytest.raises(DataError, match=files.paths[2].name):
+        next(batches)
 
 
 def test_a_file_is_decoded_once_unless_it_changes(files, tmp_path, monkeypatch):
-    decoded, read = [], lazy_images.read_resized
-    monkeypatch.setattr(lazy_images, "read_resized", lambda path, how: decoded.append(path) or read(path, how))
+    decoded, read = [], features.read_resized
+    monkeypatch.setattr(features, "read_resized", lambda path, how: decoded.append(path) or read(path, how))
     monkeypatch.setattr("quorate.data.encoding.tensor_cache.MIN_FREE", 0)
     kept, everything = replace(files, decoded=TensorCache(tmp_path)), torch.arange(3)
-    assert all(kept[everything].equal(files[everything]) for _ in range(3)) and len(decoded) == 3
+
+    def plain():
+        return torch.stack([read_input(path, files.backbone)[1] for path in files.paths])
+
+    assert all(kept[everything].equal(plain()) for _ in range(3)) and len(decoded) == 3
     Image.new("RGB", (50, 20), "red").save(files.paths[0])
-    assert kept[everything].equal(files[everything]) and len(decoded) == 4
+    assert kept[everything].equal(plain()) and len(decoded) == 4
     files.paths[0].unlink()
     with pytest.raises(DataError, match=r"000\.png"):
         kept[everything]

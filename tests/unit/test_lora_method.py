@@ -10,13 +10,16 @@ import torch
 from torch.nn import functional
 from torch.utils._python_dispatch import TorchDispatchMode
 
+from quorate.api import training_time
 from quorate.api.functions import read
+from quorate.data.encoding import tensor_cache
 from quorate.data.splitting.owners import owners_of, read_images
 from quorate.discovery.show.new_experiment import common_texts
 from quorate.learning.adapters._image_tower import with_faster_attention
 from quorate.learning.linear.frozen_probe import PENALTY, Probe
 from quorate.learning.method import Examples
 from quorate.learning.methods.lora import WEIGHT, FederatedLora, lr_factor
+from quorate.models.tiny import Tiny
 from quorate.orchestrator.engine.attendance import Attendance
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.loader import plan
@@ -196,3 +199,15 @@ def test_the_live_page_shows_the_time_left():
     rounds = tuple(TimelineRound(version=version, wall=120.0 * version) for version in (1, 2, 3))
     run = RunTimeline(run="r", status="running", version=3, versions=8, rounds=rounds)
     assert "10 min" in time_left_of(run, 360) and not time_left_of(run.model_copy(update={"status": "failed"}), 360)
+
+
+@pytest.mark.parametrize(("cached_share", "cores"), [(2, 2), (0.5, 12), (0, 22)])
+def test_a_card_needs_more_cores_for_the_images_that_the_cache_cannot_hold(cached_share, cores, tmp_path, monkeypatch):
+    backbone, paths = Tiny(Tiny.Params()), [tmp_path / f"{number}.png" for number in range(40)]
+    monkeypatch.setattr(tensor_cache, "MAX_BYTES", cached_share * len(paths) * 3 * backbone.transform.size**2)
+    monkeypatch.setattr(training_time, "cpu_seconds", Mock(side_effect=[0.0205, 0.0009]))  # decoded, and then cached
+    findings = Mock()
+    core_s = training_time._seconds_to_prepare(Mock(backbone=backbone, experiment=SETTING.experiment), paths)
+    training_time._note_cores(None, core_s, findings)
+    (fact,) = findings.add_fact.call_args.args
+    assert f"needs {cores} cores" in fact and ("smaller images" in fact) == (cores > 17)

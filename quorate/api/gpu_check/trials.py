@@ -122,6 +122,11 @@ def _texts(side: Side, count: int) -> Work:
 
 def updates(choice: Choice, side: Side, count: int, owners: int = 1) -> Work:
     """The first task that trains, of owners who have `count` images together."""
+    return partial(_train, *clients_of(choice, side, count, owners))
+
+
+def clients_of(choice: Choice, side: Side, count: int, owners: int = 1) -> tuple[Method, list[Client]]:
+    """The method and the owners of that task."""
     method: Method = load("quorate.learning.methods", choice)
     setting, size = _setting(side, choice, method), count // owners
     x, numbers = _features(setting, size) if method.traits.cached else _pixels(side, size), torch.arange(size)
@@ -132,7 +137,13 @@ def updates(choice: Choice, side: Side, count: int, owners: int = 1) -> Work:
         incoming=on_device(method.init(setting).tensors[ALL], side.device),
         folds=(numbers % FOLDS).to(side.device) if method.traits.cross_validates else None,
     )  # fmt: skip
-    return partial(_train, method, [replace(client, name=f"owner-{number}") for number in range(owners)])
+    return method, [replace(client, name=f"owner-{number}") for number in range(owners)]
+
+
+def lora_choice(side: Side) -> Choice:
+    """The experiment's `lora`, or else that of `quorate init`."""
+    own = side.experiment.method
+    return own if own.name == "lora" else Choice(name="lora", params={"fast_attention": True})
 
 
 def _tuning(side: Side, count: int) -> Work:
@@ -140,8 +151,7 @@ def _tuning(side: Side, count: int) -> Work:
 
     Adam turns a gradient near zero into a whole step of either sign. So only the loss and the step's length count.
     """
-    own = side.experiment.method
-    task = updates(own if own.name == "lora" else Choice(name="lora"), side, count)
+    task = updates(lora_choice(side), side, count)
 
     def summary() -> Tensors:
         sent = task()

@@ -13,11 +13,14 @@ from pathlib import Path
 import torch
 
 from quorate import __version__
+from quorate.api.gpu_check import tuning
 from quorate.api.gpu_check.supervisor import CURE, NOTES, Note
 from quorate.api.gpu_check.trials import Side, Trial, Work, difference, side_on, trials
 from quorate.compute import device as devices
 from quorate.compute.gpu_errors import first_line, is_gpu_error, lacks_memory
+from quorate.infra.cores import usable_cores
 from quorate.infra.settings import forces_cpu
+from quorate.infra.terminal.formatting import counted
 from quorate.models._recommended import pinned
 from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.schemas.errors import ConfigError, WorkerFault
@@ -32,6 +35,7 @@ REPEAT_BELOW_S = 5.0
 NO_GPU = "check `nvidia-smi` and CUDA_VISIBLE_DEVICES; a container needs compose.gpu.yaml or `--gpus all`"
 MORE_MEMORY = "end other programs on the GPU, choose a smaller backbone, or set QUORATE_DEVICE=cpu"
 REPORT = "please report this output; QUORATE_DEVICE=cpu works without the GPU"
+PLAIN_KERNEL = "set method.params.fast_attention: false, and please report this output"
 SLOW_CPU = "this says nothing about the GPU; try again on an idle machine, or with a smaller backbone"
 SLOW_DOWNLOAD = "download them first with `quorate weights`, which has no time limit"
 
@@ -42,7 +46,7 @@ def notes(folder: Path, experiment: str, overrides: Sequence[str]) -> Iterator[N
         asked = read_experiment(Path(experiment) if experiment else _default_experiment(folder), overrides)
         device = yield from _usable_gpu()
         sides = yield from _sides(asked, device)
-        yield from _all_trials(*sides)
+        yield from _all_trials(*sides, folder)
     except (ConfigError, WorkerFault) as e:
         if e.__cause__ and is_gpu_error(e.__cause__):
             yield Note(kind="failed", text=e.message, cure=_cure(e.__cause__))
@@ -89,7 +93,7 @@ def _sides(experiment: Experiment, device: torch.device) -> Generator[Note, None
     return gpu, cpu
 
 
-def _all_trials(gpu: Side, cpu: Side) -> Iterator[Note]:
+def _all_trials(gpu: Side, cpu: Side, folder: Path) -> Iterator[Note]:
     """Raises WorkerFault after the last trial, if any has failed."""
     yield _line("\n" + ROW.format("work", "speed", "peak memory", "difference", ""))
     failed, full_batch = dict[str, str](), gpu.backbone.image_batch
@@ -104,9 +108,38 @@ def _all_trials(gpu: Side, cpu: Side) -> Iterator[Note]:
     yield _line("")
     if (batch := gpu.backbone.image_batch) < full_batch:
         yield _line(f"Memory is short, so images are encoded in batches of {batch} instead of {full_batch}.")
+    if not (failed or trial.obstacle):  # the last trial is that of the method `lora`
+        failed |= yield from _speed_of_lora(gpu, folder)
     if failed:
         raise WorkerFault(f"the GPU fails at {'; '.join(failed)}", hint=next(iter(failed.values())))
     yield Note(kind="passed", text="The GPU works, and agrees with the CPU.")
+
+
+def _speed_of_lora(gpu: Side, folder: Path) -> Generator[Note, None, dict[str, str]]:
+    """Returns what has failed, with its cure."""
+    yield Note(kind="step", text="trying fused attention", cure=PLAIN_KERNEL)
+    try:
+        if not (yield from _kernels_agree(gpu)):
+            return {"fused attention": PLAIN_KERNEL}
+        yield Note(kind="step", text="timing the supply of images", cure=CURE)
+        share, cores = tuning.waiting_share(gpu, folder), counted(usable_cores(), "core")
+    except RuntimeError as e:
+        yield _line(f"FAILED: {first_line(e)}")
+        return {"the speed test of lora": _cure(e)}
+    yield _line(f"In a task of lora, the card waits for cached images {share:.0%} of the time, with {cores}.")
+    return {}
+
+
+def _kernels_agree(gpu: Side) -> Generator[Note, None, bool]:
+    if not tuning.can_fuse(gpu):
+        yield _line("lora does not use fused attention here, because that needs bf16.")
+        return True
+    fused, plain = (tuning.try_kernel(gpu, is_fused=is_fused) for is_fused in (True, False))
+    off = difference({"gradient": fused.gradient}, {"gradient": plain.gradient})
+    yield _line(f"Fused attention trains {fused.images_per_s:,.0f} images/s, and the plain {plain.images_per_s:,.0f}.")
+    repeats = "repeat exactly" if fused.repeats else "do NOT repeat"
+    yield _line(f"Its gradients {repeats}, and differ from the plain by {off:.1%} (limit: {tuning.TOLERANCE:.0%}).")
+    return fused.repeats and off <= tuning.TOLERANCE
 
 
 def _passes(trial: Trial, gpu: Side, cpu: Side) -> Generator[Note, None, bool]:

@@ -10,7 +10,8 @@ can no longer be read, its owner is left out of that version. The owners of one 
 import copy
 from abc import abstractmethod
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import partial
 from typing import Any, Literal
 
 import torch
@@ -18,6 +19,7 @@ from torch import nn
 from torch.func import functional_call
 
 from quorate.compute.device import bf16, has_fast_bf16, repeatable_attention
+from quorate.compute.fused_attention import Runner, fused_attention
 from quorate.compute.tensors import Tensors, on_device
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
@@ -73,6 +75,7 @@ class TowerModel(nn.Module):
         self.precision = precision
         self.readout: nn.Module = Cosine(texts, scale)
         self.tower: Callable[[], nn.Module] = lambda: tower  # not a submodule, so that copies of this model share it
+        self._fused: Runner | None = None
 
     @abstractmethod
     def weights(self) -> Tensors:
@@ -87,10 +90,28 @@ class TowerModel(nn.Module):
         tower = self.tower()
         device = next((p.device for p in tower.parameters()), x.device)
         weights = self.trained_weights(device) if torch.is_grad_enabled() else on_device(self.weights(), device)
+        encode = partial(self.features, x.to(device), weights)
         with repeatable_attention(device), self._autocast(device):
-            features = self.features(x.to(device), weights)
+            features = self._fused(encode) if self._fused else encode()
         logits: torch.Tensor = self.readout(features.float().to(x.device))
         return logits
+
+    @property
+    def can_fuse_attention(self) -> bool:
+        """Whether the tower computes in bf16 on a CUDA GPU."""
+        device = next(self.tower().parameters()).device
+        return self.precision != "fp32" and device.type == "cuda" and has_fast_bf16(device)
+
+    @contextmanager
+    def fast_attention(self) -> Iterator[None]:
+        """Train with faster attention in this block. Only the rounding differs."""
+        plain, faster = self.tower, with_faster_attention(self.tower())
+        with fused_attention() if self.can_fuse_attention else nullcontext() as runner:
+            self.tower, self._fused = lambda: faster, runner
+            try:
+                yield
+            finally:
+                self.tower, self._fused = plain, None
 
     def _autocast(self, device: torch.device) -> AbstractContextManager[object]:
         if self.precision == "auto" and has_fast_bf16(device):

@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Iterator, Mapping
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import Literal, cast
@@ -13,8 +14,9 @@ from torch.nn import functional
 
 from quorate.compute.tensors import Tensors, keep_freed_memory
 from quorate.data.encoding.half_features import in_chunks
+from quorate.data.encoding.lazy_images import each_batch
 from quorate.infra import activity
-from quorate.learning.adapters._image_tower import Precision, image_tower, matrices, with_faster_attention
+from quorate.learning.adapters._image_tower import Precision, image_tower, matrices
 from quorate.learning.adapters.linear import LinearHead
 from quorate.learning.adapters.lora import Lora, LowRank
 from quorate.learning.class_texts import SAME
@@ -70,8 +72,8 @@ class FederatedLora(Method):
         lr: the learning rate before warm-up and decay. epochs: passes over an owner's images in each round.
         batch: images per step; null is 8, and up to 32 for a large owner.
         class_weight: with `balanced`, an owner draws the images of each of its classes equally often.
-        fast_attention: speeds up towers with torch's attention, such as ViT-B/32, and changes only the rounding. It is
-        on with `defaults: "0.32"` or later.
+        fast_attention: uses torch's fused attention on a GPU with bf16, and a faster layout for towers such as
+        ViT-B/32. It changes only the rounding, and is on with `defaults: "0.32"` or later.
         """
 
         rank: PositiveInt = 8
@@ -113,10 +115,8 @@ class FederatedLora(Method):
         unchanged = {name: torch.zeros_like(t) for name, t in client.incoming.items()}
         if not client.base:
             return Update(unchanged | _moments(client, model), images)
-        if self.params.fast_attention:
-            faster = with_faster_attention(image_tower(client.setting))
-            cast(LowRank, model).tower = lambda: faster
-        with client.steps.stretching(model):
+        attention = cast(LowRank, model).fast_attention() if self.params.fast_attention else nullcontext()
+        with attention, client.steps.stretching(model):
             loss = self._fit(model, client)
         changed = {name: t - client.incoming[name] for name, t in model.state_dict().items()}
         return Update(unchanged | changed, images, {"loss": loss} if math.isfinite(loss) else {})
@@ -156,9 +156,10 @@ class FederatedLora(Method):
         batch_loss = TargetLoss(model, partial(functional.cross_entropy, label_smoothing=SMOOTHING))
         chosen = client.steps.choose(partial(epochs, train, recipe), draw)
         batches, losses = [batch for epoch in chosen for batch in epoch], []
-        for batch in activity.counting("training", batches, len(batches)):
+        steps = zip(batches, each_batch(train.x, batches), strict=True)
+        for batch, x in activity.counting("training", steps, len(batches)):
             optimiser.zero_grad()
-            losses.append(batch_loss.backward(train.x[batch], train.y[batch]))
+            losses.append(batch_loss.backward(x, train.y[batch]))
             nn.utils.clip_grad_norm_(model.parameters(), MAX_GRADIENT)
             optimiser.step()
         return float(torch.stack(losses).mean())
