@@ -42,10 +42,17 @@ STANDARDISED = {"model.standardise": True, "model.inner_blocks": True}
 
 STANDARDISED_PARAMS: dict[str, dict[str, Any]] = {
     "fedins": {"slots": 6, "chosen": 3},
+    "fedlalr": {"lr": 3e-4, "auto_steps": True},
     "perada": {"adapter": "gate", "penalty_unit": "step"},  # a mean of linear heads leaves nothing to distil
+    "pfedmac": {"penalty_unit": "weights"},
+    "tripleplay": {"lr": 1e-3, "epochs": 3, "rank": 16, "alpha": 32.0},
     "zoopfl": {"lr": 1e-3, "epochs": 3, "estimator": "random"},
 }
 """What these methods then take, unless the file writes one of these parameters."""
+
+GENTLE_TEACHING = {"steps": 20, "teach_lr": 1e-4}
+STANDARDISED_DISTILLATION = {"feddf": GENTLE_TEACHING, "perada": GENTLE_TEACHING, "fedmd": {"digest_lr": 1e-4}}
+"""Each of these holds unless it is written. Longer steps of Adam undo what the owners have learned with SGD."""
 
 ONE_SHOT = ("gda", "ridge")
 VERSIONS = {"zero_shot": 0} | dict.fromkeys(ONE_SHOT, 2)

@@ -6,8 +6,8 @@ from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
 
 from quorate.infra import plugins
-from quorate.learning.adapters.gate import BOTTLENECK_RECIPE, Gate
-from quorate.learning.training import AutoSteps
+from quorate.learning.adapters.gate import bottleneck_recipe
+from quorate.learning.training import AutoSteps, Recipe
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.spelling import with_params
@@ -30,15 +30,18 @@ def with_defaults(plan: Plan) -> dict[str, Any]:
         params["weight"] = getattr(plan.method.params, "weight", None)
     if plan.penalty_unit:
         params["penalty_unit"] = plan.penalty_unit
-    has_gate = isinstance(getattr(plan.method.unwrapped, "adapter", None), Gate)
-    if has_gate and model.standardise and params.get("auto_steps"):
-        unset = params.keys() - experiment.method.params.keys()
-        params |= {name: value for name, value in BOTTLENECK_RECIPE.items() if name in unset}
     return document
 
 
 def _params(plugin: type[Any], choice: Choice, experiment: Experiment) -> dict[str, Any]:
     return dict(_plain(parse_input(plugin.Params, choice.params, lambda _: None), experiment))
+
+
+def _steps_in_force(params: AutoSteps, experiment: Experiment) -> dict[str, object]:
+    is_automatic, adapter = params.is_automatic(experiment), getattr(params, "adapter", None)
+    has_bottleneck = experiment.model.standardise and isinstance(adapter, Choice) and adapter.name == "gate"
+    chosen = bottleneck_recipe(params) if is_automatic and has_bottleneck and isinstance(params, Recipe) else {}
+    return chosen | {"auto_steps": is_automatic}
 
 
 def _plain(value: Any, experiment: Experiment, key: str = "") -> Any:
@@ -47,7 +50,7 @@ def _plain(value: Any, experiment: Experiment, key: str = "") -> Any:
         adapter = plugins.plugin_class(FAMILIES[key], value.name)
         return {"name": value.name, "params": _params(adapter, value, experiment)}
     if isinstance(value, AutoSteps):
-        value = dict(value) | {"auto_steps": value.is_automatic(experiment)}
+        value = dict(value) | _steps_in_force(value, experiment)
     if isinstance(value, BaseModel | dict):
         return {name: _plain(inner, experiment, name) for name, inner in dict(value).items()}
     if isinstance(value, list | tuple):

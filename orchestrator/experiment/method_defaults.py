@@ -18,6 +18,7 @@ from quorate.orchestrator.experiment.best_settings import (
     NARROW_GATE,
     PROPORTIONAL_GRACE,
     STANDARDISED,
+    STANDARDISED_DISTILLATION,
     STANDARDISED_PARAMS,
     TEST_SHARE,
     Setup,
@@ -72,12 +73,18 @@ def fit_narrow_gate(draft: Draft) -> Iterator[Change]:
 def fit_to_standardised(draft: Draft) -> Iterator[Change]:
     """Add the method's parameters for standardised features, once it is certain that the run has them."""
     e = draft.experiment
+    if not (e.model.standardise and e.has_defaults_of("0.36")):
+        return
     best = STANDARDISED_PARAMS.get(e.method.name, {})
     if e.start_from:  # the form of the model follows the earlier run
-        best = {name: value for name, value in best.items() if name not in ("adapter", "slots", "chosen")}
-    if e.model.standardise and e.has_defaults_of("0.36") and best.keys().isdisjoint(e.method.params):
-        e = with_unset(e, {f"method.params.{name}": value for name, value in best.items()})
-        yield Change(e, "these are the best settings for standardised features")
+        form = ("adapter", "slots", "chosen", "rank", "alpha")
+        best = {name: value for name, value in best.items() if name not in form}
+    if not best.keys().isdisjoint(e.method.params):
+        best = {}
+    if draft.method.traits.needs_public and e.method.params.get("digest_epochs") != 0:
+        best = best | STANDARDISED_DISTILLATION.get(e.method.name, {})
+    e = with_unset(e, {f"method.params.{name}": value for name, value in best.items()})
+    yield Change(e, "these are the best settings for standardised features")
 
 
 def _size(experiment: Experiment) -> Size:

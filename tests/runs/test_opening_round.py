@@ -124,7 +124,23 @@ def test_the_gate_keeps_what_is_written_and_check_shows_what_is_in_force(written
         "epochs", recipe.epochs
     )
     shown = with_defaults(made)["method"]["params"]
-    assert (shown["lr"], shown["epochs"]) == (recipe.lr, recipe.epochs)
+    assert (shown["lr"], shown["epochs"], shown["optimiser"]) == (recipe.lr, recipe.epochs, recipe.optimiser)
+    assert recipe.optimiser == ("adamw" if "lr" in written else "sgd")
+
+
+@pytest.mark.parametrize(
+    ("name", "written", "added"),
+    [
+        ("feddf", {"steps": 50}, {"teach_lr"}),
+        ("feddf", {"distilled": 0}, set()),
+        ("fedmd", {"digest_epochs": 0}, set()),
+        ("fedmd", {"digest_epochs": 5}, {"digest_lr"}),
+    ],
+)
+def test_distillation_takes_short_steps_unless_they_are_written_or_unused(name, written, added):
+    public = None if "distilled" in written else {"name": "folder", "params": {"root": "public"}}
+    params = plan(at_sites(method={"name": name, "params": written}, public=public)).experiment.method.params
+    assert params.keys() - written.keys() == added and params.items() >= written.items()
 
 
 def test_start_from_keeps_the_moments_of_other_owners(head):

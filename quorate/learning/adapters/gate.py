@@ -12,7 +12,9 @@ from quorate.schemas.base import Frozen, Plugin
 WIDTH = 256
 """The length of features up to which a gate takes the whole learning rate."""
 
-BOTTLENECK_RECIPE = {"lr": 1e-3, "epochs": 3}
+BOTTLENECK_RECIPE = {"optimiser": "sgd", "lr": 0.025, "epochs": 3}
+"""Where owners differ, SGD ends about 2 points above an Adam that starts afresh in each task."""
+
 UNITS, GAIN = 32, 10
 """Of `BottleneckGate`. Its second layer has few inputs, so without a gain on its outputs it would hardly move."""
 
@@ -71,14 +73,19 @@ def gate_for(setting: Setting, generator: torch.Generator) -> nn.Module:
     return (BottleneckGate if setting.is_standardised else AttentionGate)(setting.texts, setting.scale, generator)
 
 
+def bottleneck_recipe(asked: Recipe) -> dict[str, object]:
+    """Return the values that `BottleneckGate` takes for unset parameters. A learning rate suits only its optimiser."""
+    written = asked.model_fields_set | ({"optimiser", "lr"} if asked.names_steps() else set())
+    return {name: value for name, value in BOTTLENECK_RECIPE.items() if name not in written}
+
+
 def for_gate(recipe: Recipe, setting: Setting) -> Recipe:
     """The recipe on centred features, with a lower learning rate for longer ones.
 
     Adam moves every weight by about the learning rate, so the outputs of a wider layer move further.
     """
     if setting.is_standardised:
-        unset = {name: value for name, value in BOTTLENECK_RECIPE.items() if name not in recipe.model_fields_set}
-        return recipe.conditioned(**unset, cautious=False)
+        return recipe.conditioned(**bottleneck_recipe(recipe), cautious=False)
     return recipe.conditioned(lr=recipe.lr * min(1, WIDTH / setting.dim), cautious=False)
 
 

@@ -47,7 +47,7 @@ class FedDF(SeveralAdapters, LocalMethod):
         "the adapters have rounds of their own, so the models of owners with another adapter may be a round older",
         "the best student is the one that agrees best with the ensemble on held-back public images; the released code "
         "uses labelled validation images at the server",
-        "adapters other than the linear head are trained with AdamW instead of SGD",
+        "only the linear head and the gate on standardised features train with SGD; other adapters take AdamW",
     )
     traits = Traits(needs_public=True, sees_each=True, groups=True, ensembles=True, standardised=True)
 

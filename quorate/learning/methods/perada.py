@@ -49,7 +49,7 @@ class PerAda(PenalisedTraining):
     )
     deviations = (
         "owners train an adapter on frozen CLIP features, without batch normalisation or dropout",
-        "adapters other than the linear head are trained with AdamW instead of SGD",
+        "only the linear head and the gate on standardised features train with SGD; other adapters take AdamW",
         "the distilled model is kept if it agrees better with the teachers on a fifth of the public images; the "
         "released code uses a labelled validation set at the server",
         "the pull has no factor 1/2, like the released code",
