@@ -46,14 +46,20 @@ def cells(sets: Sequence[Path], scratch: Path, rows: Sequence[str] = ()) -> Iter
     names = [name for name in plugins.names(FAMILIES["method"]) if name not in ELSEWHERE]
     for (i, root), row in product(enumerate(roots), rows or (*names, PERSONAL)):
         name = row.partition(",")[0]
-        method = plugins.load(FAMILIES["method"], Choice(name=name))
-        changes: Changes = {"method": name, "evaluate": LAST_ONLY | {"personal": row == PERSONAL}}
-        if method.learns_words:
-            changes["rounds"] = {"versions": PROMPT_VERSIONS}
-        if method.traits.needs_public:
-            changes["public"] = {"name": "folder", "params": {"root": roots[i - 1]}}
-        if len(roots) > 1 or not method.traits.needs_public:
-            yield Cell(row, root.parent.name, read(written(root) | changes, None, {}))
+        experiment = experiment_of(name, root, roots[i - 1], evaluate=LAST_ONLY | {"personal": row == PERSONAL})
+        if len(roots) > 1 or not experiment.public:
+            yield Cell(row, root.parent.name, experiment)
+
+
+def experiment_of(name: str, root: Path, public: Path, **keys: object) -> Experiment:
+    """The file from `init` with this method and these keys, and with the public images if the method needs some."""
+    method = plugins.load(FAMILIES["method"], Choice(name=name))
+    changes: Changes = {"method": name, "evaluate": LAST_ONLY, **keys}
+    if method.learns_words:
+        changes["rounds"] = {"versions": PROMPT_VERSIONS}
+    if method.traits.needs_public:
+        changes["public"] = {"name": "folder", "params": {"root": public}}
+    return read(written(root) | changes, None, {})
 
 
 def prompt_cells(sets: Sequence[Path], scratch: Path) -> Iterator[Cell]:
@@ -82,7 +88,7 @@ def on_outside_images(experiment: Experiment) -> WithHits:
     with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
         run = quorate.run(experiment, verbose=False).folder
         answers = [_answers(run, owner, files) for owner, files in tests.items()]
-    found["joint"] = fmean(map(_accuracy, answers, tests.values()))
+    found["joint"] = fmean(map(accuracy, answers, tests.values()))
     hits = (_hits(*pair) for pair in zip(answers, tests.values(), strict=True))
     found.hits = tuple("".join(str(int(hit)) for hit in own) for own in hits)
     if experiment.method.name == "logistic" and not experiment.evaluate.personal:
@@ -104,10 +110,11 @@ def _pooled(experiment: Experiment, tests: Sequence[Sequence[Path]]) -> float:
     features = features_of(experiment.model.backbone.model_dump_json(), cache)
     model = baselines.tuned_by_folds(baselines.folds(experiment, features, cache), features.backbone.dim)
     answers = [model.predict(baselines.unit_features(files, experiment, features)) for files in tests]
-    return fmean(map(_accuracy, answers, tests))
+    return fmean(map(accuracy, answers, tests))
 
 
-def _accuracy(answers: Sequence[str], files: Sequence[Path]) -> float:
+def accuracy(answers: Sequence[str], files: Sequence[Path]) -> float:
+    """The share of answers that name their file's folder."""
     return fmean(_hits(answers, files))
 
 

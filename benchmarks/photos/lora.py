@@ -28,11 +28,12 @@ FOLDER = click.Path(file_okay=False, resolve_path=True, path_type=Path)
 @click.option("--backbone", default="ViT-B-32-quickgelu:openai", help="As for `quorate init`.")
 @click.option("--half", default=1, type=click.IntRange(0, 1), help="The half to train on. Half 0 chose the settings.")
 @click.option("--without", default="", help="An owner that takes no part. All its images are scored.")
+@click.option("--most", type=click.IntRange(1), help="Train on at most so many images. All others are scored.")
 @click.option("--changes", default="{}", help="Keys of the experiment of lora, in YAML.")
 def main(images: Path, out: Path, **options: Any) -> None:
-    """IMAGES has a folder of class folders for each owner. The new folder OUT gets half of them, and the two runs."""
+    """IMAGES has class folders, perhaps in a folder for each owner. The new folder OUT gets half of them, and the two runs."""
     logs.set_up_library()
-    outside = copy_half(images, out / "images", options["half"], options["without"])
+    outside = copy_half(images, out / "images", options["half"], options["without"], options["most"])
     with chdir(out):
         for method, changes in ("logistic", {}), ("lora", yaml.safe_load(options["changes"])):
             written = quorate.init(
@@ -44,10 +45,10 @@ def main(images: Path, out: Path, **options: Any) -> None:
             click.echo(json.dumps({"method": method, "cpu_minutes": minutes} | scores(result, outside)))
 
 
-def copy_half(images: Path, target: Path, half: int, without: str = "") -> list[Path]:
+def copy_half(images: Path, target: Path, half: int, without: str = "", most: int | None = None) -> list[Path]:
     """Return the other files."""
     files = sorted(path for path in images.rglob("*") if path.is_file())
-    drawn = (files[place] for place in np.random.default_rng(0).permutation(len(files))[half::2])
+    drawn = (files[place] for place in np.random.default_rng(0).permutation(len(files))[half::2][:most])
     inside = {file for file in drawn if file.parents[1].name != without}
     for file in inside:
         copy = target / file.relative_to(images)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 from benchmarks import machine, markdown
-from benchmarks.photos import all_methods, choice, experiments
+from benchmarks.photos import all_methods, choice, experiments, unseen_owner
 from benchmarks.photos.results import QUESTIONS, Table, newest
 
 RESULTS, PAGE = machine.ROOT / "benchmarks" / "results", machine.ROOT / "docs" / "photos.md"
@@ -22,6 +22,7 @@ def text(folder: Path) -> str:
         _questions: ("default",),
         _methods: ("methods", "prompts"),
         choice.section: ("methods", "choice"),
+        unseen_owner.section: ("unseen",),
     }
     fixed_split: Sections = {
         _fixed_split: ("recommended",),
@@ -122,7 +123,8 @@ then classifies its share of the same {images:,.0f} images. {markdown.by_commit(
 {_table(found, dict(sorted(rows.items(), key=lambda row: -row[1][-1])))}
 - **The table compares Quorate's defaults, and not the papers' ideas.** `logistic`, `fedclip` and *pooled* train on
   all of the run's images, and the methods with [standardised features](methods.md#standardised-features) on seven
-  eighths. We chose the settings of these on the training images of `blood-cells` and `cracks`.
+  eighths. We chose the settings of these on the training images of all sets but `pacs`. After a first table, we
+  changed those of the five weakest, again on training images.
 - `gda`, `ridge` and `local_only` read only the embedding, and train on 60 %. So use the first table to
   judge what joining gains.
 - `promptfl` is slow, so `--table prompts` gives it only {all_methods.PROMPT_VERSIONS} rounds. Its mean was
