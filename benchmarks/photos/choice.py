@@ -77,8 +77,8 @@ def section(real: Table, found: Table) -> str:
     return f"""## When to choose which
 
 `python -m benchmarks.photos SETS --table choice` deals the images of {sets} out to four new
-owners. With *skewed classes*, each owner has other shares of the classes. With *other labels*, two owners swap the names
-of two classes. The first column is the table above. {markdown.by_commit(found.where)}
+owners. With *skewed classes*, each owner has other shares of the classes. With *other labels*, two owners swap the
+names of two classes. The first column is the table above. {markdown.by_commit(found.where)}
 
 {markdown.table(["", *columns], rows)}
 The first two rows are accuracies. The others are differences from the better of these two, with 95 % intervals over

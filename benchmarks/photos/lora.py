@@ -31,7 +31,7 @@ FOLDER = click.Path(file_okay=False, resolve_path=True, path_type=Path)
 @click.option("--most", type=click.IntRange(1), help="Train on at most so many images. All others are scored.")
 @click.option("--changes", default="{}", help="Keys of the experiment of lora, in YAML.")
 def main(images: Path, out: Path, **options: Any) -> None:
-    """IMAGES has class folders, perhaps in a folder for each owner. The new folder OUT gets half of them, and the two runs."""
+    """IMAGES has class folders, perhaps for each owner. The new folder OUT gets half of them, and the two runs."""
     logs.set_up_library()
     outside = copy_half(images, out / "images", options["half"], options["without"], options["most"])
     with chdir(out):

@@ -49,7 +49,7 @@ def section(found: Table) -> str:
     return f"""## Standardised features and a new owner
 
 `python -m benchmarks.photos SETS --table unseen` leaves out each style of `pacs` in turn, and trains on a third of the
-other three. The shared model then classifies the 350 images of that style. The first column has `defaults: "0.32"`.
+other three. The shared model then classifies all images of that style. The first column has `defaults: "0.32"`.
 {markdown.by_commit(found.where)}
 
 {markdown.table(["", *DEFAULTS, "change"], rows)}"""

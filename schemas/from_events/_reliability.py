@@ -8,6 +8,10 @@ from quorate.schemas.messages import _is_since
 from quorate.schemas.scores import _doubt
 from quorate.schemas.scores._doubt import Answered, Confidence, Doubt, Margins, PooledDoubt, Reliability
 
+TUNED_FOR_TWO_CLASSES = 1.25
+"""The prior temperature of `lora` with two classes. It was then always about 4 points too confident, and its few test
+images can seldom show a gap of that size."""
+
 
 @dataclass(frozen=True)
 class ReportedDoubt:
@@ -25,8 +29,9 @@ class ReportedDoubt:
         if not ((rate := error_rate or spec.get("error_rate")) or self._sums):
             return None
         validation = Confidence.total(list(map(self._calibrating, self._sums)))
+        temperature = validation.temperature(self._prior_temperature)
         doubt = Doubt(
-            temperature=1.0 if spec.get("thresholds") else validation.temperature(),  # thresholds are chosen without it
+            temperature=1.0 if spec.get("thresholds") else temperature,  # thresholds are chosen without it
             calibrating=0 if spec.get("thresholds") else validation.images,
             unfamiliar_from=None if self._first_unfamiliar is None else _doubt.lower_edge(self._first_unfamiliar),
             left_out=len(self._left_out),
@@ -52,6 +57,12 @@ class ReportedDoubt:
             no_promise=doubt.why_no_promise,
             answers=self._answers(doubt),
         )
+
+    @property
+    def _prior_temperature(self) -> float:
+        run = self.evaluations
+        is_too_sure = run.method == "lora" and len(run.classes) == 2 and _is_since(run.code_version, 37)
+        return TUNED_FOR_TWO_CLASSES if is_too_sure else 1.0
 
     def _calibrating(self, sums: PooledDoubt) -> Confidence:
         """A run that an earlier release has begun ends with the temperature that it would have had there."""

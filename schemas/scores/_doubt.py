@@ -97,20 +97,21 @@ class Confidence(Frozen):
             grouped_pairs=sum(p.grouped_pairs for p in parts),
         )
 
-    def temperature(self) -> float:
+    def temperature(self, prior: float = 1.0) -> float:
         """The one at which the model is as confident of these images as it is right, as far as that is not chance.
 
         A gap within one standard error of the accuracy stays, and a large one is closed (the James-Stein estimate).
+        prior: the temperature at which that gap is measured, and which stays if it is chance.
         """
         if not self.images:
             return 1.0
         means = [total / self.images for total in self.sums]
-        gap, units = self.right / self.images - means[UNCHANGED], _units(self.images, self.grouped_pairs)
+        gap, units = self.right / self.images - self.mean(prior), _units(self.images, self.grouped_pairs)
         share = (self.right * (units / self.images) + 1) / (units + 2)
         variance = share * (1 - share) / units
         if gap**2 <= variance:
-            return 1.0
-        wanted = means[UNCHANGED] + gap - variance / gap
+            return prior
+        wanted = self.mean(prior) + gap - variance / gap
         for (colder, high), (warmer, low) in pairwise(zip(TEMPERATURES, means, strict=True)):
             if low < wanted <= high:
                 return round(float(colder * (warmer / colder) ** ((high - wanted) / (high - low))), 3)

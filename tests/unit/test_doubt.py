@@ -238,3 +238,29 @@ class Scaled(torch.nn.Module):
 
     def forward(self, x):
         return self.factor * x
+
+
+@pytest.mark.parametrize(
+    ("method", "classes", "release", "expected"),
+    [
+        ("lora", "xy", "0.37.0", 1.25),
+        ("lora", "xyz", "0.37.0", 1),
+        ("lora", "xy", "0.34.0", 1),
+        ("gda", "xy", "0.37.0", 1),
+    ],
+)
+def test_new_runs_of_lora_with_two_classes_are_less_sure_unless_many_images_say_otherwise(
+    method, classes, release, expected
+):
+    def temperature(images):
+        logits, y = torch.tensor([[math.log(4), 0]]).expand(images, 2), (torch.arange(images) % 5 == 0).long()
+        counted = confidence(logits, y)  # 80 % sure, and 80 % right
+        events = [
+            ("started", None, {"experiment": {"method": {"name": method}}, "code_version": release}),
+            ("described", None, {"clients": {"a": {}}, "held_out": [], "classes": list(classes)}),
+            ("evaluated", "a", {"doubt": PooledDoubt(validation=counted, test=counted).model_dump()}),
+        ]
+        known = Evaluations(Event(event=e, at=0, wall=0, version=0, client=c, facts=f) for e, c, f in events)
+        return ReportedDoubt(known, 0).for_model().temperature
+
+    assert temperature(25) == expected and temperature(20_000) == pytest.approx(1, abs=0.01)
