@@ -22,7 +22,7 @@ from torchvision.transforms import v2
 
 from benchmarks.markdown import table
 from quorate.api.gpu_check.trials import Side, clients_of
-from quorate.api.training_time import FAST_CARD, cpu_seconds
+from quorate.api.training_time import FAST_CARD, USUAL_INPUT, cpu_seconds
 from quorate.compute.device import CPU
 from quorate.compute.tensors import generator
 from quorate.data.encoding.augmentation import LEAST_AREA, MOST_STRETCH, Augmentation
@@ -31,7 +31,6 @@ from quorate.data.encoding.tensor_cache import TensorCache
 from quorate.infra.cores import usable_cores
 from quorate.learning.method import Examples
 from quorate.models._base import Backbone
-from quorate.pixels.image_transform import ImageTransform
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment
 
@@ -59,10 +58,7 @@ class StandIn:
     """A backbone with the sleeping tower, and with SigLIP's preprocessing as `quorate init` sets it."""
 
     dim = DIM
-    transform = ImageTransform.of(
-        {"size": SIDE, "resize_mode": "squash", "interpolation": "bicubic", "mean": HALF, "std": HALF},
-        reduced_decoding=True,
-    )
+    transform = USUAL_INPUT
 
     def __init__(self) -> None:
         self.tower = SleepingTower()
@@ -82,7 +78,7 @@ class PeerImages(Dataset[torch.Tensor]):
     def __init__(self, count: int) -> None:
         self.pixels = torch.randint(256, (count, 3, SIDE, SIDE), dtype=torch.uint8)
         crop = v2.RandomResizedCrop(SIDE, (LEAST_AREA, 1), (1 / MOST_STRETCH, MOST_STRETCH), antialias=False)
-        turn = v2.RandomChoice([v2.RandomRotation((angle, angle)) for angle in (0, 90, 180, 270)])
+        turn = v2.Lambda(lambda image: image.rot90(int(torch.randint(4, ())), (1, 2)).contiguous())
         scale = [v2.ToDtype(torch.float32, scale=True), v2.Normalize(HALF, HALF, inplace=True)]
         self.transform = v2.Compose([crop, v2.RandomHorizontalFlip(), turn, *scale])
 
@@ -99,14 +95,18 @@ def lazy(files: Sequence[Path], backbone: StandIn, cache: TensorCache | None) ->
     return LazyImages(files, cast(Backbone, backbone), decoded=cache, augmentation=augmentation)
 
 
-def task(files: Sequence[Path], batch: int, cache: TensorCache) -> tuple[float, float]:
-    """Return the share of a task's time in which it waits for images, and its images per second."""
+def task(files: Sequence[Path], batch: int, cache: TensorCache | None) -> tuple[float, float]:
+    """Return the share of a task's time in which it waits for images, and its images per second.
+
+    cache: None takes a few ready numbers in place of each image, which shows the time of the steps themselves.
+    """
     choice, backbone = Choice(name="lora", params={"batch": batch}), StandIn()
     experiment = Experiment.model_validate({"name": "supply", "data": {"name": "shapes"}, "method": choice})
     method, (client,) = clients_of(choice, Side(experiment, cast(Backbone, backbone), CPU), 1)
     images = lazy(files, backbone, cache)
+    x = cast(torch.Tensor, images) if cache else torch.rand(len(files), 1, 1, DIM)
     began = time.perf_counter()
-    method.train(replace(client, train=Examples(cast(torch.Tensor, images), torch.arange(len(files)) % 2)))
+    method.train(replace(client, train=Examples(x, torch.arange(len(files)) % 2)))
     seconds = time.perf_counter() - began
     return images.used.waited_s / seconds, len(files) / seconds
 
@@ -130,6 +130,7 @@ def cached_rows(files: Sequence[Path], cache: TensorCache, repetitions: int) -> 
     for batch in (32, 8):
         ways = {
             "`lora`": partial(task, files, batch, cache),
+            "`lora` without any images to prepare": partial(task, files, batch, None),
             "DataLoader": partial(with_data_loader, len(files), batch, usable_cores()),
         }
         turns = [[way() for way in ways.values()] for _ in range(repetitions)]

@@ -38,7 +38,7 @@ class Refinement:
     """The refinement tasks of one run, at most one per group. instant: tasks run as soon as they are sent.
 
     merged: the models of closed rounds by group, and the version in which each was merged.
-    has_warned: of a task that has failed. has_succeeded: the journal is known to have one that has not.
+    has_warned: of a task that has failed. has_succeeded: a task has succeeded.
     """
 
     plan: Plan

@@ -8,6 +8,7 @@ from quorate.data.splitting.owners import owners_of, read_images
 from quorate.infra import settings
 from quorate.infra.terminal.formatting import counted
 from quorate.learning.method import Method
+from quorate.learning.model_design import LINEAR, designs
 from quorate.learning.opening import can_open
 from quorate.learning.unused_params import is_bundled
 from quorate.orchestrator.experiment import starting_model
@@ -35,6 +36,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.messages import ALL
 from quorate.schemas.rounds import COUNTS, Rounds
 
 
@@ -81,10 +83,15 @@ def fit_to_standardised(draft: Draft) -> Iterator[Change]:
         best = {name: value for name, value in best.items() if name not in form}
     if not best.keys().isdisjoint(e.method.params):
         best = {}
-    if draft.method.traits.needs_public and e.method.params.get("digest_epochs") != 0:
-        best = best | STANDARDISED_DISTILLATION.get(e.method.name, {})
-    e = with_unset(e, {f"method.params.{name}": value for name, value in best.items()})
+    e = _with_params(e, best)
+    distils = draft.method.traits.needs_public and e.method.params.get("digest_epochs") != 0
+    if distils and e.method.name in STANDARDISED_DISTILLATION and designs(e.method)[ALL].kind != LINEAR:
+        e = _with_params(e, STANDARDISED_DISTILLATION[e.method.name])
     yield Change(e, "these are the best settings for standardised features")
+
+
+def _with_params(experiment: Experiment, params: dict[str, Any]) -> Experiment:
+    return with_unset(experiment, {f"method.params.{name}": value for name, value in params.items()})
 
 
 def _size(experiment: Experiment) -> Size:

@@ -188,6 +188,7 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         findings.summary += _unknown_labels(images)
         findings.warnings += name_warnings(owners.classes)
         _check_shapes(images.paths, None, findings)
+        training_time.check_cores_of_site(images.paths, findings)
         findings.facts += _what_leaves(site, owners)
         findings.facts += (f"policy: {line}" for line in site.policy.lines())
         exposure = list(_exposure.of_policy(site.policy, [len(o.parts.train) for o in owners.clients.values()]))

@@ -5,6 +5,8 @@ from collections import deque
 from collections.abc import Sequence
 from math import ceil
 from pathlib import Path
+from types import SimpleNamespace
+from typing import cast, get_args
 
 import torch
 
@@ -18,8 +20,11 @@ from quorate.data.encoding.prefetch import MAX_DECODERS, decoder_count
 from quorate.data.splitting.owners import Owners
 from quorate.infra.terminal.formatting import counted, duration
 from quorate.learning.methods.lora import SMALLEST_BATCH
+from quorate.models._base import Backbone
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.pixels.image_transform import MARGIN, ImageTransform
 from quorate.schemas.errors import DataError
+from quorate.schemas.experiment import Augment
 
 ELSEWHERE = "workers need GPUs: per image and round, a CPU takes 0.5 s with ViT-B/32, and 1.3 s with SigLIP"
 NO_TURNS = "in our trials, lora beat logistic only with `augment: [crop, flip, turn]`: set it if it suits your images"
@@ -27,6 +32,8 @@ NO_TURNS = "in our trials, lora beat logistic only with `augment: [crop, flip, t
 FAST_CARD = 1000.0
 """Images per second that a card such as an A100 should train. It stands in if this machine has none."""
 SAMPLES = 16
+USUAL_INPUT = ImageTransform(224, True, "bicubic", (0.5,) * 3, (0.5,) * 3, min_side=MARGIN * 224)
+"""SigLIP's, with reduced decoding. A site does not know the backbones of its runs."""
 
 
 def check_training_time(plan: Plan, owners: Owners, paths: Sequence[Path], findings: Findings) -> None:
@@ -39,36 +46,47 @@ def check_training_time(plan: Plan, owners: Owners, paths: Sequence[Path], findi
     task()
     rate = count / (time.monotonic() - began)
     asked = min(1, plan.experiment.rounds.in_flight / len(owners.clients))
-    core_s = _seconds_to_prepare(plan, paths)
+    core_s = _seconds_to_prepare(plan.backbone, plan.experiment.augment, paths)
     round_s, rounds = asked * images * max(1 / rate, core_s / decoder_count()), plan.versions - 1
     total = f"about {duration(rounds * round_s)} on this machine"
     findings.add_fact(f"training takes {total}: {counted(rounds, 'round')} of {duration(round_s)}", is_main=True)
     if device.type == "cpu" and plan.backbone.is_slow:
         findings.warnings.append(f"without a GPU, method lora takes {total} (use a GPU, or method logistic)")
     if core_s:
-        _note_cores(rate if device.type == "cuda" else None, core_s, findings)
+        findings.add_fact(_cores_needed(core_s, rate if device.type == "cuda" else None), is_main=True)
 
 
-def _note_cores(rate: float | None, core_s: float, findings: Findings) -> None:
+def check_cores_of_site(paths: Sequence[Path], findings: Findings) -> None:
+    """Name the cores that `lora` would need with the usual backbones, if the images exceed the cache."""
+    usual = cast(Backbone, SimpleNamespace(transform=USUAL_INPUT))
+    if _cached_share(USUAL_INPUT, len(paths)) < 1 and (core_s := _seconds_to_prepare(usual, get_args(Augment), paths)):
+        findings.add_fact(f"with method lora, {_cores_needed(core_s)}", is_main=True)
+
+
+def _cores_needed(core_s: float, rate: float | None = None) -> str:
     """rate: the images per second of this machine's card, if it has one."""
     card = f"{'this card' if rate else 'a card'}, at {rate or FAST_CARD:,.0f} per second,"
     cores = 1 + ceil((rate or FAST_CARD) * core_s)  # one of them drives the card
     fact = f"a core prepares about {1 / core_s:,.0f} of these images per second, so {card} needs {cores} cores"
     if cores > 1 + MAX_DECODERS:
-        fact += f"; a worker decodes on at most {MAX_DECODERS}, so store smaller images"
-    findings.add_fact(fact, is_main=True)
+        fact += f"; a worker decodes on at most {MAX_DECODERS} cores, so store smaller images"
+    return fact
 
 
-def _seconds_to_prepare(plan: Plan, paths: Sequence[Path]) -> float:
+def _cached_share(transform: ImageTransform | None, images: int) -> float:
+    """A backbone with its own preprocessing has no cache."""
+    return min(1, tensor_cache.MAX_BYTES / max(1, images * 3 * transform.size**2)) if transform else 0
+
+
+def _seconds_to_prepare(backbone: Backbone, augment: Sequence[Augment], paths: Sequence[Path]) -> float:
     """A core's mean time for an image after the first epoch; 0 if a file cannot be read, which another check reports.
 
-    It includes decoding the images for which the cache has no room. A backbone with its own preprocessing has no cache.
+    It includes decoding the images for which the cache has no room.
     """
-    transform = plan.backbone.transform
-    cached = min(1, tensor_cache.MAX_BYTES / (len(paths) * 3 * transform.size**2)) if transform else 0
+    cached = _cached_share(backbone.transform, len(paths))
     sample = paths[:: ceil(len(paths) / SAMPLES)] if cached < 1 else paths[:1]
-    augmentation = Augmentation(plan.experiment.augment, generator(0))
-    images = LazyImages(sample, plan.backbone, decoded=tensor_cache.TensorCache(None), augmentation=augmentation)
+    augmentation = Augmentation(augment, generator(0))
+    images = LazyImages(sample, backbone, decoded=tensor_cache.TensorCache(None), augmentation=augmentation)
     try:
         first, later = cpu_seconds(images, len(sample)), cpu_seconds(images, 4 * SAMPLES)
     except DataError:

@@ -64,6 +64,11 @@ def needs_towers(backbone: Any) -> bool:
     return needs_transformers(backbone) or bool(siglip_sizes(backbone.checkpoint.architecture["vision_cfg"]))
 
 
+def has_local_tokenizer(backbone: Any) -> bool:
+    """Whether its config looks for the tokenizer in its own folder, which open_clip does not do for `hf-hub:`."""
+    return bool(backbone.checkpoint.model_config["text_cfg"].get("hf_tokenizer_name") == ".")
+
+
 def tag(backbone: Choice) -> tuple[str, str] | None:
     """Model and tag under which open_clip itself downloads this backbone, or None if it is only in files."""
     model, published = backbone.params.get("model"), backbone.params.get("pretrained")
@@ -71,16 +76,18 @@ def tag(backbone: Choice) -> tuple[str, str] | None:
     return None if elsewhere or not model or not published else (str(model), str(published))
 
 
-def write(backbone: Any, folder: Path, tower: Tensors | None = None) -> None:
+def write(backbone: Any, folder: Path, tower: Tensors | None = None, tokenizer: str = "") -> None:
     """Write a folder with the weights, in float32 and without pickled code, the config and the tokenizer.
 
-    tower: other weights for the image tower. Raises ConfigError for a backbone that is not open_clip's; OSError.
+    tower: other weights for the image tower. tokenizer: a repository of the hub that has the same one.
+    Raises ConfigError for a backbone that is not open_clip's; OSError.
     """
     if not isinstance(backbone, Clip):
         raise ConfigError(f"{type(backbone).__name__} is not a CLIP of open_clip, which therefore cannot load it")
     found = backbone.checkpoint
+    text = {"hf_tokenizer_name": tokenizer} if tokenizer and has_local_tokenizer(backbone) else {}
     config = {
-        "model_cfg": found.model_config,
+        "model_cfg": {**found.model_config, "text_cfg": found.model_config["text_cfg"] | text},
         "preprocess_cfg": {k: v for k, v in found.preprocess.items() if k != "size"},  # set by the architecture
     }
     model: Any = build(found, torch.device("cpu")).float()

@@ -114,7 +114,9 @@ def _described(adapter: Adapter, source: Source) -> Description | None:
     if has_personal_models(facts.method.name, source.wanted.plugins):
         is_first = report and not (facts.version or source.started.experiment.get("start_from"))
         method = plugin_class("quorate.learning.methods", facts.method.name, allowed=source.wanted.plugins)
-        model = _named("the shared model", is_untrained=bool(is_first) or not method.traits.trains_shared)
+        is_trained = getattr(method.traits, "trains_shared", True)  # `traits` may be a property, or set per instance
+        is_untrained = bool(is_first or not is_trained or (report and report.untrained_shared))
+        model = _named("the shared model", is_untrained=is_untrained)
         return Description(model=model, score=_of_held_out(report), is_scored=False)
     if source.wanted.group == VISITORS and facts.visitors_get != "this":
         return Description(model="the model for visitors", score=_of_held_out(report), is_scored=False)

@@ -39,12 +39,12 @@ with open(os.path.join(sys.argv[1], {supervisor.NOTES!r}), "w") as notes:
 """
 
 
-def checked(folder: Path, defect: Defect) -> tuple[str, Note]:
+def checked(folder: Path, defect: Defect, *overrides: str) -> tuple[str, Note]:
     """The report and its end, on a GPU that gets its defect after the self-test."""
     with simulated_gpu() as gpu:
         device.tested()
         gpu.defect = defect
-        *notes, end = worker.notes(folder, "", [TINY])
+        *notes, end = worker.notes(folder, "", [TINY, *overrides])
     assert gpu.refused == []
     return "\n".join(note.text for note in notes if note.kind == "line"), end
 
@@ -162,3 +162,5 @@ def test_fused_attention_must_agree_with_the_plain_kernel_and_repeat(fault: str,
     report, end = checked(tmp_path, defect)
     assert end.kind == ("failed" if fault else "passed") and ("fast_attention: false" in end.cure) == bool(fault)
     assert ("NOT" in report) == (fault == "unordered"), report
+    if fault == "wrong":
+        assert checked(tmp_path, defect, "method={name: lora, params: {fast_attention: false}}")[1].kind == "passed"

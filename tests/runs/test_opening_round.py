@@ -120,9 +120,8 @@ def test_the_gate_keeps_what_is_written_and_check_shows_what_is_in_force(written
     """These are the defaults of other adapters."""
     made = plan(at_sites(method={"name": "fedavg", "params": {"adapter": "gate", **written}}))
     recipe = made.method.unwrapped.recipe_for(SimpleNamespace(experiment=made.experiment, is_standardised=True))
-    assert recipe.lr == written.get("lr", BOTTLENECK_RECIPE["lr"]) and recipe.epochs == written.get(
-        "epochs", recipe.epochs
-    )
+    usual = 1 if written == {"lr": 3e-3} else BOTTLENECK_RECIPE["epochs"]  # a written lr turns auto_steps off
+    assert (recipe.lr, recipe.epochs) == (written.get("lr", BOTTLENECK_RECIPE["lr"]), written.get("epochs", usual))
     shown = with_defaults(made)["method"]["params"]
     assert (shown["lr"], shown["epochs"], shown["optimiser"]) == (recipe.lr, recipe.epochs, recipe.optimiser)
     assert recipe.optimiser == ("adamw" if "lr" in written else "sgd")
@@ -133,6 +132,7 @@ def test_the_gate_keeps_what_is_written_and_check_shows_what_is_in_force(written
     [
         ("feddf", {"steps": 50}, {"teach_lr"}),
         ("feddf", {"distilled": 0}, set()),
+        ("perada", {"adapter": {"name": "linear"}}, set()),
         ("fedmd", {"digest_epochs": 0}, set()),
         ("fedmd", {"digest_epochs": 5}, {"digest_lr"}),
     ],

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 from functools import partial
 from pathlib import Path
 
@@ -176,9 +177,28 @@ def test_any_tuned_tower_loads(weights, monkeypatch, name, adapter, objective, h
     for names in found.values():
         torch.testing.assert_close(names["features"], model.tuned_tower.tower(image), **CLOSE)
         torch.testing.assert_close(names["probabilities"][0], next(model.classify([Path("image.png")])), **CLOSE)
-    tokenizer = open_clip.get_tokenizer("local-dir:.")  # the second line of the hub's snippet
+    tokenizer = open_clip.get_tokenizer("local-dir:.")
     texts = found["open_clip"]["clip"].encode_text(tokenizer(list(CLASSES)))
     torch.testing.assert_close(texts, model.features.backbone.encode_texts(CLASSES), **CLOSE)
+
+
+@pytest.mark.parametrize("repo", ["", "owner/base@" + "a" * 40])
+def test_on_the_hub_siglip_takes_the_tokenizer_of_its_repository_or_the_card_says_why_not(weights, repo, monkeypatch):
+    monkeypatch.setattr(tuned_files._export, "needs_towers", lambda _: False)  # as with the published sizes
+    model = changed_at_random({"name": "open_clip", "params": {"weights": str(weights / "siglip")}}, lora())
+    backbone = model.facts.backbone.model_copy(update={"params": {"repo": repo}}) if repo else model.facts.backbone
+    facts = model.facts.model_copy(update={"backbone": backbone})
+    tuned_files.write(model, facts, Path())
+    text = json.loads(Path("open_clip_config.json").read_bytes())["model_cfg"]["text_cfg"]
+    assert text["hf_tokenizer_name"] == ("owner/base" if repo else ".")
+    assert (tuned_files.LOCAL_TOKENIZER in "".join(tuned_files.section(model, facts))) == (not repo)
+    config = json.loads(Path(tuned_files.PEFT, "adapter_config.json").read_bytes())
+    assert config["revision"] == ("a" * 40 if repo else None)
+
+
+def test_the_copy_of_an_older_export_names_the_way_to_the_new_files(exported):
+    Path(shutil.copytree(exported[0], "older"), "open_clip_model.safetensors").unlink()
+    assert "export its run" in command("export", "older", "--to", "copy")
 
 
 OWN = {PERSONAL + "factor": torch.ones(1), PERSONAL + "bias": torch.ones(3)}

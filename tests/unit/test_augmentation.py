@@ -2,6 +2,8 @@
 
 import threading
 from dataclasses import replace
+from itertools import count
+from types import SimpleNamespace
 
 import pytest
 import torch
@@ -51,13 +53,16 @@ def test_scores_see_the_plain_images(files):
     assert not changed[torch.arange(3)].equal(plain) and next(in_batches(changed)).equal(plain)
 
 
-@pytest.mark.parametrize("cores", [1, 5])
-def test_batches_that_are_prepared_ahead_follow_the_seed_on_any_number_of_cores(files, cores, monkeypatch):
-    monkeypatch.setattr(prefetch, "usable_cores", lambda: cores)
-    chosen = torch.randint(3, (50,), generator=generator(1)).split(4)
-    one_by_one, ahead = (Augmentation(["crop", "flip", "turn"], generator(0)) for _ in range(2))
+def test_batches_that_are_prepared_ahead_follow_the_seed_on_any_number_of_cores(files, monkeypatch):
+    chosen, kinds = torch.randint(3, (50,), generator=generator(1)).split(4), ["crop", "flip", "turn"]
+
+    def prepared(cores):
+        monkeypatch.setattr(prefetch, "usable_cores", lambda: cores)
+        return torch.cat(list(replace(files, augmentation=Augmentation(kinds, generator(0))).batches(chosen)))
+
+    found, one_by_one = prepared(5), Augmentation(kinds, generator(0))
+    assert found.equal(prepared(1))
     expected = torch.cat([one_by_one(files[batch]) for batch in chosen])
-    found = torch.cat(list(replace(files, augmentation=ahead).batches(chosen)))
     one_level = 1 / 255 / min(files.backbone.transform.std)
     torch.testing.assert_close(found, expected, atol=1.01 * one_level, rtol=0)  # crops of bytes are rounded
 
@@ -70,6 +75,14 @@ def test_the_next_batches_are_read_during_a_step_and_no_more(files, monkeypatch)
     eventually(lambda: len(decoded) >= 8 + lazy_images.AHEAD, "the next batches are read")
     batches.close()
     assert len(decoded) <= 16 + lazy_images.AHEAD and files.used.images == 8 and threading.active_count() <= threads
+
+
+def test_only_the_time_until_a_batch_is_ready_counts_as_waiting(files, monkeypatch):
+    clock = count()
+    monkeypatch.setattr(lazy_images, "time", SimpleNamespace(perf_counter=lambda: next(clock)))
+    for _ in files.batches(torch.arange(3).split(1)):
+        next(clock)  # the step
+    assert files.used.waited_s == 3
 
 
 def test_a_broken_file_fails_the_step_that_needs_it(files):

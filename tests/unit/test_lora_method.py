@@ -1,6 +1,8 @@
 """The method `lora`: its probe, its schedule, its split, its settings, and what it tells the user."""
 
+import re
 from dataclasses import replace
+from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -19,7 +21,6 @@ from quorate.learning.adapters._image_tower import with_faster_attention
 from quorate.learning.linear.frozen_probe import PENALTY, Probe
 from quorate.learning.method import Examples
 from quorate.learning.methods.lora import WEIGHT, FederatedLora, lr_factor
-from quorate.models.tiny import Tiny
 from quorate.orchestrator.engine.attendance import Attendance
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.loader import plan
@@ -201,13 +202,12 @@ def test_the_live_page_shows_the_time_left():
     assert "10 min" in time_left_of(run, 360) and not time_left_of(run.model_copy(update={"status": "failed"}), 360)
 
 
-@pytest.mark.parametrize(("cached_share", "cores"), [(2, 2), (0.5, 12), (0, 22)])
-def test_a_card_needs_more_cores_for_the_images_that_the_cache_cannot_hold(cached_share, cores, tmp_path, monkeypatch):
-    backbone, paths = Tiny(Tiny.Params()), [tmp_path / f"{number}.png" for number in range(40)]
-    monkeypatch.setattr(tensor_cache, "MAX_BYTES", cached_share * len(paths) * 3 * backbone.transform.size**2)
+@pytest.mark.parametrize(("cached_share", "cores"), [(2, 0), (0.5, 12), (0, 22)])
+def test_a_site_learns_how_many_cores_a_card_needs_for_images_beyond_the_cache(cached_share, cores, monkeypatch):
+    paths, findings = [Path(f"{number}.png") for number in range(40)], Mock()
+    monkeypatch.setattr(tensor_cache, "MAX_BYTES", cached_share * len(paths) * 3 * 224**2)
     monkeypatch.setattr(training_time, "cpu_seconds", Mock(side_effect=[0.0205, 0.0009]))  # decoded, and then cached
-    findings = Mock()
-    core_s = training_time._seconds_to_prepare(Mock(backbone=backbone, experiment=SETTING.experiment), paths)
-    training_time._note_cores(None, core_s, findings)
-    (fact,) = findings.add_fact.call_args.args
-    assert f"needs {cores} cores" in fact and ("smaller images" in fact) == (cores > 17)
+    training_time.check_cores_of_site(paths, findings)
+    facts = " ".join(call.args[0] for call in findings.add_fact.call_args_list)
+    assert re.findall(r"needs (\d+) cores", facts) == ([str(cores)] if cores else [])
+    assert ("smaller images" in facts) == (cores > 17)

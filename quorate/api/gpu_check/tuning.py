@@ -37,8 +37,8 @@ class Kernel:
 
 
 def can_fuse(gpu: Side) -> bool:
-    """Whether `lora` computes in bf16 here, which the fused kernels need."""
-    return _model_and_batch(gpu)[0].can_fuse_attention
+    """Whether the experiment's `lora` uses the fused kernels here."""
+    return bool(lora_choice(gpu).params.get("fast_attention")) and _model_and_batch(gpu)[0].can_fuse_attention
 
 
 def try_kernel(gpu: Side, *, is_fused: bool) -> Kernel:

@@ -17,7 +17,7 @@ from quorate.api.gpu_check import tuning
 from quorate.api.gpu_check.supervisor import CURE, NOTES, Note
 from quorate.api.gpu_check.trials import Side, Trial, Work, difference, side_on, trials
 from quorate.compute import device as devices
-from quorate.compute.gpu_errors import first_line, is_gpu_error, lacks_memory
+from quorate.compute.gpu_errors import first_line, is_gpu_error, lacks_memory, may_lack_memory
 from quorate.infra.cores import usable_cores
 from quorate.infra.settings import forces_cpu
 from quorate.infra.terminal.formatting import counted
@@ -35,7 +35,7 @@ REPEAT_BELOW_S = 5.0
 NO_GPU = "check `nvidia-smi` and CUDA_VISIBLE_DEVICES; a container needs compose.gpu.yaml or `--gpus all`"
 MORE_MEMORY = "end other programs on the GPU, choose a smaller backbone, or set QUORATE_DEVICE=cpu"
 REPORT = "please report this output; QUORATE_DEVICE=cpu works without the GPU"
-PLAIN_KERNEL = "set method.params.fast_attention: false, and please report this output"
+PLAIN_KERNEL = "only lora needs it, and works with method.params.fast_attention: false; please report this output"
 SLOW_CPU = "this says nothing about the GPU; try again on an idle machine, or with a smaller backbone"
 SLOW_DOWNLOAD = "download them first with `quorate weights`, which has no time limit"
 
@@ -124,6 +124,9 @@ def _speed_of_lora(gpu: Side, folder: Path) -> Generator[Note, None, dict[str, s
         yield Note(kind="step", text="timing the supply of images", cure=CURE)
         share, cores = tuning.waiting_share(gpu, folder), counted(usable_cores(), "core")
     except RuntimeError as e:
+        if may_lack_memory(e):  # training then takes a batch in parts, as the last trial has shown
+            yield _line("The speed of lora was not tested, because memory is short.")
+            return {}
         yield _line(f"FAILED: {first_line(e)}")
         return {"the speed test of lora": _cure(e)}
     yield _line(f"In a task of lora, the card waits for cached images {share:.0%} of the time, with {cores}.")
@@ -132,13 +135,14 @@ def _speed_of_lora(gpu: Side, folder: Path) -> Generator[Note, None, dict[str, s
 
 def _kernels_agree(gpu: Side) -> Generator[Note, None, bool]:
     if not tuning.can_fuse(gpu):
-        yield _line("lora does not use fused attention here, because that needs bf16.")
+        yield _line("lora does not use fused attention here. That needs bf16 and `fast_attention`.")
         return True
     fused, plain = (tuning.try_kernel(gpu, is_fused=is_fused) for is_fused in (True, False))
     off = difference({"gradient": fused.gradient}, {"gradient": plain.gradient})
-    yield _line(f"Fused attention trains {fused.images_per_s:,.0f} images/s, and the plain {plain.images_per_s:,.0f}.")
+    rates = (f"{kernel.images_per_s:,.0f} images/s" for kernel in (fused, plain))
+    yield _line("The fused kernel of attention trains {}, and the plain kernel {}.".format(*rates))
     repeats = "repeat exactly" if fused.repeats else "do NOT repeat"
-    yield _line(f"Its gradients {repeats}, and differ from the plain by {off:.1%} (limit: {tuning.TOLERANCE:.0%}).")
+    yield _line(f"Its gradients {repeats}. The two kernels differ by {off:.1%} (limit: {tuning.TOLERANCE:.0%}).")
     return fused.repeats and off <= tuning.TOLERANCE
 
 

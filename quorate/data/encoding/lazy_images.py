@@ -183,6 +183,6 @@ def in_batches(x: torch.Tensor) -> Iterator[torch.Tensor]:
         yield from replace(x, augmentation=None).batches(torch.arange(len(x)).split(BATCH))
 
 
-def each_batch(x: torch.Tensor, chosen: Sequence[torch.Tensor]) -> Iterator[torch.Tensor]:
+def each_batch(x: torch.Tensor, chosen: Sequence[torch.Tensor]) -> Generator[torch.Tensor]:
     """Yield `x[batch]` for each batch. Lazy images are prepared ahead."""
     return x.batches(chosen) if isinstance(x, LazyImages) else (x[batch] for batch in chosen)

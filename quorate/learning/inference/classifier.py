@@ -282,7 +282,8 @@ def _settled(
     except Exception as e:  # whatever a method or torch raises here, these are not the method's tensors
         reason = " ".join(str(e).split())[:200]
         raise ConfigError(f"the tensors of the adapter do not fit method {facts.method.name}: {reason}") from e
-    return settled, TunedTower.of(module, settled)
+    is_trained = bool(private) or method.traits.trains_shared
+    return settled, TunedTower.of(module, settled) if is_trained else None
 
 
 def _in_two_parts(module: Probabilities, backbone: object) -> tuple[Clip, Probabilities] | None:

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterator, Mapping
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import Literal, cast
@@ -156,12 +156,12 @@ class FederatedLora(Method):
         batch_loss = TargetLoss(model, partial(functional.cross_entropy, label_smoothing=SMOOTHING))
         chosen = client.steps.choose(partial(epochs, train, recipe), draw)
         batches, losses = [batch for epoch in chosen for batch in epoch], []
-        steps = zip(batches, each_batch(train.x, batches), strict=True)
-        for batch, x in activity.counting("training", steps, len(batches)):
-            optimiser.zero_grad()
-            losses.append(batch_loss.backward(x, train.y[batch]))
-            nn.utils.clip_grad_norm_(model.parameters(), MAX_GRADIENT)
-            optimiser.step()
+        with closing(each_batch(train.x, batches)) as images:
+            for batch in activity.counting("training", batches, len(batches)):
+                optimiser.zero_grad()
+                losses.append(batch_loss.backward(next(images), train.y[batch]))
+                nn.utils.clip_grad_norm_(model.parameters(), MAX_GRADIENT)
+                optimiser.step()
         return float(torch.stack(losses).mean())
 
 

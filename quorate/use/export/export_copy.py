@@ -30,7 +30,7 @@ ONNX_ROW = f"| `{ONNX}` |"
 
 
 def copy_export(opened: Opened, to: Path, *, onnx: bool, single_output: bool) -> str:
-    """Copy the files of the export. Returns its card's note on exact figures, if it has one.
+    """Copy the files of the export. Returns notes for the user, such as the card's on exact figures.
 
     Raises ConfigError if its card would not describe the copy.
     """
@@ -50,7 +50,10 @@ def copy_export(opened: Opened, to: Path, *, onnx: bool, single_output: bool) ->
             difference = write_onnx(opened, part, single_output=single_output)
             flags = () if single_output else opened.classifier._flags.names
             _add_row(part / CARD, f"{ONNX_ROW} {onnx_content(facts, flags, difference)} |")
-    return EXACT_AT_SITE if EXACT_AT_SITE.encode() in (to / CARD).read_bytes() else ""
+    notes = [EXACT_AT_SITE] if EXACT_AT_SITE.encode() in (to / CARD).read_bytes() else []
+    if opened.classifier.tuned_tower and not exists(to / _folder.WEIGHTS):
+        notes.append(f"{source} has no files for open_clip or PEFT; to get them, export its run, {facts.run}")
+    return "\n".join(notes)
 
 
 def _add_row(card: Path, row: str) -> None:

@@ -97,7 +97,7 @@ class CardData:
     """What a card is made from. tag: model and tag of a published backbone in open_clip. bytes: of the tensors.
 
     is_personal: whether clients may have personal models. clients: those whose personal models are in the export.
-    is_cached: whether the method learns from features and does not change the image tower.
+    is_cached: whether the method learns from features and needs no images.
     onnx_difference: between onnxruntime and torch, if the export has an ONNX model. fit: the one in force.
     is_for_visitors: whether this is the model that a run has for new owners, beside its main one.
     onnx_flags: the further outputs of the ONNX model. needs_transformers: for the text tower.
@@ -187,7 +187,7 @@ def _head(card: CardData, clients: int, *, is_joint: bool) -> list[str]:
     sites = {*(first(card.events, StartedEvent).experiment.get("sites") or ())}
     sites -= {*facts.early.lacks} if facts.early else set()
     owners = f"{len(sites)} sites" if card.site else f"{clients} owners"
-    kind = "An adapter for a frozen CLIP" if card.is_cached else "A CLIP with a tuned image tower"
+    kind = "A CLIP with a tuned image tower" if card.tuned_files else "An adapter for a frozen CLIP"
     return [
         f"---\nlibrary_name: open_clip\npipeline_tag: {pipeline}\ntags: [clip, federated-learning]\n---",
         f"# {facts.run}: {text(facts.method.name)} on {text(_backbone(card))}",
@@ -231,7 +231,7 @@ def _use(card: CardData, *, has_held_out: bool) -> list[str]:
     if card.onnx_difference is not None:
         rows.append(("`model.onnx`", onnx_content(card.facts, card.onnx_flags, card.onnx_difference)))
     if card.tag is None:
-        state = "frozen" if card.is_cached else "untuned"
+        state = "untuned" if card.tuned_files else "frozen"
         rows.append(("`backbone/`", f"the {state} CLIP, in open_clip's `local-dir:` layout"))
     if card.clients:
         rows.append(("`clients/OWNER/`", PERSONAL_FILES.format(len(card.clients))))

@@ -47,7 +47,9 @@ probabilities = (logits / head["temperature"]).{function}
 print(dict(zip(config["classes"], probabilities[0].tolist())))"""
 
 ON_THE_HUB = "If you upload the folder to the Hugging Face hub, open_clip also loads it as `hf-hub:OWNER/NAME`."
-WITHOUT_TANH = " Keep the loop, or the features differ slightly."
+WITHOUT_TANH = " Without the loop over the GELU layers, the features differ slightly."
+LOCAL_TOKENIZER = " Its tokenizer loads only with `local-dir:`."
+BACKBONE_FOLDER = " In `AutoModel.from_pretrained`, write the path of the backbone's folder."
 ONLY_TEXTS = "Compare the features with those of texts, as with any CLIP."
 NO_HEAD = "This model has no linear head. Only `adapter.pt2` gives its probabilities."
 
@@ -57,7 +59,7 @@ def write(model: Classifier, facts: AdapterFacts, folder: Path) -> None:
     if not (tuned := model.tuned_tower):
         return
     weights = tuned.tower.state_dict()
-    _export.write(model.features.backbone, folder, weights)
+    _export.write(model.features.backbone, folder, weights, tokenizer=_repository(facts))
     if _export.needs_towers(model.features.backbone):
         shutil.copyfile(_towers.__file__, folder / "towers.py")
     if head := _head(model):
@@ -84,11 +86,12 @@ def section(model: Classifier, facts: AdapterFacts) -> Iterator[str]:
     yield from ("## In other libraries", "Start in this folder:", _block(START))
     yield from ("open_clip loads the tuned tower, with the changes merged:", _block(_with_open_clip(model)))
     if not _export.needs_towers(backbone):
-        yield ON_THE_HUB + WITHOUT_TANH * _export.needs_tanh(backbone)
+        is_local = _export.has_local_tokenizer(backbone) and not _repository(facts)
+        yield ON_THE_HUB + LOCAL_TOKENIZER * is_local + WITHOUT_TANH * _export.needs_tanh(backbone)
     if _has_peft(model):
         name, _, revision = _base(facts).partition("@")
         base = f"{name!r}, revision={revision!r}" if revision else repr(name)
-        path = "" if facts.backbone.params.get("repo") else " Give the path of the folder that the run has used."
+        path = "" if facts.backbone.params.get("repo") else BACKBONE_FOLDER
         yield f"Or use PEFT, after `pip install 'peft>={_peft.VERSION}' 'transformers>=5'`.{path}"
         yield _block(WITH_PEFT.format(base=base))
     if _head(model):
@@ -130,6 +133,11 @@ def _has_peft(model: Classifier) -> bool:
 def _base(facts: AdapterFacts) -> str:
     """The backbone's repository, or the name of its folder."""
     return str(facts.backbone.params.get("repo") or facts.backbone.params.get("weights"))
+
+
+def _repository(facts: AdapterFacts) -> str:
+    """The backbone's repository without its revision; empty if it is only a folder."""
+    return str(facts.backbone.params.get("repo") or "").partition("@")[0]
 
 
 def _block(code: str) -> str:
