@@ -88,7 +88,8 @@ A method decides what the owners train, and how the orchestrator aggregates thei
   `clipped_logistic`.
 - **To fine-tune the image tower,** use [`lora`](lora.md). It cannot train on cached features, so it needs GPUs.
 
-[One table](combinations.md) shows which methods work with slow sites, secure aggregation, privacy, multi-label data and
+[One table](photos.md#when-to-choose-which) compares the methods where owners have other classes or label differently.
+[Another](combinations.md) shows which work with slow sites, secure aggregation, privacy, multi-label data and
 cross-validation.
 
 To try another method, compare it with your [first run](first-steps.md):

@@ -123,8 +123,8 @@ then classifies its share of the same {images:,.0f} images. {markdown.by_commit(
 {_table(found, dict(sorted(rows.items(), key=lambda row: -row[1][-1])))}
 - **The table compares Quorate's defaults, and not the papers' ideas.** `logistic`, `fedclip` and *pooled* train on
   all of the run's images, and the methods with [standardised features](methods.md#standardised-features) on seven
-  eighths. We chose the settings of these on the training images of all sets but `pacs`. After a first table, we
-  changed those of the five weakest, again on training images.
+  eighths. We chose the settings of these on the training images of all sets but `pacs`. We had seen an earlier
+  table when we chose the last ones, so the figures may flatter these methods a little.
 - `gda`, `ridge` and `local_only` read only the embedding, and train on 60 %. So use the first table to
   judge what joining gains.
 - `promptfl` is slow, so `--table prompts` gives it only {all_methods.PROMPT_VERSIONS} rounds. Its mean was

@@ -21,7 +21,10 @@ from quorate.learning.methods.lora import LARGEST_BATCH, SMALLEST_BATCH
 from quorate.schemas.base import Choice
 
 TOLERANCE = 0.2
-"""How far the gradients of the two kernels may be apart in bf16, as a share of their length."""
+"""How far the gradients of the two kernels may be apart in bf16, as a share of their length.
+
+With SigLIP, those of a CPU's two kernels are 0.04 apart.
+"""
 
 COUNTS, ENOUGH_S = (8, 64, 512), 0.5
 """The waiting is measured on more and more images, until a task takes this long."""
