@@ -97,5 +97,5 @@ def _seconds_to_prepare(backbone: Backbone, augment: Sequence[Augment], paths: S
 def cpu_seconds(images: LazyImages, count: int) -> float:
     """Prepare so many of the images, and return the CPU time for each."""
     began = time.process_time()
-    deque(images.batches((torch.arange(count) % len(images)).split(SMALLEST_BATCH)), maxlen=0)
+    deque(images.batches(torch.split(torch.arange(count) % len(images), SMALLEST_BATCH)), maxlen=0)
     return (time.process_time() - began) / count
