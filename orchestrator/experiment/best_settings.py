@@ -52,7 +52,7 @@ STANDARDISED_PARAMS: dict[str, dict[str, Any]] = {
 
 GENTLE_TEACHING = {"steps": 20, "teach_lr": 1e-4}
 STANDARDISED_DISTILLATION = {"feddf": GENTLE_TEACHING, "perada": GENTLE_TEACHING, "fedmd": {"digest_lr": 1e-4}}
-"""Each holds unless it is written, or the adapter is linear. Longer steps of Adam undo what a gate has learned."""
+"""Each holds unless it is written, or all adapters are linear. Longer steps undo what a gate has learned."""
 
 ONE_SHOT = ("gda", "ridge")
 VERSIONS = {"zero_shot": 0} | dict.fromkeys(ONE_SHOT, 2)

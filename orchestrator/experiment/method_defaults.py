@@ -36,7 +36,6 @@ from quorate.schemas.base import Choice
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import ALL
 from quorate.schemas.rounds import COUNTS, Rounds
 
 
@@ -85,8 +84,9 @@ def fit_to_standardised(draft: Draft) -> Iterator[Change]:
         best = {}
     e = _with_params(e, best)
     distils = draft.method.traits.needs_public and e.method.params.get("digest_epochs") != 0
-    if distils and e.method.name in STANDARDISED_DISTILLATION and designs(e.method)[ALL].kind != LINEAR:
-        e = _with_params(e, STANDARDISED_DISTILLATION[e.method.name])
+    gentle = STANDARDISED_DISTILLATION.get(e.method.name)
+    if distils and gentle and any(design.kind != LINEAR for design in designs(e.method).values()):
+        e = _with_params(e, gentle)
     yield Change(e, "these are the best settings for standardised features")
 
 

@@ -60,6 +60,7 @@ class ReportedDoubt:
 
     @property
     def _prior_temperature(self) -> float:
+        """A run keeps that of the release that began it. A site's own copy follows the site's release."""
         run = self.evaluations
         is_too_sure = run.method == "lora" and len(run.classes) == 2 and _is_since(run.code_version, 37)
         return TUNED_FOR_TWO_CLASSES if is_too_sure else 1.0

@@ -49,7 +49,8 @@ class FederatedLora(Method):
 
     when = (
         "`logistic` is not accurate enough, the owners have GPUs, and the images may be flipped and rotated "
-        "(docs/lora.md). It takes one class per image, and works with secure aggregation but not with privacy."
+        "(docs/lora.md). On small sets it often gains nothing, so compare the two. It takes one class per image, and "
+        "works with secure aggregation but not with privacy."
     )
     costs = "Each round passes every training image through the tower and back. Predictions cost nothing extra."
     sends = (

@@ -88,7 +88,7 @@ ENCODER = {
 }
 OTHER_BACKBONES = {
     True: "The adapter does not work with the features of any other backbone.",
-    False: "The adapter changes the image tower of this backbone and fits no other.",
+    False: "The adapter works with the image tower of this backbone and fits no other.",
 }
 
 
