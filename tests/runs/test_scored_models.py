@@ -127,13 +127,20 @@ class Mine(LocalOnly):
     """A method from outside, with the trait of its base."""
 
 
-def test_the_untrained_shared_model_of_a_method_from_outside_is_named_too():
-    mine, data = f"{__name__}:Mine", {"name": "csv", "params": {"file": "images.csv"}, "partition": "by_domain"}
+class WithProperty(LocalOnly):
+    """The same, but only an instance tells its traits."""
+
+    traits = property(lambda _: LocalOnly.traits, lambda *_: None)
+
+
+@pytest.mark.parametrize("name", ["Mine", "WithProperty"])
+def test_the_untrained_shared_model_of_a_method_from_outside_is_named_too(name):
+    mine, data = f"{__name__}:{name}", {"name": "csv", "params": {"file": "images.csv"}, "partition": "by_domain"}
     asked = {"data": data, "model": "tiny", "method": mine, "rounds": {"versions": 1}}
-    result = quorate.run(asked, evaluate={"alone": False}, name="mine", verbose=False)
+    result = quorate.run(asked, evaluate={"alone": False}, name=name.lower(), verbose=False)
     assert result.details.scored_with == "personal" and result.details.untrained_shared
-    assert "untrained" in done("report mine").stdout
-    assert "untrained" in quorate.load("mine", plugins=[mine]).description
+    assert "untrained" in done(f"report {name.lower()}").stdout
+    assert "untrained" in quorate.load(name.lower(), plugins=[mine]).description
 
 
 @pytest.mark.parametrize("method", METHODS)
