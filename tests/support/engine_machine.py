@@ -16,7 +16,7 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.lease import LEASE_S, Lease
-from quorate.schemas.errors import LeaseLost, QuorumError, StoreError
+from quorate.schemas.errors import AggregationError, LeaseLost, QuorumError, StoreError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import OWN
 from quorate.schemas.run_records import Event, Final
@@ -174,6 +174,10 @@ class Engine(RuleBasedStateMachine):
             self.loop = None
         except QuorumError as e:
             self._end("failed", str(e))
+        except AggregationError as e:
+            refined = [event.facts["model"] for event in self.commits.journal() if event.event == "refined"]
+            assert refined and not any(refined), "only a run without any refinement may fail like this"
+            self._end("failed", str(e))
 
     def _end(self, status: str, reason: str = "") -> None:
         assert self.loop is not None
@@ -322,7 +326,7 @@ class Engine(RuleBasedStateMachine):
         try:
             for _ in range(times):
                 ghost.step()
-        except (LeaseLost, QuorumError, StoreError):
+        except (AggregationError, LeaseLost, QuorumError, StoreError):
             SEEN["ghost gone"] += 1
 
     @precondition(lambda self: not self.ended and self.loop is not None and self.ghost is None)
