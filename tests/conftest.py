@@ -16,8 +16,14 @@ __all__ = ["browser", "redis_server", "s3_server"]
 
 pytest.register_assert_rewrite("tests.support")
 pytest_plugins = [
-    f"tests.support.{name}"
-    for name in ("isolation", "tiers", "fixed_inputs", "shared_fits", "shared_results", "same_splits")
+    "tests.support.isolation",
+    "tests.support.tiers",
+    "tests.support.changed_first",
+    "tests.support.time_limit",
+    "tests.support.fixed_inputs",
+    "tests.support.shared_fits",
+    "tests.support.shared_results",
+    "tests.support.same_splits",
 ]
 
 telemetry.turn_off()  # tests import the libraries before Quorate
