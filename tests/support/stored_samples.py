@@ -18,11 +18,16 @@ from tests.support.objectives import command
 from tests.support.sources import ROOT
 
 
-def open_sample(name, folder, monkeypatch):
-    """Unpack a sample, and work in its folder with its cache. Returns expected.json."""
+def unpack(name, folder, only=("",)):
+    """Unpack the files of a sample whose names begin with one of `only`."""
     with tarfile.open(ROOT / "tests/releases" / name) as sample:
         sample.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.3 and older have none
-        sample.extractall(folder)
+        sample.extractall(folder, (member for member in sample if member.name.startswith(only)))
+
+
+def open_sample(name, folder, monkeypatch):
+    """Unpack a sample, and work in its folder with its cache. Returns expected.json."""
+    unpack(name, folder)
     share_drawings(folder / "cache")
     monkeypatch.chdir(folder)
     monkeypatch.setenv("QUORATE_CACHE", str(folder / "cache"))
