@@ -5,15 +5,16 @@ Facts have defaults, because earlier releases wrote fewer of them. Unknown facts
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal, Self, TypeVar
 
 from pydantic import ValidationError
 
 from quorate.schemas._lineage import Ancestor
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.messages import ALL
-from quorate.schemas.privacy import PrivacySpent
+from quorate.schemas.messages import ALL, _is_since
+from quorate.schemas.presets import has_narrow_preset
+from quorate.schemas.privacy import SPLIT_NUMBERS, WIDE_SINCE, PrivacySpent
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_changes import ClassChanges
 from quorate.schemas.scores.untested import SiteTest
@@ -69,6 +70,7 @@ class StartedEvent(Facts):
 
     earlier: in a site's copy, the run that this one started from.
     personal_models, untrained_shared: what the method is like. A site's copy and runs before 0.37 do not say it.
+    split_numbers: in a site's copy, as in `ClosedEvent` for any sum.
     """
 
     experiment: dict[str, Any] = {}
@@ -79,10 +81,28 @@ class StartedEvent(Facts):
     earlier: str = ""
     personal_models: bool = False
     untrained_shared: bool = False
+    split_numbers: bool = False
+
+    def with_split_numbers(self, is_split: bool) -> Self:
+        """These facts, with what a later event or the report says of the sums."""
+        return self.model_copy(update={"split_numbers": True}) if is_split else self
+
+    @property
+    def has_split_numbers(self) -> bool:
+        """Whether masked numbers were summed in parts. Before release 0.38, that follows from the experiment."""
+        if self.split_numbers or _is_since(self.code_version or None, WIDE_SINCE):
+            return self.split_numbers
+        method, model, rounds = (self.experiment.get(key) or {} for key in ("method", "model", "rounds"))
+        has_gate = has_narrow_preset(method.get("params", {})) and _is_since(self.code_version, 31)
+        is_wide = method.get("name") in ("logistic", "lora") or has_gate or model.get("standardise")
+        is_masked = self.experiment.get("secure_aggregation") and not self.experiment.get("privacy")
+        return bool(is_wide and is_masked and rounds.get("versions"))
 
     @property
     def protection(self) -> str:
         """A sentence on secure aggregation and differential privacy; empty if the run has neither."""
+        if self.has_split_numbers:
+            return f"updates are masked, but this run {SPLIT_NUMBERS}"
         is_masked, privacy = self.experiment.get("secure_aggregation"), self.experiment.get("privacy")
         if not privacy:
             return "updates are masked: the orchestrator sees only their sums" if is_masked else ""
@@ -227,6 +247,7 @@ class ClosedEvent(Facts):
     stand_ins: the clients that count with their latest model again, in a run with `rounds.keep_latest`.
     stamps: the total of the stamps in a running sum. restarts: that sum drops all shares after this version.
     constants: this masked sum holds the owners' constants. key_holder_bytes: what the key holder sent to unmask it.
+    split_numbers: its numbers were summed in parts, which show more than the total. Recorded since release 0.38.
     starts_anew: this version counts no update, and has the model of version 0. `rounds.versions` counts from it.
     """
 
@@ -240,6 +261,7 @@ class ClosedEvent(Facts):
     restarts: bool = False
     constants: bool = False
     key_holder_bytes: int = 0
+    split_numbers: bool = False
     starts_anew: bool = False
     without: tuple[str, ...] = ()
     weights: dict[str, float] = {}

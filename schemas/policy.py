@@ -31,6 +31,8 @@ class Policy(Frozen):
     validation and test images out of the training, and the other sites cross-validate without it.
     share_lone_labels: a run with secure aggregation may learn a label that fewer than `rounds.floor` owners record.
     This site's sums for that label are then hidden among fewer owners, or not at all.
+    split_numbers: whether masked numbers may leave in parts, whose sums can show this site's mean feature. A run asks
+    for that if its coordinator, its key holder or one of its sites was older than release 0.38 at its start.
     """
 
     methods: tuple[Shown, ...] | None = None
@@ -47,6 +49,7 @@ class Policy(Frozen):
     inner_blocks: bool = True
     cross_validation: bool = True
     share_lone_labels: bool = False
+    split_numbers: bool = True
 
     @model_validator(mode="after")
     def _check_epsilon(self) -> Self:
@@ -93,6 +96,8 @@ class Policy(Frozen):
             yield "no cross-validation: validation and test images stay out of the training"
         if self.masks:
             yield "only masked updates leave"
+        if not self.split_numbers:
+            yield "no run that splits its masked numbers for an older release"
         if self.epsilon:
             whose = "together" if self.accounting == "exact" else "each"
             yield f"all runs spend epsilon {self.epsilon:g} per {self.unit} at most, with delta {self.delta:g} {whose}"

@@ -23,7 +23,17 @@ MAX_PARTICIPATIONS = 100_000
 MAX_SUMMANDS = 1500
 """The most masked updates in one sum. Together with the noise they fit into 32 bits."""
 MAX_LENGTH = 2**28
-"""The most numbers in a masked update: 1 GiB."""
+"""The most numbers in a masked update: 1 GiB in 32 bits."""
+
+Bits = Annotated[Literal[32, 64], Field(exclude_if=lambda bits: bits == 32)]
+"""The width of masked integers."""
+WIDE_SINCE = 38
+"""The first release whose workers and key holders know 64 bits."""
+SPLIT_NUMBERS = (
+    "splits its masked numbers into parts, whose sums can show the coordinator each owner's statistics, such as its "
+    "mean feature"
+)
+"""What a run does that needs 64 bits, and cannot use them."""
 
 
 def unit_word(unit: str) -> str:
@@ -136,7 +146,7 @@ class Protection(Frozen):
 
     clip: the current clipping norm. noise_multiplier: of the whole sum. public_key: of the key holder.
     With a running sum, weight_unit: by what owners divide their weights; in_sum: those who have a share in it.
-    packing: for the sums of an incremental method; null if each number takes three words.
+    bits: of the masked integers. With 32, wider numbers are split: by `packing`, or else into three digits.
     """
 
     clip: float = Field(default=1.0, gt=0)
@@ -145,18 +155,27 @@ class Protection(Frozen):
     weight_unit: float | None = Field(default=None, ge=1, exclude_if=operator.not_)
     in_sum: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
     packing: Packing | None = Field(default=None, exclude_if=operator.not_)
+    bits: Bits = 32
 
 
 class Terms(Frozen):
     """The terms on which a mask may be removed: in a sum of `threshold` or more masks of this run and length.
 
     noised: each mask hides a share of the noise for privacy per image or group, so other updates cannot fill the sum.
+    bits: of each of the `length` integers. scale: with 64 bits, a hash of what these stand for.
     """
 
     run: Name
     length: int = Field(ge=0, le=MAX_LENGTH)
     threshold: int = Field(ge=2, le=MAX_SUMMANDS)
     noised: bool = Field(default=False, exclude_if=operator.not_)
+    bits: Bits = 32
+    scale: Hex32 | None = Field(default=None, exclude_if=operator.not_)
+
+    @property
+    def dtype(self) -> str:
+        """NumPy's name for the integers."""
+        return f"<i{self.bits // 8}"
 
     @property
     def run_name(self) -> str:

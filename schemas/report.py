@@ -199,6 +199,9 @@ class Report(Frozen):
     bytes_key_holder: NonNegativeInt = Field(
         0, exclude_if=operator.not_, description="bytes that the key holder sent to unmask the sums (masks only)"
     )
+    split_numbers: bool = Field(
+        False, exclude_if=operator.not_, description="masked numbers were summed in parts, which can show single owners"
+    )
     wasted_share: float = Field(ge=0, le=1, description="updates asked for and not counted, or replaced / asked for")
     mean_staleness: float = Field(ge=0, description="versions that a counted update lagged, mean over updates")
     ledger: dict[Name, LedgerEntry] = Field(description="numbers of updates per owner; weight without unit")

@@ -27,6 +27,7 @@ class SentRecord(Frozen):
     epsilon: the budget of the whole run, in the lines that may spend of it. content: all that was sent except tensors.
     noise_multiplier, release: of a Gaussian release per image or group, and its id, which a repetition shares.
     delta: that of the run, in the line of such an update.
+    split_numbers: the masked numbers left in parts, whose sums show more than the total. Recorded since release 0.38.
     """
 
     model_config = ConfigDict(extra="ignore")  # a later release may record more
@@ -43,6 +44,7 @@ class SentRecord(Frozen):
     bytes: Count
     sha256: Sha256
     masked: bool = False
+    split_numbers: bool = Field(default=False, exclude_if=operator.not_)
     epsilon: float | None = Field(default=None, ge=0)
     noise_multiplier: float | None = Field(default=None, gt=0, exclude_if=operator.not_)
     delta: float | None = Field(default=None, gt=0, exclude_if=operator.not_)
@@ -73,6 +75,7 @@ class KeptEvaluation(Frozen):
 
     time: Unix seconds. model: the hash of the model's blob. clients, held_out, domains: as in a Description.
     results: of the owners in this group, with the scores that did not leave. test: None before release 0.21.
+    split_numbers: as in the ledger, for any update of the run.
     """
 
     run: Name
@@ -88,6 +91,7 @@ class KeptEvaluation(Frozen):
     domains: dict[Name, tuple[str, ...]]
     results: tuple[ClientResult, ...]
     test: SiteTest | None = Field(default=None, exclude_if=operator.not_)
+    split_numbers: bool = Field(default=False, exclude_if=operator.not_)
 
     @property
     def is_delivered(self) -> bool:

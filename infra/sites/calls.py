@@ -27,7 +27,7 @@ from quorate.infra.state_store.stream import START
 from quorate.schemas.errors import SettingsError, StoreError, StoreUnavailable
 
 MAX_BYTES = 64 * 2**20
-"""The longest answer. Redis holds it in memory."""
+"""The longest sum of 32-bit masks; one of 64-bit masks may be twice as long. Redis holds it in memory."""
 PATIENCE_S = 120.0
 _SLOWEST = 50_000
 """Bytes of an answer per second that a caller waits beyond PATIENCE_S: about 0.5 Mbit/s on the line."""

@@ -4,7 +4,7 @@ The commits say how often each client has taken part, so the spent budget surviv
 """
 
 import json
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 from functools import cached_property
 from math import sqrt
@@ -18,13 +18,15 @@ from quorate.learning.method import ONCE, State
 from quorate.learning.pipeline import Codec
 from quorate.learning.privacy import fixed_point
 from quorate.learning.privacy.share import STAMP
+from quorate.learning.privacy.wide import WideScale, is_wide
+from quorate.orchestrator.engine import sum_width
 from quorate.orchestrator.engine.increments import TOO_LATE, update_form, void_updates
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.running_sum import COARSE, OLD_UNIT, RESTARTED, SUM, UNIT, UNIT_SINCE, RunningSum
 from quorate.orchestrator.engine.update_checks import admit
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy import packing_rule
-from quorate.orchestrator.privacy.masked_sum import MaskedCodec
+from quorate.orchestrator.privacy.masked_sum import WIDTH, MaskedCodec, Sent, width_of
 from quorate.orchestrator.privacy.mechanism import Mechanism
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import LARGEST, Commits, put_once
@@ -54,6 +56,7 @@ class ProtectedRounds:
         self.dtype = torch.int32 if masked else torch.float32
         self.blobs, self.skipped, self.key_holder_bytes = runtime.blobs, 0, 0
         self.has_warned_of_rounding = False
+        self.has_split_numbers = False
         self.running_sum: RunningSum | None = None
         if masked and masked.running_sum:
             read_model = Commits(lease.run, self.blobs).get_model
@@ -62,6 +65,8 @@ class ProtectedRounds:
     def protection(self, clients: Collection[str] = ()) -> Protection:
         """What a training task tells these clients now."""
         protection = self.mechanism.protection(self.state.model.server)
+        if not clients:  # an older site must be able to read its invitation
+            protection = protection.model_copy(update={"bits": 32})
         if self.running_sum is None:
             return protection
         in_sum = tuple(client for client in clients if client in self.state.latest)
@@ -74,11 +79,12 @@ class ProtectedRounds:
         client, packing = result.client, self._packing
         if packing and len(self.state.accepted_clients()) >= packing.owners:  # a site was added during round 1
             return Rejected(reason="counted", detail=f"the sum has room for {packing.owners} owners")
-        form = self.mechanism.sent_form(form if packing else self.widened(form), packing)
+        scale = self._wide_scale or packing
+        form = self.mechanism.sent_form(self._stamped(form) if scale else self.widened(form), scale)
         sent = admit(result, task, self.lease.run, form=form, blobs=self.blobs, codec=self.codec, dtype=self.dtype)
         if isinstance(sent, Rejected):
             return sent
-        return self.mechanism.rejection(client, task.task_id, sent, packing) or sent
+        return self.mechanism.rejection(client, task.task_id, sent, scale) or sent
 
     def _rejection(self, result: ClientResult, task: OpenTask) -> Rejected | None:
         client, ledger = result.client, self.state.ledger
@@ -100,6 +106,7 @@ class ProtectedRounds:
         form = update_form(self.plan.method, before.tensors[group], is_first=state.is_first_round)
         before = replace(before, server={name: t for name, t in before.server.items() if not name.startswith(SUM)})
         received = self.mechanism.received
+        self._note_split_numbers()
         try:
             if self.mechanism.key_holder and (self.mechanism.client_noise or self._sums_constants):
                 self._unmask_once(counted)
@@ -111,13 +118,21 @@ class ProtectedRounds:
         finally:
             self.key_holder_bytes = self.mechanism.received - received
         self.skipped = 0
-        merged = self.plan.method.merge(before, {group: step}, state.spec.server_lr)
-        server = merged.server | changed
-        if state.joint_start and state.is_first_round:
-            server.pop(packing_rule.PACKING, None)
-            owners = {a.client for a in counted}
-            server |= packing_rule.for_later_rounds(self.plan.experiment, state.commit.descriptions, owners)
-        return replace(merged, server=server)
+        own = {name: t for name, t in before.server.items() if name != WIDTH}
+        merged = self.plan.method.merge(replace(before, server=own), {group: step}, state.spec.server_lr)
+        merged = replace(merged, server=merged.server | changed)
+        if sum_width.is_needed(self.plan, merged):
+            return sum_width.with_width(merged, width_of(before.server))
+        return merged
+
+    def _note_split_numbers(self) -> None:
+        """Find out whether the next sum has them. A run that has chosen its width has warned of them already."""
+        state = self.state
+        self.has_split_numbers = not self._wide_scale and sum_width.is_needed(self.plan, state.model)
+        if self.has_split_numbers and WIDTH not in state.model.server:
+            state.journal.record(
+                "warned", self.clock.now(), state.version, reason=sum_width.stored_run_warning(self.plan)
+            )
 
     def void_unusable(self, at: float) -> None:
         """After a version, give up the updates on their way that no later sum can take."""
@@ -130,15 +145,26 @@ class ProtectedRounds:
             void_updates(state, state.commit.table, RESTARTED, at)
 
     def widened(self, form: Tensors) -> Tensors:
-        """The form under the masks, where some numbers have several digits. Packed updates are smaller."""
+        """The form under masks of 32 bits, where wide numbers have several digits."""
         wide = {name: t.expand(len(fixed_point.PLACES), *t.shape) for name, t in form.items() if self._has_digits(name)}
-        return form | wide | ({STAMP: torch.zeros(1)} if self.running_sum else {})
+        return self._stamped(form | wide)
+
+    def _stamped(self, form: Tensors) -> Tensors:
+        return form | ({STAMP: torch.zeros(1)} if self.running_sum else {})
 
     def _joined(self, sums: Tensors) -> Tensors:
         return {name: fixed_point.join(t) if self._has_digits(name) else t for name, t in sums.items()}
 
     def _has_digits(self, name: str) -> bool:
-        return fixed_point.has_digits(name, incremental=self.plan.method.traits.incremental)
+        return is_wide(name, incremental=self.plan.method.traits.incremental)
+
+    @property
+    def _wide_scale(self) -> WideScale | None:
+        masks, traits = self.plan.experiment.secure_aggregation, self.plan.method.traits
+        if masks is None or width_of(self.state.model.server) == 32:
+            return None
+        unit = self.running_sum.unit if self.running_sum else None
+        return WideScale(masks.max_value, traits.incremental, traits.once, unit)
 
     @property
     def _packing(self) -> Packing | None:
@@ -160,20 +186,25 @@ class ProtectedRounds:
     ) -> tuple[Tensors, Tensors]:
         """What the method merges, and the server tensors that change. Raises MaskRefused."""
         updates, server = ((a.client, a.task_id, read(a)) for a in counted), self.state.model.server
-        if packing := self._packing:
-            return self.mechanism.packed_total(updates, packing, form), {}
-        form = self.widened(form)
+        if self.plan.experiment.privacy:
+            mean, changed = self.mechanism.step(updates, len(counted), form, server)
+            return mean if self.mechanism.is_per_unit else self._discounted(mean, counted), changed
         if self.running_sum:
-            total = self.mechanism.total(updates, self.running_sum.bound(counted), form)
-            mean, kept = self.running_sum.add(self._joined(total), counted)
+            mean, kept = self.running_sum.add(self._total(updates, self.running_sum.bound(counted), form), counted)
             unit = {name: server[name] for name in (UNIT, UNIT_SINCE) if name in server}
             return self._discounted(mean, counted), unit | kept
-        mean, changed = self.mechanism.step(updates, len(counted), form, server)
-        if self.mechanism.is_per_unit:
-            return mean, changed
+        total = self._total(updates, len(counted), form)
         if self.plan.method.traits.incremental:
-            return self._joined({name: len(counted) * t for name, t in mean.items()}), changed
-        return self._discounted(self._joined(mean), counted), changed
+            return total, {}
+        return self._discounted({name: t / len(counted) for name, t in total.items()}, counted), {}
+
+    def _total(self, updates: Iterable[Sent], bound: float, form: Tensors) -> Tensors:
+        """The unmasked sum, which may be `bound` times an owner's largest value. Raises MaskRefused."""
+        if scale := self._wide_scale:
+            return self.mechanism.wide_total(updates, scale, bound, self._stamped(form))
+        if packing := self._packing:
+            return self.mechanism.packed_total(updates, packing, form)
+        return self._joined(self.mechanism.total(updates, bound, self.widened(form)))
 
     def _discounted(self, mean: Tensors, counted: list[Accepted]) -> Tensors:
         """Single updates cannot be discounted, so the step gets the mean of their discounts."""
@@ -247,7 +278,8 @@ class ProtectedRounds:
         traffic: dict[str, object] = {"key_holder_bytes": self.key_holder_bytes} if self.key_holder_bytes else {}
         if self.budget is None:
             constants: dict[str, object] = {"constants": True} if self._sums_constants else {}
-            return traffic | constants | (self.running_sum.facts if self.running_sum else {})
+            split: dict[str, object] = {"split_numbers": True} if self.has_split_numbers else {}
+            return traffic | constants | split | (self.running_sum.facts if self.running_sum else {})
         most = max(map(self.state.ledger.participations, self.state.roster.sites))
         if self.mechanism.is_per_unit:
             most = max(most, min(self.state.version + 1, self.budget.participations))

@@ -14,6 +14,7 @@ from pydantic import ValidationError
 from quorate import __version__
 from quorate.infra.object_store.blobs import BlobStore
 from quorate.old_paths import keep_released_names
+from quorate.orchestrator.engine import sum_width
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.early_start import against_late_site
 from quorate.orchestrator.engine.events import site_facts
@@ -85,6 +86,7 @@ class Registration:
             objection(found, commit.descriptions, fingerprint=agreed.fingerprint, classes=classes)
             or label_rules.against_worker(agreed.experiment, found)
             or against_late_site(self.decisions.plan, agreed, commit.descriptions, found)
+            or sum_width.against_late_site(self.state, found)
         )
         self._join(task, None if refused else found, refused)
 

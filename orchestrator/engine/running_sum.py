@@ -22,7 +22,6 @@ from quorate.learning.privacy.share import REPLACES, STAMP, stamp
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.straggler_policy import Reason
-from quorate.orchestrator.privacy import packing_rule
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.messages import BlobRef, ClientResult, Description, Rejected
 from quorate.schemas.run_records import Accepted, OpenTask
@@ -41,9 +40,9 @@ OLD_UNIT = Rejected(reason="sum restarted", detail="the running sum has another 
 
 
 def first_tensors(plan: Plan, descriptions: Collection[Description]) -> Tensors:
-    """Return the server tensors of version 0 that set the scale of masked sums."""
+    """Return the server tensors of version 0 that set the scale of a running sum."""
     if not plan.experiment.has_running_sum:
-        return packing_rule.for_first_round(plan.experiment, descriptions)
+        return {}
     weights = _announced_weights(plan, descriptions)
     return {UNIT: torch.tensor(max(fmean(weights), sum(weights) / MOST_UNITS))}
 

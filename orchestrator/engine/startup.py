@@ -10,7 +10,7 @@ from dataclasses import replace
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
 from quorate.learning.method import State
-from quorate.orchestrator.engine import running_sum
+from quorate.orchestrator.engine import running_sum, sum_width
 from quorate.orchestrator.engine.continuation import Continuation
 from quorate.orchestrator.engine.early_start import EarlyStart, can_restart, why_no_restart
 from quorate.orchestrator.engine.encoding import Batches, Encoding, encodes_first
@@ -96,6 +96,9 @@ class Startup:
         ref = self.commits.put_setting(canonical(setting))
         state = self.start_from(self.init(ref, descriptions), setting)
         state = replace(state, server=state.server | running_sum.first_tensors(self.plan, descriptions))
+        state, warning = sum_width.choose(self.plan, state, descriptions, self.runtime.key_holder)
+        if warning:
+            self.journal.record("warned", self.clock.now(), 0, reason=warning)
         self._check_size(state, descriptions)
         commit = self._first_commit(state, ref, start, self._encode(ref, start, began))
         try:

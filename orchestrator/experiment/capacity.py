@@ -18,6 +18,7 @@ from quorate.learning.footprint import (
 from quorate.orchestrator.experiment import fold_rules, starting_model
 from quorate.orchestrator.experiment.estimate import Estimate, Shapes, Tower, estimate
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.privacy.key_holder_client import invited_limit
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.workers.execution.site_result import split_of
@@ -48,7 +49,7 @@ def of_simulation(plan: Plan, owners: Owners, environment: Settings) -> Fit:
     if fold_rules.against_auto(plan.experiment, splits, classes, starting_model.earlier_run(plan.experiment)):
         plan = replace(plan, experiment=plan.experiment.with_all_labels(False))
     try:
-        shapes = Shapes.for_classes(plan, classes, tower).among(plan, splits)
+        shapes = Shapes.for_classes(plan, classes, tower)
         needs = estimate(plan, shapes, tower, [splits], environment.key_holder)
     except Exception:  # a plugin may need the real classes or the backbone, and must run without an estimate
         return Fit()
@@ -64,13 +65,12 @@ def too_large_to_unmask(plan: Plan, shapes: Shapes, key_holder: str) -> ConfigEr
     """The error if the key holder at this URL has joined by invitation, and does not take the first update."""
     if not (plan.experiment.secure_aggregation and plan.versions and key_holder.startswith("site:")):
         return None
-    from quorate.infra.sites.calls import MAX_BYTES  # noqa: PLC0415  it imports the Redis client
-
-    if (size := shapes.first_sent(plan)) <= MAX_BYTES:
+    limit = invited_limit(shapes.first_bits(plan))
+    if (size := shapes.first_sent(plan)) <= limit:
         return None
     smaller = _cheaper(plan.experiment) or ("name fewer candidates" if shapes.targets else "train a smaller adapter")
     return ConfigError(
-        f"a masked update has {-(-size >> 20)} MiB, but an invited key holder takes at most {MAX_BYTES >> 20} MiB",
+        f"a masked update has {-(-size >> 20)} MiB, but an invited key holder takes at most {limit >> 20} MiB",
         hint=f"{smaller}, or use `quorate key-holder serve`",
     )
 

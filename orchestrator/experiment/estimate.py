@@ -33,14 +33,13 @@ from quorate.learning.linear.admm import PRODUCTS
 from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.learning.method import ONCE, Method, State
 from quorate.learning.methods.lora import FederatedLora
-from quorate.learning.privacy.fixed_point import PLACES
-from quorate.learning.privacy.packing import words_for
 from quorate.learning.setting import Setting
 from quorate.models._clip import Clip
 from quorate.models._inner_blocks import inner_blocks
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy.key_holder_client import answer_bytes
-from quorate.orchestrator.privacy.packing_rule import PACKING, among
+from quorate.orchestrator.privacy.masked_sum import WIDTH
+from quorate.orchestrator.privacy.packing_rule import PACKING
 from quorate.orchestrator.storage.commits import KEEP_EVERY
 from quorate.schemas.messages import Split
 from quorate.workers.execution.private_state import KEPT_VERSIONS
@@ -107,7 +106,7 @@ class Shapes:
     """The sizes in float32 of a model, of an owner's first and later updates, and of its targets for one image.
 
     once: of the moments in the first update and in version 0, which `model` leaves out.
-    is_packed: under a mask, its numbers take 48 bits each.
+    split_bits: what a wide number takes under a mask, in a run that splits them; else 0.
     """
 
     model: int
@@ -115,7 +114,7 @@ class Shapes:
     later: int
     targets: int
     once: int = 0
-    is_packed: bool = False
+    split_bits: int = 0
 
     @classmethod
     def of(cls, method: Method, state: State) -> Self:
@@ -125,17 +124,26 @@ class Shapes:
         later = {name: t for name, t in form.items() if name not in method.traits.once}
         targets = sum(4 * t.shape[:-1].numel() for name, t in form.items() if name.endswith(PRODUCTS))
         once = size({name: t for name, t in form.items() if name.startswith(ONCE)})
-        return cls(size(model) - once, size(form), size(later) - once, targets, once, PACKING in state.server)
+        split_bits = 48 if PACKING in state.server else 96 if state.server.get(WIDTH) == 32 else 0
+        return cls(size(model) - once, size(form), size(later) - once, targets, once, split_bits)
 
-    def among(self, plan: Plan, owners: Sequence[Split]) -> Self:
-        """Those of a run with these simulated owners."""
-        images = [split.train for split in owners if split.train]
-        return replace(self, is_packed=bool(among(plan.experiment, images, plan.experiment.rounds.floor)))
+    def first_bits(self, plan: Plan) -> int:
+        """The width of the integers in the first update, if that is masked."""
+        return 64 if (self.once or plan.method.traits.incremental) and not self.split_bits else 32
 
     def first_sent(self, plan: Plan) -> int:
-        """The size of the first update as it travels. Under a mask, each moment takes several words."""
-        more = (len(PLACES) - 1) * self.once if plan.experiment.secure_aggregation else 0
-        return sent_bytes(plan, self.first, is_packed=self.is_packed) + more
+        """The size of the first update as it travels."""
+        return self._sent(plan, self.first, self.once)
+
+    def later_sent(self, plan: Plan) -> int:
+        """The size of a later update as it travels."""
+        return self._sent(plan, self.later, 0)
+
+    def _sent(self, plan: Plan, raw: int, once: int) -> int:
+        wide = raw if plan.method.traits.incremental else once
+        if not (wide and plan.experiment.secure_aggregation):
+            return sent_bytes(plan, raw)
+        return raw - wide + wide * self.split_bits // 32 if self.split_bits else 2 * raw
 
     @classmethod
     def for_classes(cls, plan: Plan, classes: int, tower: Tower) -> Self:
@@ -200,7 +208,7 @@ def estimate(
     asked = min(owners, experiment.rounds.in_flight) if plan.versions else 0
     each_round = min(asked, experiment.rounds.quorum) if experiment.rounds.refill == "at_arrival" else asked
     rounds, first = _rounds(plan), shapes.first_sent(plan)
-    later = sent_bytes(plan, shapes.later, is_packed=shapes.is_packed)
+    later = shapes.later_sent(plan)
     updates = max(asked, each_round * rounds)
     here = max(machines, key=lambda machine: sum(split.images for split in machine))
     images, backbone = sum(split.images for split in here), WEIGHT_COPIES * tower.weights
@@ -224,13 +232,9 @@ def estimate(
     )
 
 
-def sent_bytes(plan: Plan, raw: int, *, is_packed: bool = False) -> int:
-    """The size of an update under its mask or after its codec. raw: that in float32."""
-    if is_packed:
-        return 4 * words_for(raw // 4)
-    if plan.experiment.secure_aggregation:
-        return raw * len(PLACES) if plan.method.traits.incremental else raw
-    if plan.codec.lossless:
+def sent_bytes(plan: Plan, raw: int) -> int:
+    """The size of an update under a mask of 32 bits, or after its codec. raw: that in float32."""
+    if plan.experiment.secure_aggregation or plan.codec.lossless:
         return raw
     sample = {"weight": torch.randn(128, 128, generator=generator(0, "estimate"))}
     return raw * size(plan.codec.encode(sample, generator(0, "estimate"))) // size(sample)

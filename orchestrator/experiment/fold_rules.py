@@ -17,7 +17,7 @@ MASKS_NEED_FOLDS = "masks hide the sums of a fold only if all owners add to them
 WITHOUT_ALL_LABELS = "a new run with use_all_labels: false can take it"
 
 MOST_MASKED_CLASSES = 12
-"""With SigLIP the first update then has 58 MB: below the limit of an invited key holder, and 47 s at 10 Mbit/s."""
+"""With SigLIP the first update then has 39 MB, or 58 MB with split numbers, which an invited key holder still takes."""
 
 MOST_CROSS_VALIDATED, MOST_CLASSES_IN_FOLDS = 5000, 20
 """More images gain little from cross-validation, and with more classes its updates are large."""

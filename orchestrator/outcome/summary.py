@@ -145,6 +145,10 @@ def _waits(events: list[Event], totals: Totals) -> dict[str, Any]:
     return {"pace": paces, "hold": hold, "why_waited": why if paces or totals.counts["paused"] else ""}
 
 
+def _traffic(totals: Totals) -> dict[str, Any]:
+    return {"bytes_up": totals.bytes_up, "bytes_down": totals.bytes_down, "bytes_key_holder": totals.bytes_key_holder}
+
+
 def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> Report:
     """The report of a run. Raises RunFailed if the run has not ended."""
     totals = Totals(events)
@@ -167,9 +171,8 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         best=_best(finished.best, totals.evaluations) if finished.best else None,
         privacy=privacy(events).get(totals.version),
         warnings=(*_warnings(events), *totals.final_warnings(), *of_scores),
-        bytes_up=totals.bytes_up,
-        bytes_down=totals.bytes_down,
-        bytes_key_holder=totals.bytes_key_holder,
+        **_traffic(totals),
+        split_numbers=started.split_numbers,
         wasted_share=totals.wasted_share,
         mean_staleness=sum(lag * n for lag, n in lagged.items()) / lagged.total() if lagged else 0.0,
         ledger=ledger(events, totals),

@@ -1,6 +1,6 @@
 """The servers' part of differential privacy and secure aggregation (docs/privacy.md).
 
 `budget` does the accounting. `mechanism` turns protected updates into a step of the model, and `masked_sum` removes
-their masks. `packing_rule` chooses how many bits the sums of `logistic` take. `key_holder` is the second party, which
+their masks. `packing_rule` keeps the scale of an older form of sums. `key_holder` is the second party, which
 `key_holder_server` serves and `key_holder_client` calls.
 """

@@ -16,7 +16,7 @@ from quorate.infra.disk.files import store_errors
 from quorate.learning.privacy import masks
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import MaskRefused, StoreError
-from quorate.schemas.privacy import MAX_SUMMANDS, MaskRequest
+from quorate.schemas.privacy import MAX_SUMMANDS, Bits, MaskRequest
 
 FILE = "key-holder.sqlite"
 TABLES = (
@@ -45,6 +45,10 @@ class KeyHolder:
         """The key for which clients seal their seeds, in hexadecimal digits."""
         return self._key.public_key().public_bytes_raw().hex()
 
+    def adds_64_bits(self) -> bool:
+        """Whether it knows `Terms.bits`, which a key holder before release 0.38 does not."""
+        return True
+
     def enrol(self, clients: Sequence[str]) -> dict[str, str]:
         """New tokens for these clients. From the first one on, only seeds with a valid token are opened."""
         tokens = {client: secrets.token_bytes(masks.TOKEN_BYTES) for client in clients}
@@ -57,7 +61,7 @@ class KeyHolder:
         self._open(request)
 
     def sum_masks(self, request: MaskRequest) -> bytes:
-        """The sum of the masks modulo 2**32, as little-endian integers. Raises MaskRefused.
+        """The sum of the masks modulo 2**bits, as little-endian integers. Raises MaskRefused.
 
         A seed enters one sum only, because the difference of two sums could be a single mask. The very same sum may be
         asked again: that tells nothing new, and an orchestrator needs it after a crash.
@@ -70,8 +74,8 @@ class KeyHolder:
         seeds = self._open(request)
         if len(set(seeds)) < count:
             raise MaskRefused("a seed is in the sum twice")
-        self._use(seeds)
-        total = np.zeros(terms.length, dtype="<i4")
+        self._use(seeds, terms.bits)
+        total = np.zeros(terms.length, dtype=terms.dtype)
         for seed in seeds:
             masks.add_mask(total, seed)
         return total.tobytes()
@@ -87,10 +91,13 @@ class KeyHolder:
             seeds.append(seed)
         return seeds
 
-    def _use(self, seeds: list[bytes]) -> None:
-        """Record on disk which sum the seeds are in, before that sum is given out."""
+    def _use(self, seeds: list[bytes], bits: Bits) -> None:
+        """Record on disk which sum the seeds are in, before that sum is given out.
+
+        Another width makes another sum, because the two answers together would show the carries.
+        """
         hashes = sorted(map(digest, seeds))
-        this = digest(canonical(hashes))
+        this = digest(canonical(hashes if bits == 32 else [bits, *hashes]))
         with self._transaction() as db:
             for seed in hashes:
                 db.execute("INSERT OR IGNORE INTO used_seeds VALUES (?, ?)", (seed, this))

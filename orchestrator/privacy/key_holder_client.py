@@ -13,10 +13,13 @@ from quorate.infra.settings import folder, read
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError, MaskRefused, SettingsError, StoreUnavailable
-from quorate.schemas.privacy import MaskRequest
+from quorate.schemas.privacy import MaskRequest, Terms
 
 TIMEOUT = urllib3.Timeout(connect=3, read=120)
 HINT = "set QUORATE_KEY_HOLDER to the address that `quorate key-holder serve` prints"
+
+WIDTH_QUESTION = canonical(MaskRequest(terms=Terms(run="any", length=0, threshold=2, bits=64), seeds=()))
+"""A check of no seeds, which a key holder before release 0.38 cannot read."""
 
 _LISTENER: ContextVar[Callable[[bool], None]] = ContextVar("listener", default=lambda _: None)
 
@@ -44,6 +47,14 @@ class RemoteKeyHolder:
         """As KeyHolder."""
         return self._call("public-key", None, size=64).decode(errors="replace")
 
+    def adds_64_bits(self) -> bool:
+        """As KeyHolder."""
+        status, data = self._request("check", WIDTH_QUESTION, 0)
+        if status == HTTPStatus.BAD_REQUEST:
+            return False
+        self._check_answer(status, data, 0)
+        return True
+
     def check(self, request: MaskRequest) -> None:
         """As KeyHolder."""
         try:
@@ -55,20 +66,25 @@ class RemoteKeyHolder:
     def sum_masks(self, request: MaskRequest) -> bytes:
         """As KeyHolder."""
         _LISTENER.get()(True)
-        masks = self._call("sum", canonical(request), size=4 * request.terms.length)
+        masks = self._call("sum", canonical(request), size=request.terms.length * request.terms.bits // 8)
         _LISTENER.get()(False)
         return masks
 
     def _call(self, path: str, body: bytes | None, *, size: int) -> bytes:
         """The answer, which must have `size` bytes."""
         status, data = self._request(path, body, size)
+        if body and status == HTTPStatus.BAD_REQUEST:
+            raise SettingsError(f"the key holder at {self.url} cannot read this run's requests", hint="upgrade it")
+        self._check_answer(status, data, size)
+        return data
+
+    def _check_answer(self, status: int, data: bytes, size: int) -> None:
         if status == HTTPStatus.UNPROCESSABLE_ENTITY:
             raise MaskRefused(data[:300].decode(errors="replace"))
         if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
             raise StoreUnavailable(f"the key holder at {self.url} answers with status {status}")
         if status != HTTPStatus.OK or len(data) != size:
             raise SettingsError(f"{self.url} is not a key holder (status {status})", hint=HINT)
-        return data
 
     def _request(self, path: str, body: bytes | None, size: int) -> tuple[int, bytes]:
         try:
@@ -88,18 +104,26 @@ class InvitedKeyHolder(RemoteKeyHolder):
         from quorate.infra.sites import calls  # noqa: PLC0415  it imports the Redis client
 
         super().__init__(url)
-        self._caller, self._max_bytes = calls.Caller(read(), url.removeprefix("site:")), calls.MAX_BYTES
+        self._caller = calls.Caller(read(), url.removeprefix("site:"))
 
     def check(self, request: MaskRequest) -> None:
         """As KeyHolder. Raises ConfigError at the first update if the sum would be too long."""
-        if 4 * request.terms.length > self._max_bytes:
-            message = f"an invited key holder takes updates of at most {self._max_bytes >> 20} MiB"
+        limit = invited_limit(request.terms.bits)
+        if request.terms.length * request.terms.bits // 8 > limit:
+            message = f"an invited key holder takes updates of at most {limit >> 20} MiB"
             hint = "train a smaller adapter, set model.inner_blocks: false, or use `quorate key-holder serve`"
             raise ConfigError(message, hint=hint)
         super().check(request)
 
     def _request(self, path: str, body: bytes | None, size: int) -> tuple[int, bytes]:
         return self._caller.call(path, body or b"", size)
+
+
+def invited_limit(bits: int) -> int:
+    """The most bytes of a sum that an invited key holder sends. That is as many integers at either width."""
+    from quorate.infra.sites.calls import MAX_BYTES  # noqa: PLC0415  it imports the Redis client
+
+    return MAX_BYTES * bits // 32
 
 
 def answer_bytes(url: str, size: int) -> int:

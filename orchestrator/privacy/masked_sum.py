@@ -6,15 +6,22 @@ import numpy as np
 import torch
 
 from quorate.compute.tensors import Tensors
-from quorate.learning.privacy.fixed_point import Words
-from quorate.learning.privacy.masks import SEALED_BYTES
+from quorate.learning.privacy.masks import SEALED_BYTES, Summand
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder
-from quorate.schemas.privacy import MaskRequest, SealedSeed, Terms
+from quorate.schemas.privacy import Bits, MaskRequest, SealedSeed, Terms
 from quorate.workers.privacy.protected_update import MASKED, SEALED
 
 Sent = tuple[str, str, Tensors]
 """A client, the id of its task, and the tensors that it has sent."""
+
+WIDTH = "masked_width"
+"""The server tensor with the bits of the masked integers, while updates have wide numbers. Runs before 0.38 lack it."""
+
+
+def width_of(server: Tensors) -> Bits:
+    """The bits of the masked integers in the updates of a version."""
+    return 64 if server.get(WIDTH) == 64 else 32
 
 
 class MaskedCodec:
@@ -32,7 +39,7 @@ class MaskedCodec:
 
 
 def masked_form(length: int) -> Tensors:
-    """Names, shapes and dtypes of a masked update of so many numbers."""
+    """Names, shapes and dtypes of a masked update of so many 32-bit words."""
     lengths = {MASKED: length, SEALED: SEALED_BYTES // 4}
     return {name: torch.empty(n, dtype=torch.int32, device="meta") for name, n in lengths.items()}
 
@@ -42,11 +49,11 @@ def sealed_seed(client: str, task_id: str, tensors: Tensors) -> SealedSeed:
     return SealedSeed(client=client, task_id=task_id, sealed=tensors[SEALED].numpy().tobytes().hex())
 
 
-def unmasked_sum(updates: Iterable[Sent], terms: Terms, key_holder: KeyHolder | RemoteKeyHolder) -> Words:
+def unmasked_sum(updates: Iterable[Sent], terms: Terms, key_holder: KeyHolder | RemoteKeyHolder) -> Summand:
     """The sum of the integers under the masks. Raises MaskRefused, StoreError."""
-    total, seeds = np.zeros(terms.length, dtype=np.int32), []
+    total, seeds = np.zeros(terms.length, dtype=terms.dtype), []
     for client, task_id, tensors in updates:
-        total += tensors[MASKED].numpy()
+        total += tensors[MASKED].numpy().view(terms.dtype)
         seeds.append(sealed_seed(client, task_id, tensors))
-    total -= np.frombuffer(key_holder.sum_masks(MaskRequest(terms=terms, seeds=tuple(seeds))), dtype="<i4")
+    total -= np.frombuffer(key_holder.sum_masks(MaskRequest(terms=terms, seeds=tuple(seeds))), dtype=terms.dtype)
     return total

@@ -40,6 +40,7 @@ def journal(evaluations: Sequence[KeptEvaluation]) -> list[Event]:
     experiment = last.setting.experiment
     started = {"experiment": experiment.model_dump(mode="json"), "seed": experiment.seed, "site": last.site}
     started |= {"earlier": last.setting.earlier.run} if last.setting.earlier else {}
+    started |= {"split_numbers": True} if last.split_numbers else {}
     described = last.model_dump(mode="json", include={"clients", "domains"}) | {"held_out": sorted(last.held_out)}
     described |= last.setting.model_dump(mode="json", include={"classes", "fingerprint"})
     described |= {"tests": {"": last.test.model_dump(mode="json")}} if last.test else {}

@@ -35,7 +35,7 @@ model has learned from all images, so no model that is tested on them may start 
 
 ONCE = SOLVER + "once."
 """How the names of those tensors of version 0 begin that collect the owners' constants under masks, such as moments.
-They enter only the first sum, with 96 bits per number. `merge` must then drop them from the model."""
+They enter only the first sum, with 64 bits per number. `merge` must then drop them from the model."""
 
 INNER = "inner_blocks."
 """How the names of those tensors begin, perhaps after SOLVER, that need the statistics of inner blocks. The others

@@ -11,6 +11,7 @@ from typing import Any
 from rich.table import Table
 
 from quorate.infra.terminal.formatting import counted, one_line, percent, size, table
+from quorate.schemas.privacy import SPLIT_NUMBERS
 from quorate.schemas.site_records import SentRecord
 
 ACCURACIES = {
@@ -32,6 +33,7 @@ class RunSummary:
 
     sent: the number of lines by what they were. images: sent to black boxes. refusal: the reason, if that came last.
     epsilon: the budget of the run. charged: what the run by itself has cost this site.
+    split_numbers: the masked numbers of some update left in parts.
     """
 
     run: str
@@ -46,6 +48,7 @@ class RunSummary:
     epsilon: float | None = None
     refusal: str = ""
     charged: float = 0.0
+    split_numbers: bool = False
 
     def add(self, record: SentRecord) -> None:
         """Count one more line."""
@@ -53,6 +56,7 @@ class RunSummary:
         self.bytes += record.bytes
         self.sent[record.what] += 1
         self.masked += record.masked
+        self.split_numbers |= record.split_numbers
         self.images += record.content["images"] if record.what == "images" else 0
         self.refusal = record.content["message"] if record.what == "refusal" else ""
 
@@ -89,6 +93,8 @@ def remarks(summary: RunSummary) -> Iterator[str]:
         yield f"{summary.run}: {counted(summary.images, 'image')} went to a black box"
     if models := summary.sent["own_model"]:
         yield f"{summary.run}: {counted(models, 'own model')} left for other sites to score"
+    if summary.split_numbers:
+        yield f"{summary.run}: it {SPLIT_NUMBERS} (policy.split_numbers: false refuses such runs)"
     if summary.refusal:
         yield f"{summary.run}: refused: {one_line(summary.refusal)}"
 
@@ -120,6 +126,8 @@ def details(record: SentRecord) -> Iterator[str]:
         figures = {"weight": float(content["weight"]), **json.loads(content["metrics"]), "epsilon": record.epsilon}
         named = (f"{name} {value:g}" for name, value in figures.items() if value is not None)
         yield f"{content['client']}: {', '.join(named)}"
+        if record.split_numbers:
+            yield "its numbers were split, so the sums show more than the total"
     elif record.what == "images":
         yield f"{counted(content['images'], 'image')} to {record.to}"
     elif "message" in content and not record.stop_reason:

@@ -271,7 +271,7 @@ def _timeline(
         status=end.status if end else "running" if more.get("owner") else "unfinished",
         reason=end.reason if end else "",
         method=experiment.get("method", {}).get("name", ""),
-        protection=builder.start.protection,
+        protection=builder.start.with_split_numbers(bool(report and report.split_numbers)).protection,
         protection_label=protection_label(experiment),
         why_all_wait=why_all_wait(experiment, known),
         version=version,

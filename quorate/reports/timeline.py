@@ -58,6 +58,7 @@ class TimelineBuilder:
         self.last = event
         with contextlib.suppress(ConfigError, KeyError, TypeError, ValueError, AttributeError):
             self._add(event)
+        self.start = self.start.with_split_numbers(bool(event.facts.get("split_numbers")))
 
     def rounds(self) -> tuple[TimelineRound, ...]:
         """All closed rounds, in order."""

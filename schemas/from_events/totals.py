@@ -59,6 +59,7 @@ class Totals:
                 self.queries += facts.queries
             case kinds.ClosedEvent():
                 self.version = event.version
+                self.started = self.started.with_split_numbers(facts.split_numbers)
                 self.bytes_key_holder += facts.key_holder_bytes
                 self.used += facts.counted - len(facts.replaced)
                 self.lags.update(facts.lags)

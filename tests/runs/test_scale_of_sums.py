@@ -1,4 +1,4 @@
-"""The scale of masked sums follows the owners in them, whoever is huge, absent, late or older. In virtual time."""
+"""The scale of a running sum follows the owners in it, whoever is huge, absent or late. In virtual time."""
 
 from math import inf
 
@@ -6,8 +6,6 @@ import pytest
 import torch
 
 from quorate.orchestrator.engine import running_sum
-from quorate.orchestrator.privacy import packing_rule
-from quorate.schemas.messages import Description, Split
 from quorate.workers.execution import description
 from tests.support.four_sites import FOUR, GOALS, IMAGES, four, images, joint, sites
 from tests.support.hospitals import Trouble
@@ -18,7 +16,6 @@ __all__ = ["images", "sites"]
 
 SMALL = [name for name in FOUR if name != "south"]
 GOAL = sum(GOALS[name] for name in SMALL) / len(SMALL)
-LOGISTIC = {"method": "logistic", "rounds": {"versions": 2, "quorum": 3, "floor": 3, "retries": 0}}
 
 
 def masked(**changes):
@@ -40,9 +37,6 @@ def announce(monkeypatch, train):
         return split.model_copy(update={"train": train}) if split.train == IMAGES["south"] else split
 
     monkeypatch.setattr(description, "split_of", larger)
-
-
-# --- the running sum
 
 
 @pytest.mark.slow
@@ -86,39 +80,3 @@ def test_coarse_rounding_gets_a_warning_after_version_0_too(sites, monkeypatch):
     monkeypatch.setattr(running_sum, "first_tensors", lambda *_: {running_sum.UNIT: torch.tensor(1e5)})
     (warned,) = events(sites.run(masked(rounds={"versions": 6})).events, "warned")
     assert warned.version > 0 and "max_value" in warned.facts["reason"]
-
-
-# --- logistic
-
-
-@pytest.mark.slow
-def test_a_huge_owner_that_misses_round_1_does_not_set_the_scale(sites, monkeypatch):
-    announce(monkeypatch, 100_000)
-    sites.troubles = [Trouble("south", "train", 0, inf)]
-    assert sites.run(masked(**LOGISTIC)).report.version == 2
-    first, later = told(sites, "packing").values()
-    assert first is None and (later.owners, later.images) == (3, IMAGES["north"])
-
-
-@pytest.mark.slow
-def test_an_older_site_gets_the_same_model_from_digits(images, tmp_path, monkeypatch):
-    packed, older = four(tmp_path / "packed", images), four(tmp_path / "older", images)
-    expected = packed.run(masked(**LOGISTIC))
-    monkeypatch.setattr(description, "__version__", "0.36.0")
-    older.stop_at(masked(**LOGISTIC), 1)
-    monkeypatch.undo()  # an upgrade does not change the format of a run
-    outcome = older.run(masked(**LOGISTIC))
-    assert all(told(packed, "packing").values())
-    assert not any("packing" in task.model_dump_json() for task in older.sent)
-    assert outcome.report.bytes_key_holder == pytest.approx(2 * expected.report.bytes_key_holder, abs=8)
-    torch.testing.assert_close(outcome.tensors, expected.tensors, atol=1e-3, rtol=1e-4)
-
-
-def test_round_1_is_not_packed_while_an_unknown_site_can_join():
-    split = Split(train=9)
-    found = [Description(site=name, clients={name: split}, classes=(), fingerprint="f", release=37) for name in FOUR]
-    assert packing_rule.for_first_round(masked(**LOGISTIC), found)
-    assert not packing_rule.for_first_round(masked(**LOGISTIC), found[1:])
-    older = [found[0].model_copy(update={"release": 36}), *found[1:]]
-    assert not packing_rule.for_later_rounds(masked(**LOGISTIC), older, FOUR)
-    assert packing_rule.for_later_rounds(masked(**LOGISTIC), older, FOUR[1:])

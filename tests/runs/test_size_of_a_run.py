@@ -65,7 +65,7 @@ def test_a_run_takes_what_was_estimated(changes):
     planned = plan(read_experiment(file))
     owners, tower = preflight.read_owners(planned.experiment, settings.read()), Tower.of(planned)
     splits = [split_of(owner) for owner in owners.clients.values()]
-    shapes = Shapes.for_classes(planned, len(owners.classes), tower).among(planned, splits)
+    shapes = Shapes.for_classes(planned, len(owners.classes), tower)
     expected = estimate(planned, shapes, tower, [splits])
     report = quorate.run(file, verbose=False).details
     assert report.bytes_up == pytest.approx(expected.up, rel=0.15)

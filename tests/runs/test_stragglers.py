@@ -100,7 +100,7 @@ def test_the_report_counts_all_bytes_of_large_masked_sums(images, tmp_path):
         Federation(tmp_path / str(masks), images).run(joint({"versions": 1}, secure_aggregation=masks, **large)).report
         for masks in (False, True)
     )
-    assert masked.bytes_up == pytest.approx(1.5 * plain.bytes_up, rel=0.02)
+    assert masked.bytes_up == pytest.approx(2 * plain.bytes_up, rel=0.02)
     assert masked.bytes_key_holder == pytest.approx(masked.bytes_up / len(masked.ledger), rel=0.02)
 
 

@@ -97,6 +97,24 @@ def test_an_invited_key_holder_is_not_asked_for_a_sum_of_more_than_64_mib(monkey
     assert call.call_args.args[0] == "check"
 
 
+def test_an_invited_key_holder_takes_as_many_numbers_in_64_bits(monkeypatch):
+    call = MagicMock(return_value=(200, b""))
+    monkeypatch.setattr("quorate.infra.sites.calls.Caller", lambda settings, site: MagicMock(call=call))
+    holder, most = connect("site:keys"), 64 * 2**20 // 4
+    holder.check(MaskRequest(terms=Terms(run="toy", length=most, threshold=2, bits=64), seeds=[]))
+    with pytest.raises(ConfigError, match="128 MiB"):
+        holder.check(MaskRequest(terms=Terms(run="toy", length=most + 1, threshold=2, bits=64), seeds=[]))
+
+
+def test_only_a_key_holder_that_cannot_read_the_width_counts_as_older(served, monkeypatch):
+    assert served[0].adds_64_bits()
+    monkeypatch.setattr(RemoteKeyHolder, "_request", lambda *_: (400, b""))
+    assert not served[0].adds_64_bits()
+    monkeypatch.setattr(RemoteKeyHolder, "_request", lambda *_: (503, b""))
+    with pytest.raises(StoreUnavailable):
+        served[0].adds_64_bits()
+
+
 def test_the_wait_for_an_invited_key_holder_grows_with_the_sum(monkeypatch):
     caller = calls.Caller.__new__(calls.Caller)
     caller._site, caller._keys, caller._bus, caller._state = "keys", MagicMock(), MagicMock(), MagicMock()

@@ -16,7 +16,7 @@ import structlog
 
 from quorate.compute.device import CPU
 from quorate.compute.lasting_threads import MOST_IMAGES, side_by_side
-from quorate.compute.tensors import generator, on_device, size
+from quorate.compute.tensors import Tensors, generator, on_device, size
 from quorate.data.encoding.augmentation import Augmentation
 from quorate.data.encoding.half_features import dense
 from quorate.data.encoding.lazy_images import augmented
@@ -42,6 +42,7 @@ from quorate.learning.pipeline import (
 from quorate.learning.privacy.packing import check_packing
 from quorate.learning.privacy.share import REPLACES, Share
 from quorate.learning.privacy.units import training_groups, training_hash
+from quorate.learning.privacy.wide import has_wide_numbers
 from quorate.learning.training import one_thread
 from quorate.learning.update_stack import Row, read_labels, write_stack
 from quorate.old_paths import keep_released_names
@@ -102,7 +103,9 @@ class ClientTask(TaskInputs):
             raise Refused("a private run keeps whole tasks")
         if self.task.stacked and self.resources.site:  # a stack would pass by the site's protections
             raise Refused("a site uploads each update by itself")
-        update_bytes = expected_size(self.method.form(self.incoming), self._encoding[0])
+        form = self.method.form(self.incoming)
+        self._admit_split_numbers(form)
+        update_bytes = expected_size(form, self._encoding[0])
         self.blobs.check_upload(len(self.task.clients) * update_bytes)
         slots, count = self.task.clients, 1 if self.method._gets_chunks else BATCH_OF.get(self.device.type, BATCH)
         batches = (slots[start : start + count] for start in range(0, len(slots), count))
@@ -272,14 +275,11 @@ class ClientTask(TaskInputs):
             # The weight is not protected. So it may only be the number of images, which the run knows already.
             is_weighted = experiment.has_running_sum and update.weight == len(ready.client.train)
             update = replace(update, weight=update.weight if is_weighted else 1.0)
-            share, answers = self._share(ready, update.weight), self._answers(ready.slot)
+            share = self._share(ready, update.weight)
             if share and share.replaces:
                 ready = replace(ready, metrics=ready.metrics | {REPLACES: 1.0})
-            incremental = self.method.traits.incremental
-            if self.task.protection and (packing := self.task.protection.packing):
-                check_packing(packing, len(ready.client.train), self.method.traits.once)
-            protect = Protect(experiment, self.task, ready.slot.client, self._enrolment, incremental, answers, share)
-            transforms = [*transforms, protect]
+            self._admit_split_numbers(update.tensors)  # the model that was sent need not show them
+            transforms = [*transforms, self._protect(ready, share)]
         encoded = encode_update(ready.client, update, private=ready.private, codec=codec, transforms=transforms)
         private = self.private.write(self.task.run, ready.slot, encoded.private)
         label = ready.allowed_label(update, private, self.resources.site)
@@ -290,6 +290,22 @@ class ClientTask(TaskInputs):
             if self._unsent:
                 self._unsent.keep(data)
             raise
+
+    def _protect(self, ready: Ready, share: Share | None) -> Protect:
+        """The last transform of a protected update. Raises CodecError."""
+        traits = self.method.traits
+        if self.task.protection and (packing := self.task.protection.packing):
+            check_packing(packing, len(ready.client.train), traits.once)
+        return Protect(
+            self.setting.experiment, self.task, ready.slot.client, self._enrolment,
+            incremental=traits.incremental, once=traits.once, answers=self._answers(ready.slot), share=share,
+        )  # fmt: skip
+
+    def _admit_split_numbers(self, tensors: Tensors) -> None:
+        """Ask a site's gate if the task's masks are too narrow for an update with these tensors. Raises Refused."""
+        is_wide = has_wide_numbers(self.setting.experiment, tensors, incremental=self.method.traits.incremental)
+        if is_wide and self.gate and self.task.protection and self.task.protection.bits == 32:
+            self.gate.admit_split_numbers()
 
     def _send(self, slot: ClientSlot, data: bytes, label: Label) -> ClientResult:
         """An earlier attempt may have died between its upload and its report. What it uploaded counts."""

@@ -24,6 +24,7 @@ from quorate.workers.execution.private_state import PrivateFiles
 from quorate.workers.execution.resources import MAX_LOGGED, Resources
 from quorate.workers.execution.site import Site, shared_domains
 from quorate.workers.governance.kept_results import FACTS, MODEL, PERSONAL, PRIVATE, KeptResults
+from quorate.workers.governance.ledger import Ledger
 
 log = structlog.get_logger()
 
@@ -76,10 +77,11 @@ def _unknown_classes(setting: Setting, site: Site, resources: Resources) -> list
 
 
 def _keep(task: Task, resources: Resources, site: Site, results: Sequence[ClientResult], **of_owners: Any) -> None:
-    model = task.inputs["model"]
+    model, setting = task.inputs["model"], resources.read_setting(task.setting)
+    is_split = bool(setting.experiment.secure_aggregation) and Ledger(site.data.private).has_split_numbers(task.run)
     kept = KeptEvaluation(
         run=task.run, site=site.name, version=task.base, group=task.group, time=time.time(), code_version=__version__,
-        setting=resources.read_setting(task.setting), model=model.blob.sha256, results=tuple(results), **of_owners,
+        setting=setting, model=model.blob.sha256, results=tuple(results), split_numbers=is_split, **of_owners,
     )  # fmt: skip
     tensors = _named(MODEL, resources.model(model)) | _of_clients(task, results, PrivateFiles(site.data.private))
     KeptResults(site.data.private).write(kept, pack(tensors, {FACTS: kept.model_dump_json()}))

@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import safetensors
+import structlog
 
 from quorate.infra.formats.safetensors_header import read_header
 from quorate.infra.settings import require_extra
@@ -19,6 +20,7 @@ from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ApprovalPending, Refused
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.messages import Header, Task
+from quorate.schemas.privacy import WIDE_SINCE
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.schemas.site_records import NOWHERE, Sent, SentRecord
 from quorate.workers.governance import refusals
@@ -41,6 +43,8 @@ LEAST_COST = 1e-10
 BLURRING = 1.0
 """The least noise of counts at a site with a `min_count`, whatever the epsilon of the run is."""
 
+log = structlog.get_logger()
+
 
 class Gate:
     """The gate of one worker process, for one task at a time. Everything that records raises LedgerError.
@@ -57,6 +61,7 @@ class Gate:
         """Turn to a new task; None if it cannot be read. Nothing may be uploaded until it is admitted."""
         self.sent: list[SentRecord] = []
         self.has_refused = False
+        self._splits_numbers = False
         self._facts: dict[str, Any] = {}
         self._admitted: Experiment | None = None
         self._labelled: set[str] = set()  # the metrics that have left in the labels of this task's updates
@@ -93,6 +98,17 @@ class Gate:
             refusals.of_counts(self.site.policy, owners, masked=is_hidden, counts_absent=counts_absent)
         )
 
+    def admit_split_numbers(self) -> None:
+        """Check a task whose masked numbers would leave in parts, and warn once per run. Raises Refused."""
+        refusals.raise_first(refusals.of_split_numbers(self.site.policy))
+        if not (self._splits_numbers or self._ledger.has_split_numbers(self._task.run)):
+            log.warning(
+                "this run splits its masked numbers, so the coordinator can estimate this site's mean feature",
+                reason=f"the coordinator, the key holder or a site began it with a release before 0.{WIDE_SINCE}",
+                hint="to refuse such runs, set policy.split_numbers: false in site.yaml",
+            )
+        self._splits_numbers = True
+
     def allowed_part(self, message: Message) -> Message:
         """The part of a message about the current task that may leave."""
         experiment = self._admitted.model_dump(mode="json") if self._admitted else {}
@@ -110,7 +126,8 @@ class Gate:
         tensors, label = read_header(data)
         epsilon = experiment.privacy.epsilon if experiment.privacy else None
         charge = {"epsilon": epsilon, **self._release_in(data)}
-        record = self._line(what, key, data, content=label, masked=tensors == MASKED_TENSORS, **charge)
+        masks = {"masked": tensors == MASKED_TENSORS, "split_numbers": self._splits_numbers}
+        record = self._line(what, key, data, content=label, **masks, **charge)
         self._ledger.append(record, partial(self._check_update, record))  # another run may have been faster
         self.sent.append(record)
         self._labelled.update(json.loads(label.get("metrics", "{}")))

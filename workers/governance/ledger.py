@@ -68,6 +68,16 @@ class Ledger:
             except ValidationError:
                 on_damage(number)
 
+    def has_split_numbers(self, run: str) -> bool:
+        """Whether masked numbers have left in parts for the latest run of this name."""
+        found, name = False, f'"{run}"'.encode()
+        for line in (line for line in self._lines(0) if name in line):
+            with suppress(ValidationError):
+                record = SentRecord.model_validate_json(line)
+                if record.run == run and (record.split_numbers or record.what == "description"):
+                    found = record.split_numbers
+        return found
+
     def charges(self) -> Charges:
         """The whole budget of each run that has spent some."""
         return {key: run.epsilon for key, run in self.spending().runs.items()}

@@ -20,7 +20,7 @@ from quorate.schemas.messages import Task
 from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.schemas.policy import Policy
 from quorate.schemas.presets import has_narrow_preset
-from quorate.schemas.privacy import Enrolment, Privacy
+from quorate.schemas.privacy import SPLIT_NUMBERS, WIDE_SINCE, Enrolment, Privacy
 from quorate.schemas.site_records import SentRecord
 from quorate.schemas.site_terms import rounded_down
 from quorate.schemas.validation_errors import shorten
@@ -122,6 +122,13 @@ def of_release(spending: Spending, record: SentRecord, privacy: Privacy) -> Iter
 def _lacking_budget(policy: Policy, left: float, needed: float) -> Refused:
     message = f"this site has epsilon {left:.6g} of {policy.epsilon:g} left, and the run needs {needed:g}"
     return Refused(message, hint="lower privacy.epsilon" if left else "")
+
+
+def of_split_numbers(policy: Policy) -> Iterator[Refused]:
+    """The rule for a task whose masked numbers would leave in parts."""
+    if not policy.split_numbers:
+        hint = f"upgrade the coordinator, the key holder and all sites to Quorate 0.{WIDE_SINCE}, and start a new run"
+        yield Refused(f"this site's policy does not allow a run that {SPLIT_NUMBERS}", hint=hint)
 
 
 def of_clients(site: SiteData, clients: Iterable[str]) -> Iterator[Refused]:

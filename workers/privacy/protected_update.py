@@ -1,7 +1,7 @@
 """What a client does to its update in a run with differential privacy or secure aggregation."""
 
 import secrets
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from functools import partial
 from math import sqrt
 
@@ -12,6 +12,7 @@ from quorate.learning.pipeline import Transform
 from quorate.learning.privacy import clipping, fixed_point, masks, noise
 from quorate.learning.privacy.packing import Packer
 from quorate.learning.privacy.share import Share
+from quorate.learning.privacy.wide import WideScale, is_wide
 from quorate.old_paths import keep_released_names
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import CodecError, ConfigError
@@ -21,9 +22,12 @@ from quorate.schemas.privacy import Enrolment, Packing, Protection, SealedSeed, 
 from quorate.workers.privacy.answers import Answers
 
 MASKED, SEALED = "masked", "sealed_seed"
-"""The two tensors of a masked update, both int32."""
+"""The two tensors of a masked update, both int32. An integer of 64 bits takes two words."""
 WORDS, SEED = "words", "seed"
 """What a site records of a masked answer."""
+
+Scale = WideScale | Packing | None
+"""What masked words stand for; None if each is a number or a digit."""
 
 STEPS_PER_SIGMA = 64
 """How finely a sum over images is rounded after it got its noise. The rounding then only acts as more noise.
@@ -36,7 +40,7 @@ Every share is thus the same number of steps, even if the orchestrator names dif
 class Protect(Transform):
     """The last transform of a client's update: clips it, adds the client's share of the noise, and masks it.
 
-    enrolment: from site.yaml. incremental: the method's trait; its sums need more bits.
+    enrolment: from site.yaml. incremental, once: the method's traits.
     answers: the record of a site, for privacy per image or group. share: in a run with a running sum.
     """
 
@@ -47,6 +51,7 @@ class Protect(Transform):
     incremental: bool = False
     answers: Answers | None = None
     share: Share | None = None
+    once: tuple[str, ...] = ()
 
     def on_client(self, tensors: Tensors, kept: Tensors, generator: torch.Generator) -> tuple[Tensors, Tensors]:
         """The tensors to send. The generator is not used, because its seed is public. Raises CodecError."""
@@ -54,6 +59,8 @@ class Protect(Transform):
             raise CodecError("the update is not finite", hint="lower the method's lr")
         if self.experiment.privacy and self.experiment.privacy.is_per_unit:
             return self._answer(tensors), {}
+        if self.experiment.secure_aggregation and not self.experiment.privacy and self._protection.bits == 64:
+            return self._wide(tensors, kept)
         if self.incremental and self.experiment.secure_aggregation and (packing := self._protection.packing):
             words, owed = Packer(packing).words(tensors, kept)
             return self._masked(words, secrets.token_bytes(masks.SEED_BYTES), packing), owed
@@ -66,10 +73,21 @@ class Protect(Transform):
             tensors = self._masked(self._quantised(tensors), secrets.token_bytes(masks.SEED_BYTES))
         return tensors, share
 
+    def _wide(self, update: Tensors, kept: Tensors) -> tuple[Tensors, Tensors]:
+        """The masked update in 64 bits, and what the owner keeps for the next one. Raises CodecError."""
+        scale = WideScale(max_value(self.experiment, 0), self.incremental, self.once, self._protection.weight_unit)
+        scale.check(update)
+        if self.share:
+            change, kept = self.share.change(update, kept, scale.max_value / fixed_point.LEVELS)
+            integers, _ = scale.integers(change, {})
+        else:
+            integers, kept = scale.integers(update, kept)
+        return self._masked(integers, secrets.token_bytes(masks.SEED_BYTES), scale), kept
+
     def _summand(self, update: Tensors, kept: Tensors) -> tuple[Tensors, Tensors]:
-        """Without privacy: what goes under the mask, and the share of a running sum. Raises CodecError."""
+        """Without privacy: what goes under a mask of 32 bits, and the share of a running sum. Raises CodecError."""
         largest, share = max_value(self.experiment, 0), dict[str, torch.Tensor]()
-        wide = {name for name in update if fixed_point.has_digits(name, incremental=self.incremental)}
+        wide = {name for name in update if is_wide(name, incremental=self.incremental)}
         if any((t.abs() > largest * (fixed_point.LEVELS if name in wide else 1)).any() for name, t in update.items()):
             raise CodecError(f"the update has a value above {largest:g}", hint="raise secure_aggregation.max_value")
         if self.share:
@@ -111,14 +129,14 @@ class Protect(Transform):
             vector += noise.gaussian(len(vector), std)
         return fixed_point.quantise(vector, largest)
 
-    def _masked(self, words: fixed_point.Words, seed: bytes, packing: Packing | None = None) -> Tensors:
-        """The tensors to send. It overwrites the words."""
+    def _masked(self, integers: masks.Summand, seed: bytes, scale: Scale = None) -> Tensors:
+        """The tensors to send. It overwrites the integers."""
         public_key = self._protection.public_key
         token = _token(self.enrolment, self.client)
-        terms = mask_terms(self.experiment, self.task.run, len(words), packing)
+        terms = mask_terms(self.experiment, self.task.run, integers.nbytes // 4, scale)
         sealed = masks.seal(seed, token, public_key, terms=terms, client=self.client, task_id=self.task.task_id)
         return {
-            MASKED: torch.from_numpy(masks.add_mask(words, seed)),
+            MASKED: torch.from_numpy(masks.add_mask(integers, seed).view("<i4")),
             SEALED: torch.frombuffer(bytearray(sealed), dtype=torch.int32),
         }
 
@@ -135,14 +153,17 @@ def trial_seed(experiment: Experiment, task: Task, client: str, enrolment: Enrol
     return SealedSeed(client=client, task_id=task.task_id, sealed=sealed.hex())
 
 
-def mask_terms(experiment: Experiment, run: str, length: int, packing: Packing | None = None) -> Terms:
-    """The terms on which the masks of a run may be removed.
+def mask_terms(experiment: Experiment, run: str, length: int, scale: Scale = None) -> Terms:
+    """The terms on which the masks of a run may be removed. length: of an update, in 32-bit words.
 
-    A packing becomes a part of the run's name, so a key holder of any release adds only updates of the same scale.
-    Otherwise an orchestrator could name such a coarse one to all owners but one that they send zeros.
+    The key holder adds only updates of the same scale. Otherwise an orchestrator could name such a coarse one to all
+    owners but one that they send zeros. A packing becomes a part of the run's name, which any release checks.
     """
-    if packing:
-        run = f"{run[:31]}.{digest(canonical([run, packing.model_dump()]))[:32]}"
+    if isinstance(scale, WideScale):
+        hashed = digest(canonical(astuple(scale)))
+        return Terms(run=run, length=length // 2, threshold=experiment.rounds.floor, bits=64, scale=hashed)
+    if scale:
+        run = f"{run[:31]}.{digest(canonical([run, scale.model_dump()]))[:32]}"
     noised = bool(experiment.privacy and experiment.privacy.is_per_unit)
     return Terms(run=run, length=length, threshold=experiment.rounds.floor, noised=noised)
 

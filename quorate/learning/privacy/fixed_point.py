@@ -5,7 +5,6 @@ import torch
 from numpy.typing import NDArray
 
 from quorate.compute.tensors import flatten, unflatten  # noqa: F401  earlier releases had them here
-from quorate.learning.method import ONCE
 
 Words = NDArray[np.int32]
 
@@ -31,13 +30,11 @@ def truncate(vector: torch.Tensor, max_value: float) -> torch.Tensor:
     return (vector * (LEVELS / max_value)).trunc() * (max_value / LEVELS)
 
 
-def has_digits(name: str, *, incremental: bool) -> bool:
-    """Whether each number of this tensor takes several words under the mask (see `split`)."""
-    return incremental or name.startswith(ONCE)
-
-
 def split(tensor: torch.Tensor, max_value: float) -> torch.Tensor:
-    """The numbers as a stack of digits, for sums of unknown size. Range and precision each grow by a factor LEVELS."""
+    """The numbers as a stack of digits. Range and precision each grow by a factor LEVELS.
+
+    The sums of the digits show more than the total, so this is only for runs that cannot use `wide`.
+    """
     rest, digits = tensor.double(), []
     for place in PLACES:
         digits.append(truncate(rest / place, max_value))

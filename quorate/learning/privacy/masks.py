@@ -5,6 +5,8 @@ The key holder removes masks without the owners' help, so an owner may go offlin
 Needs no torch, because the key holder uses it.
 """
 
+from typing import Any
+
 import numpy as np
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives import hpke
@@ -15,6 +17,9 @@ from numpy.typing import NDArray
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import MaskRefused
 from quorate.schemas.privacy import SealedSeed, Terms
+
+Summand = NDArray[np.signedinteger[Any]]
+"""Integers of 32 or 64 bits, which are added modulo their width."""
 
 SEED_BYTES = TOKEN_BYTES = 32
 SEALED_BYTES = 32 + SEED_BYTES + TOKEN_BYTES + 16
@@ -31,12 +36,13 @@ def mask(seed: bytes, length: int) -> NDArray[np.int32]:
     return add_mask(np.zeros(length, dtype=np.int32), seed)
 
 
-def add_mask(words: NDArray[np.int32], seed: bytes) -> NDArray[np.int32]:
+def add_mask(words: Summand, seed: bytes) -> Summand:
     """Add the mask to the words in place, and return them. The nonce is fixed, because each seed is used once."""
-    stream, zeros = Cipher(algorithms.ChaCha20(seed, bytes(16)), mode=None).encryptor(), bytes(4 * _CHUNK)
+    stream = Cipher(algorithms.ChaCha20(seed, bytes(16)), mode=None).encryptor()
+    zeros = bytes(words.itemsize * _CHUNK)
     for start in range(0, len(words), _CHUNK):
         some = words[start : start + _CHUNK]
-        some += np.frombuffer(stream.update(zeros[: some.nbytes]), dtype="<i4")
+        some += np.frombuffer(stream.update(zeros[: some.nbytes]), dtype=f"<i{words.itemsize}")
     return words
 
 
@@ -59,4 +65,5 @@ def unseal(sealed: SealedSeed, terms: Terms, key: X25519PrivateKey) -> tuple[byt
 
 def _context(terms: Terms, client: str, task_id: str) -> bytes:
     kind = "quorate noised mask 1" if terms.noised else "quorate mask 1"
-    return canonical([kind, terms.run, terms.length, terms.threshold, client, task_id])
+    width = [] if terms.bits == 32 else [terms.bits, terms.scale]
+    return canonical([kind, terms.run, terms.length, terms.threshold, client, task_id, *width])

@@ -2,6 +2,8 @@
 
 The key holder adds 32-bit words, and drops their carries. So an owner sends each integer twice: modulo 2**32, and
 rounded to a coarse unit in 16 bits. The coarse sum misses the true one by less than 2**31, so both together tell it.
+
+The coarse sum can show each owner's mean feature, so this is only for runs that cannot use `wide`.
 """
 
 from collections.abc import Collection, Iterator

@@ -63,7 +63,7 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
         timeline=data.timeline,
         experiment=experiment,
         standing=_standing(data, experiment),
-        protection=StartedEvent(experiment=experiment, site=data.started.get("site", "")).protection,
+        protection=data.timeline.protection or StartedEvent(experiment=experiment).protection,
         scores=[(name, before, after) for name, before, after in _scores(data) if (before, after) != (None, None)],
         meaning=_meaning(data, experiment),
         noisy=private_scores.headline(report.noisy_scores) if report and report.noisy_scores else "",

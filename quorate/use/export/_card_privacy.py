@@ -11,7 +11,7 @@ from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.privacy import PrivacySpent
+from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent
 from quorate.schemas.report import Report
 from quorate.use.export._markdown import text
 
@@ -65,7 +65,9 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
     yield f"The updates are those of the method (transforms applied to them: {text(transforms)}). {sends}".strip()
     if sites and re.match(r"0\.[0-3]\.", report.code_version):
         yield BEFORE_0_4
-    if experiment.get("secure_aggregation"):
+    if report.split_numbers or started.has_split_numbers:
+        yield f"The updates were masked, but this run {SPLIT_NUMBERS}."
+    elif experiment.get("secure_aggregation"):
         yield MASKED.format(**experiment["rounds"])
     yield from exact_figures(started)
     if experiment.get("privacy") and experiment.get("start_from"):

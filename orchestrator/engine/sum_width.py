@@ -1,0 +1,77 @@
+"""Chooses how a run masks numbers that need more than 32 bits: whole in 64 bits, unless somebody is too old for that.
+
+Such a run *splits* its numbers into parts of 32 bits, and unmasks the sum of each part. These sums depend on how the
+owners have divided the total, so they expose every owner. The choice holds for the whole run, because sites tell their
+release only once.
+"""
+
+from collections.abc import Collection
+from dataclasses import replace
+
+import torch
+
+from quorate.compute.tensors import Tensors
+from quorate.learning.method import State
+from quorate.learning.privacy.wide import has_wide_numbers
+from quorate.orchestrator.engine.increments import update_form
+from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.experiment.capacity import too_large_to_unmask
+from quorate.orchestrator.experiment.estimate import Shapes
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.privacy import key_holder_client, packing_rule
+from quorate.orchestrator.privacy.masked_sum import WIDTH, width_of
+from quorate.schemas.messages import Description
+from quorate.schemas.privacy import SPLIT_NUMBERS, WIDE_SINCE, Bits
+
+
+def is_needed(plan: Plan, model: State) -> bool:
+    """Whether the masked updates of this version have numbers that need more than 32 bits."""
+    forms = (update_form(plan.method, tensors, is_first=True) for tensors in model.tensors.values())
+    names = (name for form in forms for name in form)
+    return has_wide_numbers(plan.experiment, names, incremental=plan.method.traits.incremental)
+
+
+def choose(plan: Plan, first: State, descriptions: Collection[Description], key_holder: str) -> tuple[State, str]:
+    """Return version 0 with its width, and a warning if the run splits its numbers. Raises StoreError."""
+    if not (plan.versions and is_needed(plan, first)):
+        return first, ""
+    older = [found.site or "the pool" for found in descriptions if _training_at_older(found)]
+    if not key_holder_client.connect(key_holder).adds_64_bits():
+        older.append("the key holder")
+    if not older:
+        return with_width(first, 64), ""
+    split = with_width(first, 32)
+    if too_large_to_unmask(plan, Shapes.of(plan.method, split), key_holder):  # packing is smaller, but shows more
+        split = _with_server(split, packing_rule.for_first_round(plan.experiment, descriptions))
+    return split, _warning(plan, f"upgrade {', '.join(older)} to Quorate 0.{WIDE_SINCE}, and start a new run")
+
+
+def with_width(model: State, bits: Bits) -> State:
+    """Return the version with the width of the integers that its updates have."""
+    return _with_server(model, {WIDTH: torch.tensor(float(bits))})
+
+
+def stored_run_warning(plan: Plan) -> str:
+    """Return the warning of a run that an earlier release has begun."""
+    cure = "upgrade all sites and the key holder, and start" if plan.experiment.sites else "start"
+    return _warning(plan, f"it began before Quorate 0.{WIDE_SINCE}: {cure} a new run")
+
+
+def against_late_site(state: RunState, late: Description) -> str:
+    """Return why a site is too old for the sums that it would now enter; else empty."""
+    if width_of(state.model.server) == 32 or all(map(state.has_missed_start, _training_at_older(late))):
+        return ""
+    return f"its worker is too old for this run's masked sums of 64 bits: upgrade it to Quorate 0.{WIDE_SINCE}"
+
+
+def _training_at_older(found: Description) -> list[str]:
+    return [name for name, split in found.clients.items() if split.train and found.release < WIDE_SINCE]
+
+
+def _with_server(model: State, tensors: Tensors) -> State:
+    return replace(model, server=model.server | tensors)
+
+
+def _warning(plan: Plan, cure: str) -> str:
+    tell = "; older sites cannot show this warning, so tell their owners" if plan.experiment.sites else ""
+    return f"this run {SPLIT_NUMBERS}{tell} ({cure})"

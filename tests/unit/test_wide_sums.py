@@ -1,0 +1,168 @@
+"""A masked sum of 64-bit integers shows only the total, is precise for any owner, and has one width and one scale."""
+
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+import torch
+
+from quorate.compute.tensors import generator
+from quorate.learning.method import ONCE
+from quorate.learning.privacy import masks
+from quorate.learning.privacy.packing import MAX_ERROR
+from quorate.learning.privacy.share import Share
+from quorate.learning.privacy.wide import WideScale
+from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.orchestrator.privacy.key_holder_client import connect
+from quorate.orchestrator.privacy.key_holder_server import answer
+from quorate.orchestrator.privacy.masked_sum import unmasked_sum
+from quorate.schemas.errors import CodecError, MaskRefused
+from quorate.schemas.messages import Task
+from quorate.schemas.privacy import MAX_SUMMANDS, MaskRequest, Packing, Protection, SealedSeed, Terms
+from quorate.workers.privacy.protected_update import MASKED, Protect, mask_terms
+from tests.support.protected_round import BLOB
+from tests.support.toys import experiment
+
+SUMS, MEANS = WideScale(8.0, incremental=True, once=("gram",)), WideScale(8.0)
+SHARES = WideScale(8.0, weight_unit=10.0)
+MOMENTS = ONCE + "moments"
+
+
+@pytest.fixture
+def holder(tmp_path):
+    return KeyHolder(tmp_path)
+
+
+def masked(scale):
+    return experiment(secure_aggregation={"max_value": scale.max_value}, rounds={"quorum": 3, "floor": 3})
+
+
+def send(holder, client, update, scale, *, bits=64, packing=None):
+    protection = Protection(public_key=holder.public_key(), bits=bits, packing=packing, weight_unit=scale.weight_unit)
+    task = Task(run="r", task_id="t", kind="train", base=0, deadline_s=1, seed=0, setting=BLOB, protection=protection)
+    share = Share(0, 1.0, replaces=False) if scale.weight_unit else None
+    protect = Protect(masked(scale), task, client, incremental=scale.incremental, once=scale.once, share=share)
+    return client, "t", protect.on_client(update, {}, generator(0))[0]
+
+
+def unmasked(holder, updates, scale, *, bits=64, packing=None):
+    """All that the coordinator learns of these updates."""
+    sent = [send(holder, f"c{n}", update, scale, bits=bits, packing=packing) for n, update in enumerate(updates)]
+    terms = mask_terms(masked(scale), "r", len(sent[0][2][MASKED]), scale if bits == 64 else packing)
+    return unmasked_sum(sent, terms, holder)
+
+
+def divided(total, scale, seed):
+    """Three updates of whole steps, whose integers add up to the total's."""
+    updates = [{}, {}, {}]
+    for name, integers in total.items():
+        most = int(min(scale.largest(name), 1000) / scale.step(name)) // 4
+        parts = torch.randint(-most, most, (2, *integers.shape), generator=generator(seed, name))
+        for update, part in zip(updates, [*parts, integers - parts.sum(0)], strict=True):
+            update[name] = part.double() * scale.step(name)
+    return updates
+
+
+@pytest.mark.parametrize("kind", ["file", "invited"])
+def test_carries_and_signs_leave_no_trace(holder, kind, monkeypatch):
+    caller = SimpleNamespace(call=lambda path, body, size: answer(holder, path, body))
+    monkeypatch.setattr("quorate.infra.sites.calls.Caller", lambda *_: caller)
+    asked = holder if kind == "file" else connect("site:keys")
+    total = [2**32, 0, -1, -(2**32), 2**52]
+    alone = [total, [0] * 5, [0] * 5]
+    spread = [[2**32 - 1, -(2**52), 2**32, -(2**31), 2**52], [1, 2**52, -1, -(2**31), 1], [0, 0, -(2**32), 0, -1]]
+    for division in (alone, spread):
+        updates = [{"x": torch.tensor(own).double() * SUMS.step("x")} for own in division]
+        assert unmasked(asked, updates, SUMS).tobytes() == np.array(total, dtype="<i8").tobytes()
+
+
+@pytest.mark.parametrize(
+    ("scale", "older"), [(SUMS, None), (SUMS, Packing(owners=3, images=100)), (MEANS, None), (SHARES, None)]
+)
+def test_two_divisions_of_a_total_give_the_same_bytes_unless_numbers_are_split(holder, scale, older):
+    total = {name: torch.arange(-50, 50).view(4, 25) for name in ("gram", "weight", MOMENTS)}
+    divisions = [divided(total, scale, seed) for seed in (1, 2)]
+    assert len({unmasked(holder, updates, scale).tobytes() for updates in divisions}) == 1
+    assert len({unmasked(holder, updates, scale, bits=32, packing=older).tobytes() for updates in divisions}) == 2
+
+
+def test_the_sum_does_not_tell_owners_with_a_look_of_their_own_from_mixed_ones(holder):
+    draw = generator(0)
+    looks = torch.randn(3, 1, 16, generator=draw) + torch.randn(3, 99, 16, generator=draw) / 4
+    features = (looks * 256).round().double() / 1024  # their products need no rounding
+    apart, mixed = ([{"gram": x.T @ x} for x in own] for own in (features, features.transpose(0, 1).reshape(3, 99, 16)))
+    assert unmasked(holder, apart, SUMS).tobytes() == unmasked(holder, mixed, SUMS).tobytes()
+    packed = {"bits": 32, "packing": Packing(owners=3, images=99, once=SUMS.once)}
+    coarse = [unmasked(holder, updates, SUMS, **packed)[16 * 16 :].tobytes() for updates in (apart, mixed)]
+    assert coarse[0] != coarse[1]
+
+
+def test_a_mask_covers_all_64_bits_of_every_number(holder):
+    sent = send(holder, "a", {"x": torch.zeros(2**15 + 1)}, SUMS)[2][MASKED].numpy().view("<i8")
+    assert len(np.unique(sent)) == len(sent)
+    assert all(0.47 < (sent >> bit & 1).mean() < 0.53 for bit in range(64))
+
+
+@pytest.mark.parametrize(("scale", "name"), [(SUMS, "gram"), (SUMS, "x"), (MEANS, MOMENTS), (MEANS, "x")])
+def test_the_largest_values_of_the_most_owners_fit_and_larger_ones_are_not_sent(holder, scale, name):
+    update = {name: torch.tensor([1.0, -1.0]) * scale.largest(name)}
+    total = scale.total(MAX_SUMMANDS * scale.integers(update, {})[0], update, MAX_SUMMANDS)
+    assert torch.equal(total[name], MAX_SUMMANDS * update[name].double())
+    for value in 1.01 * update[name]:
+        with pytest.raises(CodecError, match="max_value"):
+            send(holder, "a", {name: value}, scale)
+
+
+@pytest.mark.parametrize("max_value", [1e-6, 8.0])
+@pytest.mark.parametrize("images", [1, 10**6])
+def test_one_scale_suits_tiny_and_huge_owners(holder, images, max_value):
+    scale = WideScale(max_value, incremental=True, once=("gram",))
+    drawn = images * torch.rand(1000, dtype=torch.float64, generator=generator(0))
+    update = {"gram": drawn, "products": -200 * drawn, "empty": drawn[:0]}
+    total = scale.total(unmasked(holder, [update] * 3, scale), update, 3)
+    torch.testing.assert_close(total, {name: 3 * t for name, t in update.items()}, atol=3 * MAX_ERROR, rtol=0)
+
+
+def test_rounding_errors_do_not_add_up():
+    change, owed, total = {"x": torch.tensor([0.4 * SUMS.step("x")])}, {}, 0
+    for _ in range(100):
+        integers, owed = SUMS.integers(change, owed)
+        total += int(integers[0])
+    assert total == 40
+
+
+def test_integers_that_are_no_sum_are_refused():
+    with pytest.raises(MaskRefused, match="not valid"):
+        SUMS.total(masks.add_mask(np.zeros(4, dtype=np.int64), bytes(32)), {"x": torch.zeros(4)}, 3)
+
+
+@pytest.mark.parametrize("other", [WideScale(1e9, weight_unit=10.0), WideScale(8.0, weight_unit=1e30)])
+def test_the_key_holder_adds_only_updates_of_one_scale(holder, other):
+    scales = {"a": SHARES, "b": SHARES, "c": SHARES, "d": other}
+    sent = [send(holder, client, {MOMENTS: torch.ones(3)}, scale) for client, scale in scales.items()]
+    terms = mask_terms(masked(SHARES), "r", len(sent[0][2][MASKED]), SHARES)
+    with pytest.raises(MaskRefused, match="seed of d was not sealed for"):
+        unmasked_sum(sent, terms, holder)
+
+
+def sealed_for(holder, terms):
+    for client in "ab":
+        seed = client.encode() * masks.SEED_BYTES
+        sealed = masks.seal(seed, bytes(32), holder.public_key(), terms=terms, client=client, task_id="t")
+        yield SealedSeed(client=client, task_id="t", sealed=sealed.hex())
+
+
+@pytest.mark.parametrize("widths", [(32, 64), (64, 32)])
+def test_the_key_holder_answers_for_a_seed_at_one_width(holder, widths):
+    first, second = (Terms(run="r", length=4, threshold=2, bits=bits) for bits in widths)
+    request = MaskRequest(terms=first, seeds=tuple(sealed_for(holder, first)))
+    with pytest.raises(MaskRefused, match="not sealed for"):
+        holder.sum_masks(MaskRequest(terms=second, seeds=request.seeds))
+    assert holder.sum_masks(request) == holder.sum_masks(request)
+    with pytest.raises(MaskRefused, match="another sum"):
+        holder.sum_masks(MaskRequest(terms=second, seeds=tuple(sealed_for(holder, second))))
+
+
+def test_messages_about_32_bits_have_no_field_that_older_releases_lack():
+    assert mask_terms(masked(MEANS), "r", 4).model_dump().keys() == {"run", "length", "threshold"}
+    assert Protection().model_dump().keys() == {"clip", "noise_multiplier", "public_key"}
