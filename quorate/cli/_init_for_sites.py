@@ -7,7 +7,7 @@ import click
 
 from quorate.api.findings import Findings
 from quorate.cli.site_checks import check_sites
-from quorate.discovery.show.joint_experiment import joint_experiment
+from quorate.discovery.show.joint_experiment import WHY_FEDCLIP, joint_experiment
 from quorate.discovery.show.new_experiment import Training, run_name
 from quorate.discovery.show.private_run import PrivateRun
 from quorate.infra.access.key_folder import KeyFolder
@@ -53,7 +53,7 @@ def write_experiment(
         backbone,
         masks=not no_masks,
         classes=len(classes),
-        method=method or "logistic",
+        method=method,
         objective=announced_objective(environment, sites),
         private=private,
         public=path_from(target.absolute().parent, public) if public else "",
@@ -63,7 +63,7 @@ def write_experiment(
     target.write_text(text, encoding="utf-8")
     click.echo(plain(f"wrote {target} for {counted(len(sites), 'site')}: {listed(sites)}"))
     left_out = [name for name, member in members.items() if name not in joined and member.invited_as != "key-holder"]
-    chosen = private.notes(method, has_masks=not no_masks) if private else ()
+    chosen = private.notes(method, has_masks=not no_masks) if private else _method_notes(experiment, method)
     print_lines(stdout(), "\n".join([*chosen, *found, *_notes(experiment, no_masks, left_out)]), wrap=True)
     click.echo(plain(f"next: quorate check {target}, then quorate submit {target}"))
 
@@ -105,6 +105,13 @@ def _fitted_to_terms(no_masks: str, terms: Mapping[str, SiteTerms]) -> str:
     if not no_masks and (lacking := lacking_enrolment(terms)):
         return f"the budget of {listed(lacking)} needs an enrolment (`quorate key-holder enrol`, for every site)"
     return no_masks
+
+
+def _method_notes(experiment: Experiment, asked: str | None) -> Iterator[str]:
+    """Why `init` has chosen FedCLIP, if it has. Sites do not announce which methods their policies allow."""
+    if not asked and experiment.method.name == "fedclip":
+        yield from WHY_FEDCLIP
+        yield "to use it, or if a site's policy does not allow fedclip, add --method logistic --force"
 
 
 def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterator[str]:

@@ -157,3 +157,47 @@ def test_three_masked_sites_learn_that_a_fourth_ends_the_waiting(keys):
     join(keys, "south", "north", "east")
     join(keys, "holder", role="key-holder")
     assert "the other's update; a fourth site lifts this" in written("--method", "fedclip")[1]
+
+
+@pytest.fixture
+def four_masked(keys):
+    join(keys, "north", "south", "west", "east")
+    join(keys, "holder", role="key-holder")
+    return keys
+
+
+def test_four_masked_sites_get_narrow_fedclip_and_learn_when_logistic_is_better(four_masked):
+    joint, said = written()
+    assert (joint.method.name, joint.method.params["preset"]) == ("fedclip", "narrow")
+    assert joint.has_running_sum and (joint.rounds.in_flight, joint.rounds.quorum, joint.rounds.floor) == (4, 3, 3)
+    for text in (said, Path("joint.yaml").read_text()):
+        assert "classes, logistic" in text and "wait for every site" in text
+    assert "--method logistic --force" in said
+    assert written("--method", "logistic", "--force")[0].method.name == "logistic"
+
+
+def test_a_named_fedclip_is_the_same_run_without_the_advice(four_masked):
+    chosen, _ = written()
+    named, said = written("--method", "fedclip", "--force")
+    assert named == chosen and "logistic" not in said + Path("joint.yaml").read_text()
+
+
+def test_four_masked_sites_with_privacy_keep_the_linear_head(four_masked):
+    joint, said = written("--epsilon", "3")
+    assert joint.method.name == "clipped_logistic" and "fedclip" not in said + Path("joint.yaml").read_text()
+
+
+@pytest.mark.parametrize("leaving", ["east", "holder"])
+def test_three_sites_or_no_masks_keep_logistic(four_masked, leaving):
+    four_masked.remove(leaving)
+    joint, said = written()
+    assert joint.method.name == "logistic" and "--method logistic" not in said
+
+
+@pytest.mark.parametrize("objective", ["single_label", "multi_label"])
+@pytest.mark.parametrize("backbone", [None, "some/clip@main", "small", "tiny"])
+def test_fedclip_is_chosen_exactly_where_it_is_narrow(backbone, objective):
+    _, named = joint_experiment("joint", list("abcde"), backbone, masks=True, objective=objective, method="fedclip")
+    _, chosen = joint_experiment("joint", list("abcde"), backbone, masks=True, objective=objective)
+    is_narrow = plan(named).experiment.method.params.get("preset") == "narrow"
+    assert chosen.method.name == ("fedclip" if is_narrow else "logistic")

@@ -13,6 +13,7 @@ from quorate.discovery.show.public_folder import public_text
 from quorate.infra.formats.yaml_files import Document
 from quorate.models._recommended import SIGLIP
 from quorate.old_paths import keep_released_names
+from quorate.orchestrator.experiment.best_settings import MASKS_FROM
 from quorate.orchestrator.experiment.capacity import too_large_to_unmask
 from quorate.orchestrator.experiment.estimate import SIGLIP_TOWER, Shapes, Tower
 from quorate.orchestrator.experiment.loader import parse_experiment, plan
@@ -23,6 +24,11 @@ from quorate.schemas.objective import Objective
 TOO_LARGE = "with {} classes, masked updates would be too large for the key holder"
 FEWER_CANDIDATES = ("{priors: [0.5]}", "{priors: [0.5], penalties: [0.03], whitened_penalties: []}")
 """Parameters of `logistic` with 5 and 1 of its 15 candidates."""
+
+WHY_FEDCLIP = (
+    "the method is fedclip, whose masked rounds go on without a slow site",
+    "with dozens of classes, logistic is more accurate, but its masked rounds wait for every site",
+)
 
 TEXT = """\
 # `quorate check --verbose` shows all other settings with their defaults.
@@ -44,7 +50,7 @@ def joint_experiment(
     *,
     masks: bool,
     classes: int = 0,
-    method: str = "logistic",
+    method: str | None = None,
     objective: Objective = "single_label",
     private: PrivateRun | None = None,
     public: str = "",
@@ -52,8 +58,11 @@ def joint_experiment(
     """The text and its experiment. backbone: as `Training` takes it; by default that for photographs.
 
     masks: with an invited key holder. classes, objective: as the sites have announced them.
-    public: the folder of public images, as the file names it. Raises ConfigError.
+    method: if the user has named one. public: the folder of public images, as the file names it. Raises ConfigError.
     """
+    can_spare_a_site = masks and len(sites) > MASKS_FROM
+    chooses_fedclip = not method and can_spare_a_site and _suits_narrow(backbone, objective, private)
+    method = method or ("fedclip" if chooses_fedclip else "logistic")
     parts = {
         "name": json.dumps(name),
         "sites": json.dumps(list(sites)),
@@ -62,11 +71,18 @@ def joint_experiment(
         "public": public_text(public) if public else "",
         **new_experiment.common_texts(method, backbone or SIGLIP, objective, private),
     }
+    if chooses_fedclip:
+        parts["method"] += "".join(f"\n# {line}" for line in WHY_FEDCLIP)
     for text in _ever_smaller(parts, classes):
         experiment = parse_experiment(Document(yaml.safe_load(text), name), Path())
         if private or not (masks and method == "logistic") or _fits_key_holder(experiment, classes):
             return text, experiment
     raise ConfigError(TOO_LARGE.format(f"{classes:,}"), hint="let it serve a port with `quorate key-holder serve`")
+
+
+def _suits_narrow(backbone: str | None, objective: Objective, private: PrivateRun | None) -> bool:
+    """Whether FedCLIP would get its preset `narrow`."""
+    return backbone not in new_experiment.BUNDLED and objective == "single_label" and not private
 
 
 def _ever_smaller(parts: dict[str, str], classes: int) -> Iterator[str]:
