@@ -1,4 +1,4 @@
-"""The accuracy of a masked run that starts without one of four sites, beside that of synchronous rounds.
+"""The accuracy of a run without masks that starts without one of four sites, beside that of synchronous rounds.
 
 The sites are real workers in one process and virtual time. Each is late in turn, and each time another quarter of all
 images stays outside the runs to test them.
@@ -42,7 +42,7 @@ HEADS = ["ready sites, early", "synchronous", "all sites, final", "synchronous",
 
 @dataclass(frozen=True)
 class Trial:
-    """sent: the updates before they were masked. versions: since the late site has joined.
+    """sent: the plain updates. versions: since the late site has joined.
 
     early: the model at that time; empty if the start has waited for all sites.
     """
@@ -84,7 +84,7 @@ def compared(images: Path, method: str, late: str, own_class: str | None) -> lis
                 copy = (test if is_tested else train) / file.relative_to(images)
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(file, copy)
-        trial, expected = run_sites(train, method, late), run_sites(train, method)
+        trial, expected = run_sites(train, method, late), run_sites(train, method, secure_aggregation=False)
         if not trial.early:
             raise click.ClickException(f"method {method} does not start without {late}")
         models = (trial.early, trial.final, expected.final)
@@ -97,14 +97,15 @@ def compared(images: Path, method: str, late: str, own_class: str | None) -> lis
 
 
 def run_sites(images: Path, method: str, late: str | None = None, slow: str | None = None, **changes: object) -> Trial:
-    """Run what `init` writes, with masks. Without a late or slow site, each round needs all.
+    """Run what `init` writes. Without a late or slow site, each round needs all.
 
     The late site encodes for minutes. The slow one needs SLOWER_BY seconds for a whole task, and the others one.
+    The run has masks unless a site is late, because a masked start would wait for it.
     """
     sites, written = sites_in(images), quorate.init(images, method=method, defaults=NEWEST_DEFAULTS, verbose=False)
     del written["data"]
     rounds = {} if late or slow else {"quorum": len(sites), "floor": len(sites)}
-    written |= {"sites": sites, "secure_aggregation": True, "rounds": rounds, "evaluate": UNSCORED}
+    written |= {"sites": sites, "secure_aggregation": not late, "rounds": rounds, "evaluate": UNSCORED}
     with (
         TemporaryDirectory(prefix="quorate-bench-") as folder,
         patch("quorate.workers.execution.client_tasks.encode_update", wraps=encode_update) as encoding,
