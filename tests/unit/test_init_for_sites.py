@@ -8,9 +8,9 @@ from quorate.cli import _init_for_sites
 from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.sites.address import FILE, PublicAddress
-from quorate.infra.sites.calls import MAX_BYTES
 from quorate.orchestrator.experiment.fold_rules import against_auto
 from quorate.orchestrator.experiment.loader import plan, read_experiment
+from quorate.orchestrator.privacy.key_holder_client import invited_limit
 from quorate.schemas.errors import ConfigError
 from tests.support.site_federation import command
 from tests.support.toys import paint
@@ -67,7 +67,7 @@ def test_all_labels_are_used_unless_the_sites_have_many_classes(keys, monkeypatc
 
 @pytest.mark.parametrize(
     ("classes", "has_inner_blocks", "heads"),
-    [(106, True, 43), (107, False, 15), (182, False, 15), (460, False, 5), (2000, False, 1)],
+    [(444, True, 43), (445, False, 15), (3000, False, 5), (12000, False, 1)],
 )
 def test_masked_updates_of_many_classes_fit_the_key_holder(classes, has_inner_blocks, heads):
     text, joint = joint_experiment("traps", ["north", "south", "west"], None, masks=True, classes=classes)
@@ -75,14 +75,14 @@ def test_masked_updates_of_many_classes_fit_the_key_holder(classes, has_inner_bl
     inner = 7 * len(method.params.inner_penalties) if joint.model.inner_blocks else 0
     assert (joint.model.inner_blocks, len(method.grid) + inner) == (has_inner_blocks, heads)
     moments = (7 if has_inner_blocks else 1) * 769 * 770 // 2
-    assert joint.secure_aggregation and 12 * (classes * heads * 769 + moments) <= MAX_BYTES  # three words per number
+    assert joint.secure_aggregation and 8 * (classes * heads * 769 + moments) <= invited_limit(64)
     assert (f"with {classes:,} classes, masked updates would be too large" in text) != has_inner_blocks
 
 
 def test_without_masks_many_classes_keep_inner_blocks_and_with_them_too_many_are_refused():
-    assert joint_experiment("traps", ["a", "b", "c"], None, masks=False, classes=182)[1].model.inner_blocks
-    with pytest.raises(ConfigError, match=r"with 8,000 classes.*key-holder serve"):
-        joint_experiment("traps", ["a", "b", "c"], None, masks=True, classes=8000)
+    assert joint_experiment("traps", ["a", "b", "c"], None, masks=False, classes=3000)[1].model.inner_blocks
+    with pytest.raises(ConfigError, match=r"with 24,000 classes.*key-holder serve"):
+        joint_experiment("traps", ["a", "b", "c"], None, masks=True, classes=24000)
 
 
 def test_masks_need_three_sites_and_a_key_holder_that_has_joined(keys):
