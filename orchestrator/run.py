@@ -20,7 +20,7 @@ from quorate.infra.runtime import CheckedStore, Runtime
 from quorate.infra.state_store.stream_copy import CopiedStream
 from quorate.learning.inference.adapter_file import flatten_groups
 from quorate.orchestrator.engine import lost_tasks
-from quorate.orchestrator.engine.final_model import send_to_absent_sites
+from quorate.orchestrator.engine.final_model import send_to_absent_sites, tell_exposed_sites
 from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.engine.registration import sites_joined_later
 from quorate.orchestrator.engine.startup import Startup
@@ -121,6 +121,7 @@ def _run(
     if final := commits.final():
         again = had_ended and not plan.method.has_personal_models  # at a site, the joint model would hide them
         send_to_absent_sites(plan.experiment, runtime, commits, final, again=again)
+        tell_exposed_sites(plan.experiment, runtime, commits, final)
         withdraw_at_end(runtime.sent, final)
     _clean(commits, runtime)
     found = outcome(commits)
@@ -270,7 +271,7 @@ def _run_to_end(
         last = commits.last()
         commit = migrated(last, commits, plan.experiment) if last else start.commit(__version__)
         extended = more_versions.extended(commit, commits, plan.experiment)
-        loop = Loop(plan, runtime, commits, lease, watch)
+        loop = Loop(plan.among(commit.descriptions), runtime, commits, lease, watch)
         journal = loop.journal
         loop.load(extended, invite_again=last is not None and (reopened or extended is not commit))
         if extended is not commit:
@@ -288,6 +289,7 @@ def _run_to_end(
     number = last.version if last else 0
     if loop:
         loop.delivery.record_unanswered(at)
+        loop.versions.sums.note((), at)
     best = loop.state.judged().best if loop and not (last and last.has_folds) else None
     chosen = {"best": {"version": best.version, "validation": best.accuracy(best.sites)}} if best else {}
     coded = {"code": code} if code else {}

@@ -199,6 +199,7 @@ MOVED = {
     "quorate.workers.data.table_paths": "compat.tables workers.data.reading.table_paths",
     "quorate.workers.data.unused_rows": "workers.data.reading.rows",
     "quorate.workers.execution.evaluation": "workers.execution.owner_scores workers.execution.alone",
+    "quorate.workers.execution.halves": "workers.execution.client_tasks",
     "quorate.workers.pixels.fast_decoding": "compat.decoders",
     "quorate.workers.pixels.old_decoders": "compat.decoders",
     "quorate.workers.pixels.resampling": "compat.decoders",

@@ -11,6 +11,10 @@ from quorate.schemas.run_records import OpenTask
 
 SETTLED, ON_REQUEST = "the model has settled", "it was ended with `quorate finish`"
 """Two reasons of `Stopped`."""
+NO_SECOND_SUM = "a new start would sum the constants a second time, which would expose the late sites"
+"""Why a masked run of release 0.36 or 0.37 ends with its early model."""
+MEMBER_GONE = "an owner no longer answers, and every masked sum needs the same owners"
+"""Why a simulation ends where a run with sites would pause."""
 ON_HOLD = "an offline site may still return"
 """The reason of a stop that is always taken back, also for a site that is not ready (see `engine.stragglers`)."""
 
@@ -114,7 +118,7 @@ class Closed(DecisionHeader):
     """The round of a group is closed. These updates make `version + 1`; others that arrive count in a later version.
 
     starts_anew: it counts none, and the next version has the model of version 0 (see `engine.early_start`).
-    on_request: `quorate finish` has caused that.
+    on_request: only releases 0.36 and 0.37 wrote it, and it has no effect.
     """
 
     kind: Literal["closed"] = "closed"

@@ -282,24 +282,28 @@ DISCLOSURES = (
         is_allowed=lambda policy: policy.share_own_model,
     ),
     Disclosure(
-        "the sums of round 1 twice; with masks the first are of a secret half of each owner's patients, so their "
-        "difference shows a late site's sums added to those of the other halves; and whether there are enough "
-        "patients for halves",
+        "the updates of round 1 twice, if the training starts anew",
         {"Description": "can_halve"},
-        when="with `rounds.restart`",
-        is_sent=lambda experiment: experiment.get("rounds", {}).get("restart") and not experiment.get("privacy"),
+        when="with `rounds.restart`, and never with `privacy` or `secure_aggregation`",
+        is_sent=lambda experiment: experiment.get("rounds", {}).get("restart") and _is_unprotected(experiment),
     ),
     PRIVATE_STATE,
     Disclosure(
         "the privacy and secure aggregation that its policy demands, the epsilon left, whether it is enrolled, and "
         "whether its images have patients",
-        {"Description": "trial_seeds", "SealedSeed": "client task_id sealed"},
+        {"Description": "trial_seeds same_members", "SealedSeed": "client task_id sealed"},
         when="since release 0.32",
     ),
     Disclosure(
         "the number of its files, and digests of them, of its host's name and of its data settings under a secret "
         "key, by which its workers compare their data",
         {"Claim": "host config digests key_id files"},
+    ),
+    Disclosure(
+        "a digest of its images and labels under a secret key, which shows whether they have changed between two runs",
+        {"Description": "images_digest"},
+        when="unless the run has `privacy`",
+        is_sent=lambda experiment: not experiment.get("privacy"),
     ),
     Disclosure(
         "how its workers run: their random names, version, device, backbone, load, times and numbers of encoded images",

@@ -16,7 +16,7 @@ METHOD_DEFAULTS: Release = "0.29"
 
 NEWEST_DEFAULTS: Release = "0.36"
 """What `init` writes. Since 0.31, FedCLIP ends sooner, and runs wait less for slow and dead sites. Since 0.32, private
-runs have better settings, and `lora` is faster. Since 0.36, `lora` and masked `logistic` start without a slow site."""
+runs have better settings, and `lora` is faster. Since 0.36, `lora` without masks starts without a slow site."""
 
 WITH_METHOD_DEFAULTS = (METHOD_DEFAULTS, "0.31", "0.32", NEWEST_DEFAULTS)
 

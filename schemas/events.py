@@ -12,6 +12,7 @@ from pydantic import ValidationError
 from quorate.schemas._lineage import Ancestor
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.exposure import Exposure
 from quorate.schemas.messages import ALL, _is_since
 from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import SPLIT_NUMBERS, WIDE_SINCE, PrivacySpent
@@ -102,10 +103,10 @@ class StartedEvent(Facts):
     def protection(self) -> str:
         """A sentence on secure aggregation and differential privacy; empty if the run has neither."""
         if self.has_split_numbers:
-            return f"updates are masked, but this run {SPLIT_NUMBERS}"
+            return f"updates are masked, but scores are not, and this run {SPLIT_NUMBERS}"
         is_masked, privacy = self.experiment.get("secure_aggregation"), self.experiment.get("privacy")
         if not privacy:
-            return "updates are masked: the orchestrator sees only their sums" if is_masked else ""
+            return "updates are masked, but their sums and each owner's scores are not" if is_masked else ""
         budget = f"(epsilon {privacy['epsilon']:g}, delta {privacy['delta']:g})"
         if unit := privacy.get("unit"):
             masked = ", and updates are masked" if is_masked else ""
@@ -126,7 +127,7 @@ class DescribedEvent(Owners):
     """The owners of version 0. skipped: unreadable files by site. unknown: names in `simulate`. missing: sites.
 
     images, test_images: in a simulation, digests of all images and of those that are tested on.
-    site_classes: the classes of each site.
+    site_classes: the classes of each site. same_members: every masked sum must have the owners of the first one.
     """
 
     site_classes: dict[str, tuple[str, ...]] = {}
@@ -137,6 +138,7 @@ class DescribedEvent(Owners):
     missing: tuple[str, ...] = ()
     images: str = ""
     test_images: str = ""
+    same_members: bool = False
 
 
 class JoinedEvent(Owners):
@@ -272,6 +274,12 @@ class ClosedEvent(Facts):
     quorum_s: float | None = None
     grace_s: float | None = None
     privacy: PrivacySpent | None = None
+
+
+class ExposedEvent(Facts):
+    """The sums so far single these sites out. It replaces the earlier events of its kind."""
+
+    exposures: tuple[Exposure, ...] = ()
 
 
 class RefinedEvent(Problem):
@@ -509,6 +517,11 @@ def of_type(events: Iterable[Event], kind: type[F]) -> Iterator[tuple[Event, F]]
 def first(events: Iterable[Event], kind: type[F]) -> F:
     """The facts of the first event of a type, or else their defaults."""
     return next((facts for _, facts in of_type(events, kind)), None) or kind()
+
+
+def exposures_in(events: Iterable[Event]) -> tuple[Exposure, ...]:
+    """Return whom the sums of a run have singled out by the last of these events."""
+    return first(reversed(list(events)), ExposedEvent).exposures
 
 
 def way_out(run: str, version: int) -> str:

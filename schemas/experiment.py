@@ -315,6 +315,11 @@ class Experiment(Frozen):
         return bool(self.privacy or self.secure_aggregation)
 
     @property
+    def may_restart(self) -> bool:
+        """Whether `rounds.restart` takes effect. A second masked sum of constants would expose the late sites."""
+        return self.rounds.restart and not self.secure_aggregation
+
+    @property
     def has_running_sum(self) -> bool:
         """Whether masked updates are weighted, and go into a running sum."""
         return bool(self.secure_aggregation and self.secure_aggregation.running_sum)
@@ -444,7 +449,7 @@ class Setting(Frozen):
     left_out_labels: labels that too few owners record for masks to hide their sums. They count as unknown everywhere.
     penalty_unit: what the run has chosen for the method's parameter of that name. Workers before 0.25 do not know it.
     constants_once: an owner's constants enter only the first masked sum. Workers before 0.31 do not know it.
-    uses_half: each owner trains on a secret half of its images, because a second sum of constants will follow.
+    uses_half: in a masked run of release 0.36 or 0.37, the early model has learned from half of the images.
     first_version: the version from which the training has started anew. It has the model of version 0, and
     `rounds.versions` counts from it. Both only occur with `rounds.restart`, which workers before 0.36 refuse.
     lacks: in the evaluation of an early model, the sites that are still to join. Workers before 0.36 do not get it.
@@ -476,7 +481,7 @@ class Setting(Frozen):
         """
         has_new_grace = experiment.has_defaults_of("0.36") and experiment.rounds.grace_factor
         experiment = experiment.with_plain_defaults().with_all_labels(bool(experiment.use_all_labels))
-        rounds = experiment.rounds.for_workers()
+        rounds = experiment.rounds.for_workers().model_copy(update={"restart": experiment.may_restart})
         if experiment.method.name == "logistic":  # releases before 0.16 refuse any other value with it
             grace_s = Rounds().grace_s if has_new_grace else rounds.grace_s  # a new default keeps a site's approval
             rounds = rounds.model_copy(update={"server_lr": 1.0, "grace_s": grace_s})

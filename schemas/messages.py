@@ -13,6 +13,7 @@ from pydantic import BaseModel, Field, SecretStr, StringConstraints, ValidationE
 
 from quorate.old_paths import keep_released_names
 from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire, canonical, digest
+from quorate.schemas.exposure import Notice
 from quorate.schemas.privacy import Protection, SealedSeed
 from quorate.schemas.scores._doubt import Margins, PooledDoubt
 from quorate.schemas.scores._paired import BY_AUC, Asked, Paired
@@ -163,6 +164,7 @@ class Task(Header):
     the output `own_model` is asked for its own.
     stacked: the clients' updates go together into the output `updates`. Only the pool gets such tasks.
     portion: with `rounds.short_tasks`, for a task of one client. Its result then has `steps` and `training_s`.
+    notice: for a site that the masked sums single out, or that demands the same members in all of them.
     """
 
     group: str = ALL
@@ -174,6 +176,7 @@ class Task(Header):
     protection: Protection | None = Field(default=None, exclude_if=operator.not_)
     stacked: bool = Field(default=False, exclude_if=operator.not_)
     portion: Portion | None = Field(default=None, exclude_if=operator.not_)
+    notice: Notice | None = Field(default=None, exclude_if=operator.not_)
 
     @property
     def label(self) -> str:
@@ -386,8 +389,9 @@ class Description(Frozen):
     knows all, because it lists labels. Workers before 0.19 send None. shares_lone_labels: as in the site's policy.
     review, gaps: None if the site withholds them, whatever they are, and from workers before 0.21.
     trial_seeds: with masks and privacy, one for each client. The run tries them at the key holder, and drops them.
-    can_halve: with masks and `rounds.restart`, every client has enough patients for `Setting.uses_half`.
+    can_halve: only workers of 0.36 and 0.37 send it, and it has no effect.
     release: the second number of the workers' version, such as 36 for 0.36.0; 0 if they are too old to say.
+    same_members: as in the site's policy. images_digest: changes with the images and labels of a site's clients.
     """
 
     site: Name | None = None
@@ -409,6 +413,8 @@ class Description(Frozen):
     trial_seeds: tuple[SealedSeed, ...] = Field(default=(), exclude_if=operator.not_)
     can_halve: bool = Field(default=False, exclude_if=operator.not_)
     release: Count = Field(default=0, exclude_if=operator.not_)
+    same_members: bool = Field(default=False, exclude_if=operator.not_)
+    images_digest: str = Field(default="", max_length=64, exclude_if=operator.not_)
 
 
 class Rejected(Frozen):

@@ -16,6 +16,8 @@ class Policy(Frozen):
     methods: the methods that a run may use; null allows all.
     backbones: the backbones that a run may use, each as a plugin, a name on the hub, `MODEL:TAG` or a path of weights.
     masks: refuse runs without `secure_aggregation`.
+    same_members: demand masks, and the same owners in every sum of a run, which then waits for all of them. The site
+    also refuses a run that splits its numbers, or whose first sum would single it out (docs/masked-rounds.md).
     epsilon: demand differential privacy per image or patient, with this budget for all runs together.
     delta: with `epsilon`, the largest delta that a run may use.
     unit: with `epsilon`, `group` demands privacy per patient, and `image` accepts privacy per image or per patient.
@@ -38,6 +40,7 @@ class Policy(Frozen):
     methods: tuple[Shown, ...] | None = None
     backbones: tuple[Shown, ...] | None = None
     masks: bool = False
+    same_members: bool = False
     epsilon: float | None = Field(default=None, gt=0)
     delta: float = Field(default=DELTA, gt=0, le=0.1)
     unit: Literal["image", "group"] = "image"
@@ -57,7 +60,7 @@ class Policy(Frozen):
             raise ValueError("`delta` and `unit` have no effect without `epsilon`")
         if self.epsilon is None and self.accounting == "exact":
             raise ValueError("`accounting` has no effect without `epsilon`")
-        if self.share_own_model and (self.masks or self.epsilon):
+        if self.share_own_model and (self.needs_masks or self.epsilon):
             raise ValueError("an own model has neither mask nor noise: leave out `share_own_model`")
         return self
 
@@ -65,6 +68,11 @@ class Policy(Frozen):
     def _omit_defaults(self, serialise: SerializerFunctionWrapHandler) -> dict[str, object]:
         fields = type(self).model_fields
         return {key: value for key, value in serialise(self).items() if value != fields[key].default}
+
+    @property
+    def needs_masks(self) -> bool:
+        """Whether only masked updates may leave."""
+        return self.masks or self.same_members
 
     @property
     def allows_all_counts(self) -> bool:
@@ -94,10 +102,12 @@ class Policy(Frozen):
             yield "no run with model.inner_blocks or model.standardise"
         if not self.cross_validation:
             yield "no cross-validation: validation and test images stay out of the training"
-        if self.masks:
+        if self.needs_masks:
             yield "only masked updates leave"
         if not self.split_numbers:
             yield "no run that splits its masked numbers for an older release"
+        if self.same_members:
+            yield "every masked sum of a run has the same members, and no run of this site may single it out"
         if self.epsilon:
             whose = "together" if self.accounting == "exact" else "each"
             yield f"all runs spend epsilon {self.epsilon:g} per {self.unit} at most, with delta {self.delta:g} {whose}"

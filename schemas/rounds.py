@@ -89,11 +89,10 @@ class Rounds(Frozen):
     privacy, `at_arrival` or `mix`, and secure aggregation needs `secure_aggregation.running_sum`.
     grace_factor: extends the grace period by so many times the time that the quorum took, so that it suits short and
     long tasks. The deadline does not cut it short. An owner that has already missed a round gets only `grace_s`.
-    restart: for `fedclip`, `lora`, and `logistic` with secure aggregation. The ready sites train an early model
-    without a slow one, and the training starts anew when that site is ready. The versions then count from there. With
-    secure aggregation, the early model learns from half of the images (docs/masked-rounds.md). If false, the first
-    round waits for a site that is still encoding; only `fedclip` without secure aggregation goes on, and continues
-    with that site later. It is on with `defaults: "0.36"`, if the run can spare a site and has no `privacy`.
+    restart: for `fedclip` and `lora`. The ready sites train an early model without a slow one, and the training starts
+    anew when that site is ready. The versions then count from there. If false, `lora` waits for a site that is still
+    encoding, and `fedclip` continues with that site later. It is on with `defaults: "0.36"`, if the run can spare a
+    site and has no `privacy`. With secure aggregation, it has no effect and gives a warning.
     short_tasks: an owner that would miss the grace period takes fewer local steps, but at least a fifth of them. It
     needs `keep_latest`, and rounds that can go on without an owner. Such runs have it with sites and
     `defaults: "0.36"`.

@@ -187,11 +187,11 @@ class Validation(Frozen):
 class Restart(Frozen):
     """The training starts anew when the `sites` are ready that version 0 went on without.
 
-    uses_half: as in the setting, until then. server: the server's tensors of version 0, until then.
-    waits_until: if the sites cannot join afterwards, until when the run waits even for offline ones, by its clock.
+    server: the server's tensors of version 0, until then.
     version: the one that has the model of version 0 again; 0 until then. updates: of each client before that version.
-    first_sum: the clients whose halves were in the early model's sum of constants. The next such sum needs them all.
-    on_request: `quorate finish` has caused the restart, so it only ends further waits.
+
+    Only masked runs of releases 0.36 and 0.37 have the other fields. uses_half: as in the setting, until then.
+    first_sum: after it, the clients in the early model's sum of constants. waits_until, on_request: without effect.
     """
 
     sites: tuple[Name, ...] = ()

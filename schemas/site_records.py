@@ -16,7 +16,7 @@ own_model: of one client's images alone, for other sites."""
 
 NOWHERE = "nowhere"
 """Where the line of a stopped task says that it went. Nothing is sent for it. The same holds for the charge for noisy
-counts, which then leave in an answer."""
+counts, which then leave in an answer, and for the notice that the sums single the site out."""
 
 
 class SentRecord(Frozen):
@@ -55,6 +55,11 @@ class SentRecord(Frozen):
     def cost(self) -> float:
         """That of its release (see `workers.governance.spending`)."""
         return self.noise_multiplier**-2 if self.noise_multiplier else 0.0
+
+    @property
+    def exposure(self) -> str:
+        """How the sums single this site out, if this line records that; else empty."""
+        return str(self.content.get("exposure", "")) if self.to == NOWHERE else ""
 
     @property
     def stop_reason(self) -> str:

@@ -1,5 +1,6 @@
 """On which terms a site takes part in a private run. The coordinator uses them only to warn: the site decides."""
 
+import operator
 from collections.abc import Iterator, Mapping
 from math import floor
 from typing import Literal
@@ -14,7 +15,7 @@ from quorate.schemas.policy import DELTA
 class SiteTerms(Frozen):
     """What a site tells its coordinator before any run.
 
-    epsilon, delta, unit: as in its policy. left: the largest epsilon of a new run with that delta.
+    epsilon, delta, unit, same_members: as in its policy. left: the largest epsilon of a new run with that delta.
     needs_masks: it refuses runs without them. has_groups: each image has a patient; None if the site does not tell.
     """
 
@@ -25,6 +26,7 @@ class SiteTerms(Frozen):
     is_enrolled: bool = False
     needs_masks: bool = False
     has_groups: bool | None = None
+    same_members: bool = Field(default=False, exclude_if=operator.not_)
 
     @property
     def budget(self) -> str:
@@ -44,11 +46,12 @@ def lacking_enrolment(sites: Mapping[str, SiteTerms]) -> list[str]:
 
 
 def remarks(sites: Mapping[str, SiteTerms]) -> Iterator[str]:
-    """Yield a line on each site that has a budget or lacks an enrolment."""
+    """Yield a line on each site that has a budget or a demand, or lacks an enrolment."""
     lacking = lacking_enrolment(sites)
     for name, terms in sorted(sites.items()):
         said = [f"has {terms.budget}"] if terms.epsilon else []
         said += ["needs an enrolment for runs with masks"] if name in lacking else []
+        said += ["demands the same members in every masked sum"] if terms.same_members else []
         if said:
             yield f"{name} {', and '.join(said)}"
 

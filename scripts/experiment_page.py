@@ -43,7 +43,7 @@ These hold for sites, SigLIP and one class per image. An empty cell stands for t
 - With [standardised features](methods.md#standardised-features), `fedins`, `perada` and `zoopfl` get other parameters.
   `quorate check FILE --verbose` shows them.
 - With secure aggregation and without `privacy`, the averaging methods get a [running sum](masked-rounds.md).
-- `fedclip`, `lora` and masked `logistic` get `rounds.restart` if the run can spare a site and has no `privacy`.
+- `fedclip` and `lora` get `rounds.restart` if the run can spare a site and has neither masks nor `privacy`.
 - With sites, a run with `rounds.keep_latest` gets `rounds.short_tasks`, unless every round needs all owners.
 - `in_flight`, `quorum` and `floor` [follow the number of owners](rounds.md#how-many-owners-a-round-needs).
 - A bundled backbone gets no preset, and none of the values under `model`. FedCLIP then has no folds either, and the

@@ -59,8 +59,8 @@ After a `yes`, the cell names what the feature changes:
 ## What the table leaves out
 
 - The others go on only if they [reach the floor](rounds.md#how-many-owners-a-round-needs). With secure aggregation, a
-  run of three sites needs all three, and `logistic` needs
-  [every site in round 1](masked-rounds.md#what-is-sent-only-once).
+  run of three sites needs all three, and the start waits for every site to encode. The methods with an opening round
+  [go on without a site](masked-rounds.md#the-rules) if you set `model.standardise: false`.
 - Privacy per patient works wherever privacy per image does. Neither takes multi-label data or `start_from`.
 - With privacy per image, `logistic` also takes secure aggregation.
 - [Large sets](scale.md#when-cross-validation-is-off) get no folds by default.

@@ -76,7 +76,7 @@ A method decides what the owners train, and how the orchestrator aggregates thei
 
 ## Choose a method
 
-- **Start with `logistic`,** which `quorate init` writes. This linear probe
+- **Start with `logistic`,** which `quorate init` usually writes. This linear probe
   [reaches the accuracy of pooled data](photos.md) without tuning. It also handles [multi-label data](labels.md) and
   [rare classes](accuracy.md#rare-classes).
 - **Choose `fedclip`** to train the adapter of the FedCLIP paper. With few classes it is about as accurate. Write

@@ -89,7 +89,6 @@ A site with a `min_count` never rounds a count from which a score is computed. I
 |---|---|
 | an owner's training, validation or test images | refuses the run |
 | a class's training images | refuses runs without secure aggregation |
-| either secret half of an owner's training images | offers no halves, so a masked run with `rounds.restart` waits |
 | the images of a [short task](../rounds.md#slow-sites), however many they are | takes whole tasks |
 | a cell of a confusion matrix, or a class's patients in the test | withholds that owner's scores per class |
 | test images of rare classes, or of the others | withholds the number and the accuracy of the rare ones |

@@ -52,6 +52,11 @@ def delivery_id(version: int, site: str) -> str:
     return f"v{version}-deliver-{site}"
 
 
+def notice_id(version: int, site: str) -> str:
+    """The id of the evaluation task that only brings a site its `Notice`, and gets no answer."""
+    return f"v{version}-notice-{site}"
+
+
 def celery_id(run: str, task_id: str, attempt: int) -> str:
     """The id that Celery has for one attempt at a task, e.g. `demo:v7.client-3:1`."""
     return f"{run}:{task_id}:{attempt}"

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pydantic import ValidationError
 
 from quorate.orchestrator.audit.sum_rules import MaskedSums
-from quorate.schemas.decisions import ON_REQUEST
+from quorate.schemas.decisions import MEMBER_GONE, NO_SECOND_SUM, ON_REQUEST
 from quorate.schemas.events import ClosedEvent, DeferredEvent
 from quorate.schemas.experiment import Experiment, Rounds
 from quorate.schemas.messages import ALL
@@ -144,6 +144,8 @@ class History:
         self.clients |= set(event.facts["clients"])
         self.held_out |= set(event.facts["held_out"])
         self.refusing.discard(event.facts.get("site", ""))
+        if self.sums and event.facts.get("same_members"):
+            self.sums.has_same_members = True
 
     def _deferred(self, event: Event) -> None:
         self.deferred = DeferredEvent.model_validate(event.facts)
@@ -345,7 +347,9 @@ class History:
         status, reason = event.facts["status"], event.facts["reason"]
         if status not in ("finished", "failed", "cancelled") or (status != "finished" and not reason):
             self.report(f"the run ended with status {status!r} and reason {reason!r}")
-        has_stopped = reason == ON_REQUEST or (reason and (self.may_stop or self._has_settled()))
+        has_stopped = reason in (ON_REQUEST, NO_SECOND_SUM, MEMBER_GONE) or (
+            reason and (self.may_stop or self._has_settled())
+        )
         last = self.first_version + self.spec.versions
         if status == "finished" and self.tasks and self.version != last and not has_stopped:
             self.report(f"the run finished at version {self.version} of {last}")

@@ -15,6 +15,7 @@ class MaskedSums:
     """shares: the base of each owner's update in the running sum. has_constants: an earlier sum held them.
 
     first_version: the base of the updates that hold constants. with_constants: their owners, or those before a restart.
+    has_same_members: every sum must have the `members` of the one before it.
     """
 
     floor: int
@@ -23,6 +24,8 @@ class MaskedSums:
     has_constants: bool = False
     first_version: int = 0
     with_constants: frozenset[str] = frozenset()
+    has_same_members: bool = False
+    members: frozenset[str] = frozenset()
 
     def anew(self, version: int) -> "MaskedSums":
         """Return the sums of a training that starts anew from this version."""
@@ -33,6 +36,9 @@ class MaskedSums:
         bases = dict(closed.updates)
         if len(bases) < max(self.floor, len(closed.updates)):
             yield f"a masked sum has {len(closed.updates)} updates of {len(bases)} owners; the floor is {self.floor}"
+        if self.has_same_members and self.members:
+            yield from (f"{owner} is not in every masked sum" for owner in sorted(self.members ^ bases.keys()))
+        self.members = frozenset(bases)
         if self.has_constants and (closed.constants or self.first_version in bases.values()):
             yield "the constants of an owner are in a second sum"
         if closed.constants:

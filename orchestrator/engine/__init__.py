@@ -3,7 +3,8 @@
 The path of an update: `scheduler` chooses the clients, and `short_tasks` their steps; `decision_log` writes the
 decision into the stream, `publisher` sends the tasks; `dispatch` takes in the answer, `admission` checks and accepts
 it; `round_rule` closes the round, `aggregation` merges the updates, `versions` commits the result. With masks or
-privacy, `protected_rounds` admits and merges them, and `running_sum` keeps a slow client's part.
+privacy, `protected_rounds` admits and merges them, and `running_sum` keeps a slow client's part. `sum_watch`
+records who is in each sum.
 
 The start: `startup` asks the sites what data they have and makes version 0, and `encoding` lets them fill their caches.
 `early_start` says whether the rounds may begin without a slow site, and `registration` lets that site join later. After

@@ -16,7 +16,7 @@ from quorate.orchestrator.engine.liveness import WORKER_GONE
 from quorate.orchestrator.engine.lost_tasks import NOT_BEGUN
 from quorate.orchestrator.engine.registration import postponed
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.scheduler import failed_new_start
+from quorate.orchestrator.engine.scheduler import lacking_member
 from quorate.orchestrator.engine.site_monitor import SiteMonitor, silence_s
 from quorate.orchestrator.engine.stragglers import (
     invited_tasks,
@@ -61,9 +61,9 @@ class Attendance:
     def require_floor(self) -> None:
         """Raise QuorumError if the clients that have not refused are too few, and no more are about to join."""
         state = self.state
-        sites = (state.roster.sites[client] for client in sorted(state.lacks_first_sum()))
+        sites = (state.roster.sites[client] for client in sorted(state.lacking_members()))
         if site := next((site for site in sites if site in state.refused), None):
-            raise failed_new_start(state, f"{site} cannot take part ({state.refused[site]})")
+            raise lacking_member(state, f"{site} cannot take part: {state.refused[site]}")
         for group in state.groups_in_turn() if state.refused and not joining_sites(state) else ():
             willing, floor = state.willing_clients(group), state.round_numbers(group).floor
             if len({*willing, *state.accepted_clients()}) < floor:
@@ -113,7 +113,7 @@ class Attendance:
             self.monitor.restart(offline, now)
             offline = frozenset()
         self._set_offline(offline)
-        is_finishing = state.stopped == ON_REQUEST or (state.restart and state.restart.on_request)
+        is_finishing = state.stopped == ON_REQUEST or state.awaits_second_sum
         state.expected = frozenset() if is_finishing else self._expected(now)
         self._pause_if_needed(now, {})
         if state.has_last_version() and not (state.awaited_sites(now) and needs_sites(state, offline)):
@@ -129,7 +129,15 @@ class Attendance:
         known = {found.site for found in state.commit.descriptions} | (self.seen & {task.site for task in invited})
         joining = {task.site for task in joining_tasks(state, now) if task in invited and task.site}
         self.monitor.return_s = self._return_times()
-        return self.monitor.expected(state.offline & known, now) | joining
+        return self.monitor.expected(state.offline & known, now) | joining | self._may_become_members(now)
+
+    def _may_become_members(self, now: float) -> frozenset[str]:
+        """The sites that have gone offline before the first sum, after which none can join. They get one pause."""
+        state = self.state
+        has_time = now < state.pause.until if state.pause else self.plan.experiment.pause_s
+        if not (state.joint_start and state.is_first_round and has_time) or state.has_last_version():
+            return frozenset()
+        return state.offline.difference(state.commit.offline)
 
     def _return_times(self) -> dict[str, float]:
         """How long each silent site that has joined is expected. With older defaults that is a whole deadline."""
@@ -177,11 +185,13 @@ class Attendance:
             self.decisions.decide(Paused(version=state.version, sites=tuple(absent), reason=reason))
 
     def _absent_sites(self, now: float) -> set[str]:
-        """Sites that work on nothing, although a task has waited for them until a deadline."""
+        """Sites that work on nothing, although a task has waited for them until a deadline; and offline members."""
         tasks = [task for task in self.state.open.values() if task.kind not in STARTING]
         working = self.state.working_sites(tasks, now)
         late = (task for task in tasks if now >= self._waits_since(task) + self.spec.deadline_s)
-        return {task.site for task in late if task.site and task.site not in working}
+        members = [task for task in tasks if self.state.joint_start and task.kind == "train"]
+        offline = (task for task in members if task.site in self.state.offline)
+        return {task.site for task in (*late, *offline) if task.site and task.site not in working}
 
     def _waits_since(self, task: OpenTask) -> float:
         current = self.state.rounds.get(task.group) if task.kind == "train" else None

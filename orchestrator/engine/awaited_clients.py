@@ -14,6 +14,7 @@ from quorate.orchestrator.engine import stragglers
 from quorate.orchestrator.engine.round_rule import deadline_at
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.task_state import TaskState
+from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.orchestrator.privacy.key_holder_client import waits_announced_to
 from quorate.schemas.activity import Activity
 from quorate.schemas.decisions import ON_HOLD
@@ -80,6 +81,8 @@ def in_round(
     offline_at: when a silent site will be given up. delivered: the latest version that was delivered.
     """
     if paused := in_pause(state, now):
+        if state.joint_start and not state.has_last_version():
+            paused.facts["reasons"] = [state.policy.explain(Reason.JOINT_START)]
         return _with_work(paused, state)
     if state.stopped == ON_HOLD and state.expected and delivered == state.version:
         return _with_work(_on_hold(state, now, offline_at), state)

@@ -3,7 +3,7 @@
 A replay applies the stored decisions through the same method, and sends nothing.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 
 from quorate.infra.runtime import Runtime
@@ -118,9 +118,9 @@ class DecisionLog:
         if refining := state.closing.get(group):
             self.send([state.open[refining.task_id]])
 
-    def start_anew(self, *, on_request: bool = False) -> None:
+    def start_anew(self) -> None:
         """Give up the open round of the early model, and commit the version from which all sites train."""
-        self.decide(Closed(version=self.state.version, counted=(), without=(), starts_anew=True, on_request=on_request))
+        self.decide(Closed(version=self.state.version, counted=(), without=(), starts_anew=True))
 
     def _publish(self, task: OpenTask) -> bool:
         model = None if task.kind == "describe" else self.state.model_blobs[task.base][task.group]
@@ -129,7 +129,8 @@ class DecisionLog:
         setting = self.state.commit.setting
         if is_last and task.kind == "evaluate":
             setting = self.versions.last_setting or setting
-        return self.publisher.send(task, setting, model, protection, is_last=is_last)
+        notice = self.versions.sums.notice(task)
+        return self.publisher.send(task, setting, model, protection, is_last=is_last, notice=notice)
 
     # --- applying
 
@@ -173,11 +174,18 @@ class DecisionLog:
             case Offline():
                 state.set_offline(decision.sites, at)
             case Paused():
-                state.begin_pause(decision.sites, at, self.plan.experiment.pause_s)
+                state.begin_pause(decision.sites, at, self._pause_s(decision.sites))
                 state.journal.record("paused", at, state.version, sites=list(decision.sites), reason=decision.reason)
             case Postponed():
                 record_postponed(state, state.journal, decision, at)
                 state.postpone(decision, at)
+
+    def _pause_s(self, absent: Collection[str]) -> float:
+        """Before the members are settled, sites have only `start_s` if the others reach the floor."""
+        state, experiment = self.state, self.plan.experiment
+        others = [client for client in state.willing_clients() if state.roster.sites[client] not in absent]
+        may_stay_out = state.joint_start and not state.members() and len(others) >= state.spec.floor
+        return min(experiment.start_s, experiment.pause_s) if may_stay_out else experiment.pause_s
 
     def _resend(self, decision: Resent, at: float) -> None:
         self.state.mark_resent(decision, at)

@@ -12,6 +12,7 @@ from math import ceil
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.engine.startup_tasks import StartupTasks
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.preflight import needs_all_sites
 from quorate.schemas.messages import BlobRef, Description, Manifest
 from quorate.schemas.run_records import OpenTask
 
@@ -102,7 +103,14 @@ class Encoding:
         tasks, batches, awaited = self.tasks, self.batches, dict[str, OpenTask]()
         while batches.allowance and not self._goes_on():
             asked = [*awaited.values(), *batches.next_tasks(tasks.clock.now())]
-            tasks.ask(asked, setting, needs=self.needs, has_plenty=self._only_pool_is_left, is_over=self._must_act)
+            tasks.ask(
+                asked,
+                setting,
+                needs=self.needs,
+                has_plenty=self._only_pool_is_left,
+                awaits_offline=lambda: needs_all_sites(tasks.plan),
+                is_over=self._must_act,
+            )
             awaited = dict(tasks.open) if self._must_act() else {}  # otherwise their time is up
             batches.take(tasks.answers, awaited)
         return set(filter(None, batches.unready)) if self.may_defer(batches.unready) else set()
@@ -132,7 +140,8 @@ class Encoding:
     def _only_pool_is_left(self) -> bool:
         """Sites wait only briefly for a pool without workers."""
         sites = {task.site for task in self.tasks.open.values() if task.site}
-        return bool(self.tasks.plan.experiment.sites) and sites <= self.tasks.offline
+        plan = self.tasks.plan
+        return bool(plan.experiment.sites) and sites <= self.tasks.offline and not needs_all_sites(plan)
 
 
 def _batch_size(images: int) -> int:

@@ -107,6 +107,7 @@ def described_facts(
         "fingerprint": setting.fingerprint,
         "unknown": simulator.unknown(clients),
         "missing": sorted(task.site or "pool" for task in missing),
+        **({"same_members": True} if plan.straggler_policy.has_same_members else {}),
         **adapters(plan.method, clients),
         **digests(setting.split),
         **_site_classes(descriptions),

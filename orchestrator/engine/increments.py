@@ -1,7 +1,7 @@
 """Keeps the running sum of an `incremental` method equal to the sum of the shares that its clients remember.
 
-With secure aggregation all first updates must be in version 1. A later one would be the only update in its sum with
-the tensors that are sent once, so the masks would not hide them.
+With secure aggregation, every sum has the same members. A later first update would be the only one in its sum with the
+tensors that are sent once. A sum without one member spans the others' features, and so isolates that member's tensors.
 """
 
 from collections.abc import Collection, Iterable
@@ -61,7 +61,7 @@ def warn_of_latecomers(state: RunState, clients: Iterable[str], at: float) -> No
     if not state.pending_restart and (missing := sorted(filter(state.has_missed_start, clients))):
         reason = (
             f"{_named(missing)} missed version 1, and with secure aggregation this method takes no owner later "
-            "(start all sites first, and raise rounds.in_flight, rounds.deadline_s or rounds.retries)"
+            "(start all sites first, and raise start_s, rounds.in_flight, rounds.deadline_s or rounds.retries)"
         )
         state.journal.record("warned", at, state.version, reason=reason)
 

@@ -38,8 +38,8 @@ from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
-from quorate.schemas.decisions import ON_HOLD, ON_REQUEST, SETTLED, Started, Stopped
-from quorate.schemas.errors import BlobExists, BlobMissing
+from quorate.schemas.decisions import MEMBER_GONE, NO_SECOND_SUM, ON_HOLD, ON_REQUEST, SETTLED, Started, Stopped
+from quorate.schemas.errors import AggregationError, BlobExists, BlobMissing
 from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import Commit, Event
 
@@ -60,6 +60,7 @@ class Loop:
             ledger=Ledger(plan.privacy_budget.participations if plan.privacy_budget else None),
             once_per_version=plan.experiment.is_protected, joint_start=needs_all_sites(plan),
             is_masked=bool(plan.experiment.secure_aggregation), begins_with_moments=plan.method.begins_with_moments,
+            demanded=plan.members,
         )  # fmt: skip
         state.policy = plan.straggler_policy
         self.protected = ProtectedRounds(plan, state, runtime, lease) if plan.experiment.is_protected else None
@@ -113,6 +114,7 @@ class Loop:
             if self.state.has_last_version():
                 self.refinement.require_success(self.commits)
             self.scheduler.evaluate()
+            self.scheduler.hand_out()
             is_on_hold = self.state.stopped == ON_HOLD
             if self.state.has_last_version() and not is_on_hold:
                 self.attendance.check(self.clock.now())
@@ -194,6 +196,8 @@ class Loop:
         If a site is still expected, hold instead. Start anew when the sites are ready that an early model lacks.
         """
         state = self.state
+        if state.awaits_second_sum:
+            return self._end_with_early_model()
         if state.pause or state.expected:
             self._check_finish_flag()
         if self._finishes_now():
@@ -213,19 +217,24 @@ class Loop:
             self._stop(SETTLED)
 
     def _finishes_now(self) -> bool:
-        """Whether to follow `quorate finish`. A new start first makes a version; all of them, if `finish` caused it."""
-        state, restart = self.state, self.state.restart
-        has_to_train = restart and restart.version and (restart.on_request or state.is_first_round)
+        """Whether to follow `quorate finish`. A new start first makes a version."""
+        state = self.state
+        has_to_train = state.first_version and state.is_first_round
         is_waiting = state.pause or state.stopped == ON_HOLD
         return self.must_finish and state.stopped != ON_REQUEST and bool(is_waiting or not has_to_train)
 
+    def _end_with_early_model(self) -> None:
+        """End a stored run that was going to sum its constants again. Raises AggregationError."""
+        state = self.state
+        if state.is_first_round:  # the current version is untrained
+            early = f"its early model is {self.run}@{state.version - 1}" if state.version > 1 else "it has no model yet"
+            raise AggregationError(f"run {self.run} cannot go on: {NO_SECOND_SUM}", hint=f"{early}; start a new run")
+        if state.stopped != NO_SECOND_SUM:
+            self._stop(NO_SECOND_SUM)
+
     def _finish(self) -> None:
-        """Stop waiting for sites. A run on half of the images first trains on all, if it can. Raises QuorumError."""
-        state, restart = self.state, self.state.pending_restart
-        is_below_floor = not state.offline.isdisjoint(state.awaited_sites(self.clock.now()))
-        if restart and restart.uses_half and not is_below_floor:
-            self._stop("")
-            return self.decisions.start_anew(on_request=True)
+        """Stop waiting for sites. Raises QuorumError."""
+        state = self.state
         if state.first_version and state.is_first_round:
             raise failed_new_start(state, "it was ended")
         for site in state.awaited_sites(self.clock.now()):
@@ -251,7 +260,9 @@ class Loop:
         self.decisions.decide(Stopped(version=self.state.version, reason=reason))
 
     def _give_up(self, group: str) -> None:
-        """End a run whose round stays below the floor. Raises QuorumError, unless spent budgets explain it."""
+        """End a run whose round stays below the floor. Raises QuorumError, unless its last version is the result."""
+        if self.plan.experiment.simulate and self.state.lacking_members():
+            return self._stop(MEMBER_GONE)
         spent = set(filter(self.state.ledger.is_exhausted, self.state.roster.sites))
         if not spent or len(spent | self.state.accepted_clients()) < self.spec.floor:
             raise self.scheduler.failed(group)
@@ -290,15 +301,22 @@ class Loop:
                 return verdict.until
             case round_rule.Close():
                 self.decisions.close(group)
-            case round_rule.Retry() if until := self.attendance.pause_end(group, self.clock.now()):
+            case round_rule.Retry() if until := self._no_retry_until(group, progress):
                 return until
-            case round_rule.Retry() if not progress.in_flight and self.state.free_slots() <= 0:
-                return progress.next_expiry  # other groups hold every slot, so no client of this one could be asked
             case round_rule.Retry() if self.state.rounds[group].retries >= self.spec.retries:
                 self._give_up(group)
             case round_rule.Retry():
                 self.decisions.retry(group)
         return None
+
+    def _no_retry_until(self, group: str, progress: round_rule.Progress) -> float | None:
+        """Until when asking again would be of no use; None if the round can do so now."""
+        if until := self.attendance.pause_end(group, self.clock.now()):
+            return until
+        if progress.next_return < inf and self.state.members():  # a simulated member is away
+            return progress.next_return
+        is_blocked = not progress.in_flight and self.state.free_slots() <= 0  # other groups hold every slot
+        return progress.next_expiry if is_blocked else None
 
     # --- listening
 

@@ -51,7 +51,7 @@ class ProtectedRounds:
     def __init__(self, plan: Plan, state: RunState, runtime: Runtime, lease: Lease) -> None:
         self.plan, self.state, self.lease, self.clock = plan, state, lease, runtime.bus.clock
         self.budget, masked = plan.privacy_budget, plan.experiment.secure_aggregation
-        self.mechanism = Mechanism(plan.experiment, self.budget, lease.run, runtime.key_holder)
+        self.mechanism = Mechanism(plan.sealed_experiment, self.budget, lease.run, runtime.key_holder)
         self.codec: Codec = MaskedCodec() if masked else plan.codec
         self.dtype = torch.int32 if masked else torch.float32
         self.blobs, self.skipped, self.key_holder_bytes = runtime.blobs, 0, 0
@@ -179,7 +179,7 @@ class ProtectedRounds:
     @property
     def _sums_constants(self) -> bool:
         """Whether the sum of the open round holds the owners' constants."""
-        return self.state.is_first_round and (self.state.joint_start or self._has_constants_once)
+        return self.state.is_first_round and bool(self.plan.method.traits.once or self._has_constants_once)
 
     def _step(
         self, counted: list[Accepted], read: Callable[[Accepted], Tensors], form: Tensors

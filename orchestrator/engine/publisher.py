@@ -19,6 +19,7 @@ from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.base import digest
 from quorate.schemas.errors import BusError
 from quorate.schemas.experiment import WEEK_S, Experiment
+from quorate.schemas.exposure import Notice
 from quorate.schemas.messages import (
     _OWN_MODEL,
     KEY_EXPIRED,
@@ -92,6 +93,7 @@ class Publisher:
         protection: Protection | None = None,
         *,
         is_last: bool = False,
+        notice: Notice | None = None,
     ) -> bool:
         """Publish a task. Returns False if it may not have arrived: then send it again. Raises BlobError.
 
@@ -100,6 +102,8 @@ class Publisher:
         message = self.message(task, setting, model, is_last=is_last)
         if protection and task.kind in ("train", "describe"):
             message = message.model_copy(update={"protection": protection})
+        if notice:
+            message = message.model_copy(update={"notice": notice})
         text = message.model_dump_json().encode()
         is_small = len(text) <= LARGEST
         try:

@@ -69,7 +69,7 @@ def why_invalid(decision: Decision, state: RunState) -> str:
 
 
 def _why_not_closed(decision: Closed, state: RunState) -> str:
-    if decision.starts_anew and not state.pending_restart:
+    if decision.starts_anew and (state.is_masked or not state.pending_restart):
         return "closed: the run cannot start anew"
     # An emptied stream holds only the rest of a round, which then goes on as if it had not been closed.
     if gone := len(set(decision.counted) - set(state.accepted)):

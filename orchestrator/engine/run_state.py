@@ -24,6 +24,7 @@ from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.decisions import Asked, Closed
 from quorate.schemas.errors import AggregationError
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description
+from quorate.schemas.privacy import MAX_SUMMANDS
 from quorate.schemas.run_records import Accepted, Candidate, Commit, OpenTask, Pace, Restart, Round, Validation
 
 
@@ -33,7 +34,8 @@ class RunState(TaskState):
 
     least: fewest clients whose updates the aggregator can work with.
     once_per_version: a client has at most one update in each version. trains: the method makes versions after 0.
-    joint_start: version 1 waits for all clients, as long as it has retries, and only its clients go on (`increments`).
+    joint_start: every masked sum has the same members. Version 1 waits for all clients, as long as it has retries.
+    Each later version needs exactly those of version 1. demanded: the plan's `members`, which version 1 needs too.
     is_masked: the run has secure aggregation. policy: that of the plan; until the loop sets it, what `spec` implies.
     begins_with_moments: as the method says. Version 1 then waits for all live clients, and later ones take no moments.
     expected: the sites that are about to join, or are offline and may return in time. Only a living loop knows them.
@@ -61,6 +63,7 @@ class RunState(TaskState):
     trains: bool = True
     once_per_version: bool = False
     joint_start: bool = False
+    demanded: frozenset[str] = field(default=frozenset(), kw_only=True)
     is_masked: bool = field(default=False, kw_only=True)
     policy: StragglerPolicy = field(init=False, compare=False)
     begins_with_moments: bool = field(default=False, kw_only=True)
@@ -146,6 +149,11 @@ class RunState(TaskState):
         """The restart, as long as the ready sites train their early model."""
         return None if self.first_version else self.restart
 
+    @property
+    def awaits_second_sum(self) -> bool:
+        """Whether this is a masked run of release 0.36 or 0.37 that was going to sum its constants again."""
+        return bool(self.restart and (self.restart.uses_half or (self.restart.first_sum and self.is_first_round)))
+
     def updates_of(self, client: str) -> int:
         """How many updates of a client were accepted since the training has started."""
         return self.ledger.participations(client) - (self.restart.updates.get(client, 0) if self.restart else 0)
@@ -188,17 +196,26 @@ class RunState(TaskState):
     def fewest_clients(self, group: str = ALL) -> int:
         """Of how many clients the round needs updates, even if fewer could be asked."""
         if self.joint_start and self.is_first_round and self.rounds[group].retries < self.spec.retries:
-            given_up = self.offline - self.expected if self.policy.goes_on_at_once else ()
+            given_up = self.offline - self.expected
             least = max(self.least, sum(self.roster.sites[c] not in given_up for c in self.willing_clients(group)))
         else:
             least = max(self.least, self.round_numbers(group).floor) if self.refused else self.least
-        would_expose = self._would_expose_labels() or self.lacks_first_sum()
-        return max(least, len(self.accepted_clients()) + 1) if would_expose else least
+        least = max(least, len(self.members()))
+        return max(least, len(self.accepted_clients()) + 1) if self._would_expose_labels() else least
 
-    def lacks_first_sum(self) -> set[str]:
-        """The clients whose halves a new sum of constants would reveal, because they are only in the earlier one."""
-        first_sum = self.restart.first_sum if self.restart and self.is_first_round else ()
-        return set(first_sum) - self.accepted_clients() if first_sum else set()
+    def members(self) -> set[str]:
+        """The clients that every further sum needs; none if the members may change, or are not settled yet."""
+        counted = (client for client, entry in self.ledger.entries.items() if entry.weight)
+        return set(self.demanded or counted) if self.joint_start else set()
+
+    def lacking_members(self) -> set[str]:
+        """Those of them that have no update in the open round."""
+        return self.members() - self.accepted_clients() if self.joint_start else set()
+
+    def has_more_to_ask(self, group: str) -> bool:
+        """If a sum needs everybody, the clients beyond `rounds.in_flight` are asked as soon as slots are free."""
+        asks_all = self.joint_start and len(self.willing_clients(group)) <= MAX_SUMMANDS
+        return super().has_more_to_ask(group) or (asks_all and bool(self.free_clients(group)))
 
     def _would_expose_labels(self) -> bool:
         """Whether too few of the accepted clients record some label that the run learns (see `label_rules`)."""
@@ -209,7 +226,8 @@ class RunState(TaskState):
 
     def has_missed_start(self, client: str) -> bool:
         """Whether a client may not train, because it has no update in version 1."""
-        return self.joint_start and not self.is_first_round and client not in self.private
+        entry = self.ledger.entries.get(client)
+        return self.joint_start and not self.is_first_round and not (entry and entry.weight)
 
     def known_sites(self) -> set[str | None]:
         """Sites that have described their data, or are asked to."""
@@ -399,16 +417,16 @@ class RunState(TaskState):
             del self.accepted[a.task_id, a.client]
             self.ledger.count((a.client,), rejected=1, late=-1)
             if self.joint_start:
-                del self.private[a.client]
+                self.private.pop(a.client, None)
         return revoked
 
-    def start_anew(self, setting: BlobRef, first_sum: tuple[str, ...], *, on_request: bool) -> None:
+    def start_anew(self, setting: BlobRef) -> None:
         """Forget the training so far, because the version that has just opened has the model of version 0.
 
         Its tasks must have been given up. Answers to them are ignored from now on.
         """
         updates = {client: self.ledger.participations(client) for client in self.ledger.entries}
-        self.restart = Restart(version=self.version, updates=updates, first_sum=first_sum, on_request=on_request)
+        self.restart = Restart(version=self.version, updates=updates)
         self.commit = self.commit.model_copy(update={"setting": setting})
         self.private, self.latest, self.changes, self.ledger.failures = {}, {}, {}, {}
         self.expired = {name: task for name, task in self.expired.items() if task.kind != "train"}

@@ -10,6 +10,7 @@ from math import inf
 from random import Random
 
 from quorate.infra.clock import Clock
+from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.engine._comparisons import with_earlier_models, with_models
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.round_rule import Progress
@@ -47,10 +48,11 @@ class Scheduler:
             return False
         free, away = self.state.free_clients(group), self.away()
         there = [client for client in free if client not in away]
-        if not there and (self.spec.refill == "at_arrival" or self.next_return(group) < inf):
+        if not there and (self.spec.refill == "at_arrival" or self.state.joint_start or self.next_return(group) < inf):
             return False
-        needed = sorted(self.state.lacks_first_sum().intersection(there))
-        picked = list(dict.fromkeys([*needed, *self._pick_online_first(there, budget, group)]))[:budget]
+        picked = self._pick_online_first(there, budget, group)
+        if not picked and self.state.joint_start:  # a selector cannot leave a member out
+            picked = there[:budget]
         if not picked and self.spec.refill == "at_arrival":
             return False
         stack = self.spec.clients_per_task > 1 and may_stack(self.plan, self.state, group)
@@ -73,6 +75,18 @@ class Scheduler:
             return spec
         only_dropouts = all(self.simulator.drops(task) for task in self.state.training_tasks() if task.group == group)
         return spec.model_copy(update={"deadline_s": spec.deadline_s * scale}) if only_dropouts else spec
+
+    def hand_out(self) -> None:
+        """While the run pauses for a member, give the other sites the current version."""
+        state, now = self.state, self.clock.now()
+        absent = state.awaited_sites(now)
+        if not (absent and state.joint_start) or state.is_first_round or state.has_last_version():
+            return
+        tasks = [task for task in evaluation_tasks(state, state.commit, now) if task.site not in absent]
+        if not self.plan.experiment.evaluate.final:
+            tasks = list(map(_without_scores, tasks))
+        if new := tuple(task for task in tasks if not state.knows(task.task_id)):
+            self.decisions.ask(new)
 
     def evaluate(self) -> None:
         """Ask for an evaluation of the current version, if it is due and not asked yet. The run goes on meanwhile.
@@ -99,7 +113,7 @@ class Scheduler:
             first = self._first_commit if version else None
             tasks = tuple(with_models(task, self.state, self.plan.experiment, first) for task in tasks)
         else:
-            tasks = tuple(task.model_copy(update={"clients": (), "private": {}}) for task in tasks)
+            tasks = tuple(map(_without_scores, tasks))
         self.evaluated = wanted
         if new := tuple(t for t in tasks if not self.state.knows(t.task_id)):
             self.decisions.ask(new)
@@ -114,8 +128,8 @@ class Scheduler:
 
     def failed(self, group: str) -> QuorumError:
         """The error for a round with too few updates: what was needed, who was asked, and what became of it."""
-        if lacking := sorted(self.state.lacks_first_sum()):
-            return failed_new_start(self.state, f"{', '.join(lacking[:NAMED])} did not answer")
+        if lacking := sorted(self.state.lacking_members()):
+            return lacking_member(self.state, f"no update of {listed(lacking, NAMED)} has counted{self._why(lacking)}")
         spec, version, run = self.state.round_numbers(group), self.state.version + 1, self.state.commit.run
         ledger = {c: entry for c, entry in sorted(self.state.ledger.entries.items()) if self.state.group_of(c) == group}
         asked = [f"{client} ({_outcomes(entry)})" for client, entry in ledger.items()]
@@ -163,12 +177,18 @@ class Scheduler:
         return [c for c in dict.fromkeys(self.plan.selector.pick(free, budget, random)) if c in there][:budget]
 
 
+def lacking_member(state: RunState, cause: str) -> QuorumError:
+    """The error for a run that cannot make another sum with all its members."""
+    run, rule = state.commit.run, state.policy.explain(Reason.JOINT_START)
+    hint = f"its last model is {run}@{state.version}" if state.version else ""
+    return QuorumError(f"run {run}: {rule}, but {cause}", hint=hint)
+
+
 def failed_new_start(state: RunState, cause: str) -> QuorumError:
     """The error for a run that has started anew, and cannot make a version."""
     run, early = state.commit.run, state.first_version - 1
-    why = f", and {state.policy.explain(Reason.FIRST_SUM)}" if state.lacks_first_sum() else ""
     hint = f"its early model is {run}@{early}" if early else ""
-    return QuorumError(f"run {run}: its new start has made no version, because {cause}{why}", hint=hint)
+    return QuorumError(f"run {run}: its new start has made no version, because {cause}", hint=hint)
 
 
 def _outcomes(entry: LedgerEntry) -> str:
@@ -233,6 +253,10 @@ def _evaluation(state: RunState, site: str | None, group: str, clients: list[str
         task_id=name, kind="evaluate", base=state.version, attempt=1, clients=tuple(clients), group=group, site=site,
         asked_at=now, private=_private(state, clients),
     )  # fmt: skip
+
+
+def _without_scores(evaluation: OpenTask) -> OpenTask:
+    return evaluation.model_copy(update={"clients": (), "private": {}})
 
 
 def _private(state: RunState, clients: Iterable[str]) -> dict[str, BlobRef]:

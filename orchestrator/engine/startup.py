@@ -6,13 +6,14 @@ A run that has a version already continues with a replay instead (engine.replay)
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import cached_property, partial
 
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
 from quorate.learning.method import State
 from quorate.orchestrator.engine import running_sum, sum_width
 from quorate.orchestrator.engine.continuation import Continuation
-from quorate.orchestrator.engine.early_start import EarlyStart, can_restart, why_no_restart
+from quorate.orchestrator.engine.early_start import EarlyStart
 from quorate.orchestrator.engine.encoding import Batches, Encoding, encodes_first
 from quorate.orchestrator.engine.events import _first_warnings, described_facts
 from quorate.orchestrator.engine.first_estimate import checked_estimate
@@ -34,6 +35,7 @@ from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.renamed_classes import Renames
 from quorate.orchestrator.privacy.mechanism import tried_at_key_holder
 from quorate.orchestrator.simulation.simulator import Simulator
+from quorate.orchestrator.storage import sum_members
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
@@ -77,7 +79,6 @@ class Startup:
         self.answers: dict[str, Description | str] = {}
         self._descriptions: tuple[Description, ...] = ()
         self._earlier_models: dict[str, BlobRef] = {}
-        self._failed: set[str | None] = set()
         self._slow: set[str | None] = set()
 
     def commit(self, code_version: str) -> Commit:
@@ -89,10 +90,11 @@ class Startup:
         self.journal.record("started", began, 0, experiment=experiment.model_dump(mode="json"), **facts)
         self.tasks.publisher.warn_of_keys(self.journal, 0)
         described = self.describe()
+        self.plan = self.tasks.plan = self.plan.among(described)
         setting = self.agree(described)
         self._descriptions = descriptions = self._record_described(setting, described)
         absent = [task.site for task in self.missing if task.site]
-        start = EarlyStart(self.plan, setting, descriptions, absent, [s for s in absent if s not in self._failed])
+        start = EarlyStart(self.plan, setting, descriptions, absent)
         ref = self.commits.put_setting(canonical(setting))
         state = self.start_from(self.init(ref, descriptions), setting)
         state = replace(state, server=state.server | running_sum.first_tensors(self.plan, descriptions))
@@ -114,21 +116,20 @@ class Startup:
         self.journal.record("described", self.clock.now(), 0, **facts)
         for reason in (*warnings, *running_sum.warnings(self.plan, descriptions)):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
-        if text := why_no_restart(self.plan, descriptions):
+        if self.plan.members:
+            demanding = ", ".join(str(found.site) for found in descriptions if found.same_members)
+            text = f"every round waits for all sites, because of policy.same_members at {demanding}"
             self.journal.record("noted", self.clock.now(), 0, text=text)
         return descriptions
 
     def _first_commit(self, state: State, setting: BlobRef, start: EarlyStart, deferred: set[str]) -> Commit:
         """Store what version 0 refers to, and return it. The deferred sites end their tasks, and are invited."""
         models = {group: self.commits.put_model(0, tensors) for group, tensors in state.tensors.items()}
-        early = state.server | running_sum.first_tensors(self.plan, start.ready(deferred))  # a large site may be late
-        server = self.commits.put_model(0, early) if early else None
-        if (restart := start.restart(deferred, self.clock.now())) and state.server:
-            restart = restart.model_copy(update={"server": self.commits.put_model(0, state.server)})
-        if uses_half := bool(restart and restart.uses_half):
-            setting = self.commits.put_setting(canonical(start.setting.model_copy(update={"uses_half": True})))
+        server = self.commits.put_model(0, state.server) if state.server else None
+        if restart := start.restart(deferred):
+            restart = restart.model_copy(update={"server": server})
         if deferred or restart:
-            facts = {"sites": sorted({*deferred, *start.absent}), "restarts": bool(restart), "uses_half": uses_half}
+            facts = {"sites": sorted({*deferred, *start.absent}), "restarts": bool(restart), "uses_half": False}
             self.journal.record("deferred", self.clock.now(), 0, **facts)
         begun = [task for task in self.tasks.open.values() if task.site in deferred and task.started_at is not None]
         invited = [*begun, *(self._task("describe", site, "invite") for site in sorted(deferred))]
@@ -157,7 +158,7 @@ class Startup:
         if self._gives_up_folds(found):
             asked = self._ask_again(self.plan.experiment.with_all_labels(False), "describe-again")
             found = self._described(asked)
-        self._failed, self._slow = {task.site for task in self.tasks.expired.values()}, self._slow_sites(asked)
+        self._slow = self._slow_sites(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]
         if encodes_first(self.plan):  # a site encodes before it answers this task; the one in its queue is ignored
             later = [t.model_copy(update={"task_id": f"v0-invite-{t.site}"}) for t in later]
@@ -212,7 +213,7 @@ class Startup:
             needs=lambda absent: self._needs(self._described(asked).fitting, absent),
             has_plenty=lambda: self._has_quorum(self._described(asked).fitting),
             is_doomed=lambda absent: self._is_doomed(self._described(asked).fitting, absent),
-            awaits_offline=lambda: self._awaits_classes(self._described(asked).fitting),
+            awaits_offline=lambda: needs_all_sites(self.plan) or self._awaits_classes(self._described(asked).fitting),
         )
         return asked
 
@@ -224,7 +225,7 @@ class Startup:
     def _without_restart_for_older(self, asked: list[OpenTask]) -> list[OpenTask]:
         """The same tasks, or new ones without `rounds.restart` if a site is older than 0.36."""
         experiment = self.plan.experiment
-        if not (experiment.rounds.restart and (older := self._described(asked).older)):
+        if not (experiment.may_restart and (older := self._described(asked).older)):
             return asked
         text = f"round 1 waits for all sites: {', '.join(older)} must be upgraded for rounds.restart"
         self.journal.record("noted", self.clock.now(), 0, text=text)
@@ -293,14 +294,23 @@ class Startup:
         return check_descriptions({site: self.answers[site] for site in answered}, self.plan.experiment.model.classes)
 
     def _needs(self, descriptions: Collection[Description], absent: Collection[str]) -> bool:
-        """Whether the run must wait for absent sites."""
+        """Whether the run must wait for absent sites even after `start_s`."""
         present = self._present(descriptions, absent)
         lacking = self.plan.experiment.rounds.floor - self._active_clients(present)
-        return (lacking > 0 or self._needs_all(present)) and not self._is_doomed(descriptions, absent)
+        would_be_lost = needs_all_sites(self.plan) and not self.tasks.are_off(absent)
+        is_needed = lacking > 0 or would_be_lost or self._demands_all(descriptions)
+        return is_needed and not self._is_doomed(descriptions, absent)
 
-    def _needs_all(self, present: Collection[Description]) -> bool:
-        """Whether a site that is not among these might never train."""
-        return needs_all_sites(self.plan) and not (can_restart(self.plan, present) and self._knows_classes(present))
+    def _demands_all(self, descriptions: Collection[Description]) -> bool:
+        """Whether a site has `policy.same_members`. For one that has not answered, its latest run tells."""
+        if not (self.plan.versions and self.plan.experiment.secure_aggregation):
+            return False
+        silent = {task.site for task in self.tasks.open.values()} - {found.site for found in descriptions} - {None}
+        return any(found.same_members for found in descriptions) or bool(silent and silent & self._demanded_before)
+
+    @cached_property
+    def _demanded_before(self) -> set[str]:
+        return sum_members.demanding_sites(sum_members.read_all(self.runtime.blobs))
 
     def _knows_classes(self, descriptions: Collection[Description]) -> bool:
         """A late site brings no new class. So the experiment must name them, or several sites must have the same."""
@@ -326,7 +336,7 @@ class Startup:
     def _has_quorum(self, descriptions: Collection[Description]) -> bool:
         """Whether the run has its quorum, and nothing suggests that an absent site could not join later."""
         has_quorum = self._active_clients(descriptions) >= self.plan.experiment.rounds.quorum
-        can_join = self._knows_classes(descriptions) and not self._needs_all(descriptions)
+        can_join = self._knows_classes(descriptions) and not needs_all_sites(self.plan)
         return has_quorum and can_join and not self._awaits_approval()
 
     def _awaits_approval(self) -> bool:
@@ -364,8 +374,9 @@ class Startup:
         split, earlier = (None, self._earlier) if experiment.sites else (descriptions[0].split, None)
         flags = self.plan.has_outline and all(d.flags for d in descriptions)
         return Setting(
-            experiment=experiment, classes=classes, fingerprint=prints[0], split=split, earlier=earlier, flags=flags,
-            left_out_labels=left_out, penalty_unit=self.plan.penalty_unit, constants_once=self.plan.constants_once,
+            experiment=self.plan.sealed_experiment, classes=classes, fingerprint=prints[0], split=split,
+            earlier=earlier, flags=flags, left_out_labels=left_out, penalty_unit=self.plan.penalty_unit,
+            constants_once=self.plan.constants_once,
         )  # fmt: skip
 
     def init(self, setting: BlobRef, descriptions: tuple[Description, ...]) -> State:
@@ -413,12 +424,7 @@ class Startup:
             return set()
         has_captions, has_public = experiment.objective == "captions", self.plan.method.traits.needs_public
         batches = Batches(start.descriptions, has_captions=has_captions, has_public=has_public)
-
-        def needs(absent: Collection[str]) -> bool:
-            would_be_lost = needs_all_sites(self.plan) and not start.may_defer(absent)
-            is_doomed = self._is_doomed(start.descriptions, absent)
-            return self._needs(start.descriptions, absent) or (would_be_lost and not is_doomed)
-
+        needs = partial(self._needs, start.descriptions)
         return Encoding(self.tasks, batches, began, start.may_defer, needs).wait(setting)
 
     def start_from(self, state: State, agreed: Setting) -> State:

@@ -65,6 +65,11 @@ class StartupTasks(TaskState):
             self.journal.record("offline", self.clock.now(), 0, site=site)
         return offline
 
+    def are_off(self, sites: Collection[str]) -> bool:
+        """Whether none of these sites shows a sign of life, or waits for its owner."""
+        silent = self.monitor.silent_since.keys() - self.monitor.claimed
+        return all(site in self.offline or (site in silent and site not in self.troubles) for site in sites)
+
     def ask(
         self,
         asked: list[OpenTask],
@@ -223,7 +228,7 @@ class StartupTasks(TaskState):
             experiment = self.plan.experiment
             may_go = experiment.use_all_labels or experiment.evaluate.tuning_images or may_unmix(experiment)
             may_go = may_go or bool(self.plan.penalty_unit) or constant_rules.may_repeat(self.plan)
-            may_go = may_go or experiment.rounds.restart
+            may_go = may_go or experiment.may_restart
             is_asked_again = reason == OLDER_GATE or (reason.startswith(OTHER_VERSION) and may_go)
             if task.site and is_refusal(failure, task.site) and not is_asked_again:
                 self.refuse(task.site, reason, self.journal, at)

@@ -44,6 +44,7 @@ def required_owners(state: RunState, group: str, now: float) -> list[Required]:
     if not state.spec.waits_for_slow_sites:
         return []
     live = [task for task in _live_tasks(state, now) if task.group == group]
+    live = [task for task in live if not all(map(state.has_missed_start, task.clients))]
     if too_few := _why_too_few(state, group):
         found = [(task, too_few) for task in live]
     else:
@@ -68,15 +69,15 @@ def _why_too_few(state: RunState, group: str) -> Reason | None:
     progress, floor = state.progress(group), state.round_numbers(group).floor
     if progress.reaches(min(floor, progress.asked)):
         return None
-    if state.lacks_first_sum():
-        return Reason.FIRST_SUM
-    if state.joint_start and state.is_first_round:
+    if state.joint_start:
         return Reason.JOINT_START
     return Reason.FLOOR if progress.accepted < floor else Reason.TOO_FEW_OWNERS
 
 
 def _why_all_are_needed(state: RunState) -> Reason | None:
     """Why nothing replaces anybody's update in this round."""
+    if state.joint_start:
+        return Reason.JOINT_START
     if state.policy.reuses_shares and not state.latest:
         return Reason.NEW_SUM
     if state.begins_with_moments and state.is_first_round:
@@ -153,7 +154,7 @@ def must_start_anew(state: RunState) -> bool:
     restart = state.pending_restart
     if restart is None or joining_sites(state):
         return False
-    return restart.uses_half or any(found.site in restart.sites for found in state.commit.descriptions)
+    return any(found.site in restart.sites for found in state.commit.descriptions)
 
 
 def joining_sites(state: RunState) -> frozenset[str]:
@@ -164,11 +165,11 @@ def joining_sites(state: RunState) -> frozenset[str]:
 def needs_other_versions(state: RunState) -> bool:
     """Whether the remaining versions are kept for an expected site: `min_updates` of them, but at most half of all.
 
-    A restart brings its own versions.
+    A restart brings its own versions, and a run with the same members in every sum makes none without a site.
     """
     reserve = min(state.spec.min_updates, state.spec.versions // 2)
     restarts = state.pending_restart and joining_sites(state)
-    return bool(state.expected) and not restarts and _versions_left(state) <= reserve
+    return bool(state.expected) and not (restarts or state.joint_start) and _versions_left(state) <= reserve
 
 
 def groups_to_serve(state: RunState) -> list[str]:
@@ -216,14 +217,14 @@ def may_keep_encoding(state: RunState, task: OpenTask, reason: str) -> bool:
 
 def invited_tasks(state: RunState, now: float) -> list[OpenTask]:
     """The tasks of the sites that have missed the start, can still train, and have not been given up."""
-    if not state.spec.waits_for_slow_sites or (state.joint_start and not state.pending_restart):
+    if not state.spec.waits_for_slow_sites or state.joint_start:
         return []
     return [task for task in state.open.values() if task.kind == "describe" and now < given_up_at(state, task)]
 
 
 def joining_tasks(state: RunState, now: float) -> list[OpenTask]:
-    """Those of the sites that are reading or encoding their images. If none can join later, also of offline ones."""
-    return [task for task in invited_tasks(state, now) if task.site not in state.offline or now < _last_chance(state)]
+    """Those of the sites that are reading or encoding their images."""
+    return [task for task in invited_tasks(state, now) if task.site not in state.offline]
 
 
 def _awaited_in_rounds(state: RunState, now: float) -> list[OpenTask]:
@@ -233,30 +234,22 @@ def _awaited_in_rounds(state: RunState, now: float) -> list[OpenTask]:
 
 def next_given_up(state: RunState, now: float) -> float:
     """When the run may next stop expecting a site that has missed the start."""
-    moments = (
-        moment for task in invited_tasks(state, now) for moment in (given_up_at(state, task), _last_chance(state))
-    )
+    moments = (given_up_at(state, task) for task in invited_tasks(state, now))
     return min((moment for moment in moments if moment > now), default=inf)
-
-
-def _last_chance(state: RunState) -> float:
-    """Until when the run waits even for an offline site, because none can join after the restart."""
-    restart = state.pending_restart
-    return -inf if restart is None or restart.waits_until is None else restart.waits_until
 
 
 def given_up_at(state: RunState, task: OpenTask) -> float:
     """Until when the run waits for a task.
 
-    It does not wait for a late site that fails or awaits an approval, unless that site could not join afterwards.
+    It does not wait for a late site that fails or awaits an approval.
     """
     if task.kind != "describe":
         return state.expires_at(task)
     if _is_stuck(state, task):
-        return _last_chance(state)
+        return -inf
     began = max(task.started_at or task.asked_at, state.resumed_at)
     since = min(max(began, state.advanced_at(task)), began + LONGEST_TASK_S)
-    return max(since + max(state.spec.unattended_s, START_S), _last_chance(state))
+    return since + max(state.spec.unattended_s, START_S)
 
 
 def _is_stuck(state: RunState, task: OpenTask) -> bool:
@@ -271,7 +264,8 @@ def _live_tasks(state: RunState, now: float) -> list[OpenTask]:
     """The training tasks of live clients. The pool has no claim, so it is live only while it works on something."""
     is_pool_working = None in state.working_sites(state.open.values(), now)
     # If no late update counts, a failing client can only recover in a round that waits for it.
-    is_left_behind = state.ledger.has_timed_out if state.policy.replacement == "nothing" else state.ledger.is_failing
+    is_needed = state.policy.replacement == "nothing" or state.joint_start
+    is_left_behind = state.ledger.has_timed_out if is_needed else state.ledger.is_failing
     tasks = (task for task in state.training_tasks() if not all(map(is_left_behind, task.clients)))
     return [task for task in tasks if (task.site not in state.offline if task.site else is_pool_working)]
 

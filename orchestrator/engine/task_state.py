@@ -148,11 +148,15 @@ class TaskState:
 
     def budget(self, group: str = ALL) -> int:
         """How many clients of the group may be asked now."""
-        current = self.rounds[group]
-        if self.spec.refill == "at_close" and current.batches > current.retries and not self.has_newcomers:
+        if self.spec.refill == "at_close" and not self.has_more_to_ask(group):
             return 0
         own = self._taken_slots(group)
         return max(0, min(self.round_numbers(group).in_flight - own, self.free_slots()))
+
+    def has_more_to_ask(self, group: str) -> bool:
+        """Whether the round has just opened or been retried, or a site has just joined."""
+        current = self.rounds[group]
+        return current.batches <= current.retries or self.has_newcomers
 
     def free_slots(self) -> int:
         """How many more clients may be in flight, over all groups."""
@@ -248,9 +252,9 @@ class TaskState:
     # --- sites that are away or refuse
 
     def begin_pause(self, sites: Iterable[str], at: float, limit_s: float) -> Pause:
-        """Let the tasks of these sites wait for them. A pause that has begun already keeps its end."""
+        """Let the tasks of these sites wait for them. A pause that has begun already keeps its start."""
         was = self.pause or Pause(frozenset(), at, at + limit_s)
-        self.pause = Pause(was.sites.union(sites), was.since, was.until)
+        self.pause = Pause(was.sites.union(sites), was.since, was.since + limit_s)
         self.open = TimerQueue(self.expires_at, self.open)
         return self.pause
 

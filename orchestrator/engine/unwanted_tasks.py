@@ -5,6 +5,7 @@ from functools import partial
 
 import structlog
 
+from quorate.infra.queues.bus import notice_id
 from quorate.infra.queues.sent_tasks import SentTasks
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.storage.outages import with_retries
@@ -52,9 +53,11 @@ def _may_count_late(state: RunState, task: OpenTask) -> bool:
 
 
 def withdraw_at_end(sent: SentTasks, final: Final) -> None:
-    """Withdraw the tasks of a run that has ended, except those that bring sites its result."""
+    """Withdraw the tasks of a run that has ended, except those that bring sites its result or a notice."""
 
     def brings_result(task: SentTask) -> bool:
+        if task.site and task.task_id == notice_id(task.base, task.site):
+            return True
         return bool(task.site) and (final.status, task.kind, task.base) == ("finished", "evaluate", final.version)
 
     try:

@@ -3,10 +3,8 @@
 Decides neither when a round closes nor what it counts (engine.round_rule, engine.loop).
 """
 
-import json
 import time
 from collections import Counter
-from contextlib import suppress
 from dataclasses import dataclass, field
 
 from quorate.learning.method import State
@@ -18,13 +16,13 @@ from quorate.orchestrator.engine.groups import Roster
 from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.round_rule import quorum_at
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.sum_watch import SumWatch
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import temporary
-from quorate.orchestrator.storage.commits import KEEP_EVERY, LARGEST, Commits
+from quorate.orchestrator.storage.commits import KEEP_EVERY, Commits
 from quorate.schemas.base import canonical
 from quorate.schemas.decisions import ON_HOLD, Closed
-from quorate.schemas.errors import BlobMissing
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import Accepted, Commit
@@ -47,6 +45,7 @@ class Versions:
     def __post_init__(self) -> None:
         self.spec = self.plan.experiment.rounds
         self.last_setting: BlobRef | None = None
+        self.sums = SumWatch(self.plan, self.commits, self.state)
 
     def load(self, commit: Commit) -> None:
         """Load the state of a commit. Raises BlobError."""
@@ -55,6 +54,7 @@ class Versions:
         self.state.garbage.mark(temporary(commit))
         self.introduce_clients()
         self.admission.forget()
+        self.sums.load()
         self.last_setting = None
         self.state.journal.events.clear()
         asked = {client: task.task_id for task in commit.open if task.kind == "train" for client in task.clients}
@@ -75,6 +75,7 @@ class Versions:
         """
         state, before = self.state, self.state.model
         waited = self._waited(closed, at)
+        self.sums.note([client for _, client in closed.counted], at)
         counted = state.take_counted(closed)
         began = time.perf_counter()
         state.model = refined or self.aggregation.merge(counted)
@@ -105,7 +106,7 @@ class Versions:
         state, before, restart = self.state, self.state.model, self.state.pending_restart
         assert restart is not None, "only a run that has started early starts anew"
         facts = {"changed": [closed.group], "seconds": at - state.rounds[closed.group].since, "starts_anew": True}
-        counted, first_sum = state.take_counted(closed), self._first_sum() if restart.uses_half else ()
+        counted = state.take_counted(closed)
         first = self.commits.read(keys.version(self.commits.run, 0))
         state.model = self._read_model(first.models[0], restart.server, first.assignment)
         stored = self._store_models(before, closed)
@@ -114,19 +115,10 @@ class Versions:
         increments.void_updates(state, state.roster.sites, increments.STARTED_ANEW, at)
         for task in state.expired.values():
             state.garbage.mark(keys.task_uploads(self.commits.run, task))
-        setting = self._put_setting(uses_half=False, first_version=state.version)
-        state.start_anew(setting, first_sum, on_request=closed.on_request)
+        state.start_anew(self._put_setting(first_version=state.version))
         self._keep_models(stored)
         state.adopt(self.commits.write(self._snapshot(counted, closed, at)))
         state.journal.record("committed", at, state.version)
-
-    def _first_sum(self) -> tuple[str, ...]:
-        """The clients of the first masked sum. One may have been unmasked just before a crash."""
-        if self.state.version:
-            return tuple(a.client for a in self.commits.read(keys.version(self.commits.run, 1)).counted)
-        with suppress(BlobMissing):
-            return tuple(json.loads(self.commits.blobs.read(keys.sum_members(self.commits.run, 1), limit=LARGEST)))
-        return ()
 
     def stop(self, reason: str, at: float) -> None:
         """Make the current version the last one, and store a setting that tells workers of any release so.

@@ -117,7 +117,7 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
         best |= {"method.params.fast_attention": True} if experiment.method.name == "lora" else {}
         best |= {"evaluate.noisy_scores": True} if experiment.privacy else {}
     if experiment.has_defaults_of("0.36"):
-        best["rounds.restart"] = True  # `unused_keys` takes it back from the runs that do not need it
+        best["rounds.restart"] = not experiment.secure_aggregation  # `unused_keys` takes it back if it is needless
         best |= {"rounds.short_tasks": True} if experiment.sites else {}
         if _asks_for_opening(draft.method.unwrapped) and setup.is_published and experiment.objective == "single_label":
             best |= STANDARDISED | ({} if experiment.privacy else TEST_SHARE)

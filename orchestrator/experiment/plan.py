@@ -1,9 +1,9 @@
 """A plan: an experiment with its plugins loaded."""
 
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Any, Literal
+from typing import Any, Literal, Self
 
 from quorate.infra import plugins
 from quorate.learning.class_texts import REAL_CLIP
@@ -15,16 +15,22 @@ from quorate.learning.pipeline import Codec, Transform
 from quorate.learning.unused_params import is_bundled, own_warnings, under, unused
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy
+from quorate.orchestrator.experiment.straggler_policy import Reason, StragglerPolicy
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.base import Choice
+from quorate.schemas.decisions import NO_SECOND_SUM
 from quorate.schemas.experiment import Data, Experiment, Simulate
+from quorate.schemas.messages import Description
 from quorate.schemas.no_effect import NoEffect
+from quorate.schemas.rounds import COUNTS
 
 
 @dataclass(frozen=True)
 class Plan:
-    """An experiment with its plugins loaded."""
+    """An experiment with its plugins loaded.
+
+    members: the owners of every sum, once a site has demanded that they stay the same (`policy.same_members`).
+    """
 
     experiment: Experiment
     method: Method
@@ -36,6 +42,23 @@ class Plan:
     presence: Presence
     transforms: tuple[Transform, ...]
     has_older_workers: bool = False
+    members: frozenset[str] = frozenset()
+
+    def among(self, sites: Collection[Description]) -> Self:
+        """Return the plan for the sites of version 0."""
+        if not (self.versions and self.experiment.secure_aggregation and any(site.same_members for site in sites)):
+            return self
+        owners = (owner for site in sites for owner, split in site.clients.items() if split.train)
+        return replace(self, members=frozenset(owners))
+
+    @property
+    def sealed_experiment(self) -> Experiment:
+        """The experiment as owners get it. They seal its floor with each seed, so the key holder needs all members."""
+        if not self.members:
+            return self.experiment
+        rounds = self.experiment.rounds
+        counts = {key: max(getattr(rounds, key), len(self.members)) for key in COUNTS}
+        return self.experiment.model_copy(update={"rounds": rounds.model_copy(update=counts)})
 
     @property
     def versions(self) -> int:
@@ -84,6 +107,8 @@ class Plan:
         found += under("method.params", [*self._weight_warnings(), *self._subclass_warnings()])
         if model.standardise and self.versions == 1:
             found += ["the opening round takes the only version, so the model learns nothing (raise rounds.versions)"]
+        if self.experiment.rounds.restart and not self.experiment.may_restart:
+            found += [f"rounds.restart has no effect with masks, because {NO_SECOND_SUM} (leave it out)"]
         if self.versions:
             found += under("selector.params", own_warnings(self.selector, "param_warnings", self.experiment))
         return [*found, *self._unused_plugin_warnings()]
@@ -113,7 +138,8 @@ class Plan:
     @cached_property
     def straggler_policy(self) -> StragglerPolicy:
         """What replaces a missing update."""
-        return StragglerPolicy.of(self.experiment, self.method, self.aggregator, self.transforms)
+        policy = StragglerPolicy.of(self.experiment, self.method, self.aggregator, self.transforms)
+        return replace(policy, opening=Reason.JOINT_START) if self.members else policy
 
     @cached_property
     def privacy_budget(self) -> Budget | None:

@@ -31,7 +31,6 @@ from quorate.learning.setting import agree
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import capacity, loader, starting_model
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, Setting
@@ -63,8 +62,8 @@ def checked_plan(experiment: Experiment, environment: Settings) -> Plan:
 
 
 def needs_all_sites(plan: Plan) -> bool:
-    """Whether only the clients of version 1 can ever train, because masks would not hide a later first update."""
-    return plan.straggler_policy.opening is Reason.JOINT_START
+    """Whether only the clients of version 1 can ever train, and every later version needs them all."""
+    return plan.straggler_policy.has_same_members
 
 
 def floor_warnings(plan: Plan) -> Iterator[str]:
@@ -73,7 +72,7 @@ def floor_warnings(plan: Plan) -> Iterator[str]:
     needs_all = plan.straggler_policy.needs_all(len(sites))
     if doomed := doomed_warnings(plan):
         yield from doomed
-    elif needs_all and plan.versions and not why_all_wait(plan.experiment.model_dump()):
+    elif needs_all and plan.versions and not (needs_all_sites(plan) or why_all_wait(plan.experiment.model_dump())):
         cure = "add a site" if plan.experiment.secure_aggregation else "add a site, or lower rounds.floor"
         yield (
             f"rounds.floor is {floor} and there are {len(sites)} sites: if each is one owner, the run pauses while one "
@@ -104,7 +103,8 @@ def check_extension(known: Experiment, plan: Plan, run: str, version: int) -> No
     if new and version and needs_all_sites(plan):
         raise ConfigError(
             f"{new} cannot join run {run}: with masks, {experiment.method.name} takes no site after version 1",
-            hint="start a new run with another --name; start_from lets it begin with this model",
+            hint=f"a new run with another --name and start_from can take {new}, but comparing both runs then "
+            "reveals much about the added images, such as their mean feature, so tell their owners first",
         )
     for key in known.protected_counts:
         if (was := getattr(known.rounds, key)) != getattr(experiment.rounds, key):

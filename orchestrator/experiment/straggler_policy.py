@@ -24,8 +24,7 @@ class Reason(Enum):
 
     FLOOR = "rounds.floor is {floor}"
     TOO_FEW_OWNERS = "the version needs updates of more owners"
-    JOINT_START = "masks admit no owner after round 1"
-    FIRST_SUM = "masks need every owner of the early model in the new start"
+    JOINT_START = "every masked sum of this run needs the same owners"
     EXPOSED = "masks would hardly hide the first update of a late owner"
     MOMENTS = "only round 1 takes the moments of the features"
     NEW_SUM = "the running sum starts with a share of every owner"
@@ -89,8 +88,15 @@ class StragglerPolicy:
             return "nothing"
         return "reuse" if self.rounds.keep_latest else "drop"
 
+    @property
+    def has_same_members(self) -> bool:
+        """Whether every masked sum must have the owners of the first one."""
+        return self.opening is Reason.JOINT_START
+
     def why_rounds_wait(self, owners: int) -> Reason | None:
         """Return why every round of so many owners waits for the slowest; None if the others go on."""
+        if self.has_same_members:
+            return Reason.JOINT_START
         if self.replacement == "nothing" and self.against_reuse:
             return Reason.NO_REUSE
         if self.needs_all(min(owners, self.rounds.in_flight)):
@@ -113,7 +119,8 @@ class StragglerPolicy:
 
 
 def _opening(experiment: Experiment, method: Method) -> Reason | None:
-    if experiment.is_protected and method.traits.once:
+    """Some later sums span their members' features, so one without an owner would isolate that owner's constants."""
+    if experiment.is_protected and (method.traits.once or experiment.model.standardise):
         return Reason.JOINT_START
     return Reason.MOMENTS if method.traits.probes else None
 
@@ -125,7 +132,7 @@ def gains_by_restart(experiment: Experiment, policy: StragglerPolicy) -> bool:
 
 def _why_start_waits(experiment: Experiment, method: Method) -> Reason | None:
     """In a running sum, only the changes of the others' shares hide a late one. They are tiny after an early model."""
-    if experiment.rounds.restart:
+    if experiment.may_restart:
         return None
     if opening := _opening(experiment, method):
         return opening
@@ -170,16 +177,15 @@ def about_slow_sites(
 
 def _about_the_start(experiment: Experiment, policy: StragglerPolicy) -> str:
     """What a site that is still encoding does to the run; empty if the sentence about the rounds covers it."""
-    if experiment.rounds.restart:
-        share = " from half of their images" if experiment.secure_aggregation else ""
-        return f"If a site is late, the others get an early model{share}. The training starts anew when it is ready."
+    if experiment.may_restart:
+        return "If a site is late, the others get an early model. The training starts anew when it is ready."
     rounds, reason = experiment.rounds, policy.why_start_waits
     rounds_wait = experiment.privacy or policy.why_rounds_wait(rounds.in_flight) or rounds.quorum >= rounds.in_flight
     if reason in (None, Reason.NEW_SITE) or rounds_wait or not experiment.sites:
         return ""
     key = "rounds.restart: true" if experiment.has_defaults_of("0.36") else f'defaults: "{NEWEST_DEFAULTS}"'
-    cure = key if gains_by_restart(experiment, policy) else "method fedclip or logistic"
-    return f"The start waits for every site to encode, because {policy.explain(reason)}; with {cure}, it does not."
+    cure = "" if experiment.secure_aggregation else f"; with {key}, it does not"
+    return f"The start waits for every site to encode, because {policy.explain(reason)}{cure}."
 
 
 def _about_rounds(experiment: Experiment, method: Method, policy: StragglerPolicy) -> str:
@@ -187,19 +193,23 @@ def _about_rounds(experiment: Experiment, method: Method, policy: StragglerPolic
     reason = policy.why_rounds_wait(rounds.in_flight)
     cure = _cure(experiment, method, policy, reason)
     if why := why_all_wait(experiment.model_dump()):
-        if reason is Reason.NO_REUSE and not cure:
+        if reason is Reason.JOINT_START or (reason is Reason.NO_REUSE and not cure):
             return f"{why.capitalize()}. More sites would wait too, because {policy.explain(reason)}."
         return f"{why.capitalize()}{cure}."
-    if reason and policy.replacement != "drop":
+    if reason is Reason.JOINT_START or (reason and policy.replacement != "drop"):
         return f"Each round waits for the slowest site, because {policy.explain(reason)}{cure}."
     if not (policy.replacement == "reuse" and rounds.max_staleness):
         return ""
     how_often = f"at least once in {rounds.max_staleness + 1} versions"
-    return f"The others go on beside a slow site: it answers {how_often}, and its model stays in the mean."
+    cost = " If a site misses a masked sum, its updates can be estimated." if experiment.secure_aggregation else ""
+    return f"The others go on beside a slow site: it answers {how_often}, and its model stays in the mean.{cost}"
 
 
 def _cure(experiment: Experiment, method: Method, policy: StragglerPolicy, reason: Reason | None) -> str:
     """What follows the reason if a key would let the others go on; else empty."""
+    if reason is Reason.JOINT_START:
+        key = "model.standardise: false" if experiment.model.standardise else "method fedclip"
+        return f". If a site dies, the run pauses until it returns. With {key}, the others go on"
     if reason is Reason.STALE:
         is_kept = policy.rounds.keep_latest or method.traits.incremental
         key = "a higher rounds.max_staleness" if is_kept else "rounds.keep_latest: true"

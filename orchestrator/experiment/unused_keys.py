@@ -50,7 +50,7 @@ def find_discount(draft: Draft) -> Iterator[Adjustment]:
 
 def drop_restart(draft: Draft) -> Iterator[Change]:
     """Turn `rounds.restart` off if the run never starts anew. Workers before 0.36 would refuse the key."""
-    if draft.experiment.rounds.restart and (reason := _against_restart(draft)):
+    if draft.experiment.may_restart and (reason := _against_restart(draft)):
         yield Change(_turned_off(draft, "restart"), reason)
 
 

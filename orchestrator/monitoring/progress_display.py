@@ -176,6 +176,9 @@ class ProgressDisplay(LiveDisplay):
         match facts:
             case events.WarnedEvent():
                 self._print_once("warned", facts.reason, f"warning: {facts.reason}")
+            case events.ExposedEvent():
+                for said in map(str, facts.exposures):
+                    self._print_once("exposed", said, f"warning: {said}")
             case events.NotedEvent():
                 self._print(facts.text)
             case events.ContinuedEvent():
@@ -263,10 +266,11 @@ class ProgressDisplay(LiveDisplay):
                 self._print(f"{effect}: {', '.join(without)}")
         for part, names in facts.unknown.items():
             self._print(f"simulate.{part} names unknown owners: {self._names(names)}")
+        later = "cannot train in this run" if facts.same_members else "can join later"
         if silent := [site for site in facts.missing if site not in self.excuses]:
-            self._print(f"starting without {', '.join(silent)}: no answer yet, can join later")
+            self._print(f"starting without {', '.join(silent)}: no answer yet, {later}")
         for site in filter(self.excuses.__contains__, facts.missing):
-            self._print(f"starting without {site}, which can join later: {self.excuses[site]}")
+            self._print(f"starting without {site}, which {later}: {self.excuses[site]}")
         for site, count in facts.skipped.items():
             self._tell(f"{site} skipped {counted(count, 'file')} that cannot be read as images")
 

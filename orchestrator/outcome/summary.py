@@ -12,6 +12,7 @@ from quorate.orchestrator.outcome.ranking import ranking_at
 from quorate.orchestrator.outcome.reviews import review_at
 from quorate.orchestrator.outcome.untested import untested_in
 from quorate.schemas import events as kinds
+from quorate.schemas.decisions import MEMBER_GONE, NO_SECOND_SUM
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.events import AcceptedEvent, AnsweredEvent, AskedEvent, ClosedEvent, Update, of_type
 from quorate.schemas.from_events._questions import Answers
@@ -129,6 +130,8 @@ def _warnings(events: Iterable[Event]) -> list[str]:
                 warnings.append(facts.reason)
             case kinds.PausedEvent() if (warning := f"the run paused: {facts.reason}") not in warnings:
                 warnings.append(warning)
+            case kinds.FinishedEvent() if facts.reason in (MEMBER_GONE, NO_SECOND_SUM):
+                warnings.append(f"the run has ended early, because {facts.reason}")
             case kinds.RefusedEvent():
                 refused[facts.site] = f"{facts.site} did not take part: {facts.reason}"
             case kinds.JoinedEvent():
@@ -173,6 +176,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         warnings=(*_warnings(events), *totals.final_warnings(), *of_scores),
         **_traffic(totals),
         split_numbers=started.split_numbers,
+        exposures=kinds.exposures_in(events),
         wasted_share=totals.wasted_share,
         mean_staleness=sum(lag * n for lag, n in lagged.items()) / lagged.total() if lagged else 0.0,
         ledger=ledger(events, totals),

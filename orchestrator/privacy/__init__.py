@@ -2,5 +2,5 @@
 
 `budget` does the accounting. `mechanism` turns protected updates into a step of the model, and `masked_sum` removes
 their masks. `packing_rule` keeps the scale of an older form of sums. `key_holder` is the second party, which
-`key_holder_server` serves and `key_holder_client` calls.
+`key_holder_server` serves and `key_holder_client` calls. `exposures` finds the sites that the sums single out.
 """

@@ -92,7 +92,8 @@ def _has_finished(job: Job, plan: Plan) -> str:
     if not (absent := sorted({one.site for one in missing if one.site and one.never_counted and not one.refused})):
         return f"{said}. To train more, {longer}, or {new_run}"
     cure = new_run if preflight.needs_all_sites(plan) else f"{longer}, or {new_run}"
-    return f"{said}. To train with {listed(absent)} too, {cure}"
+    cost = f". Comparing the masked sums then exposes {listed(absent)}" if plan.experiment.secure_aggregation else ""
+    return f"{said}. To train with {listed(absent)} too, {cure}{cost}"
 
 
 def _choose(spool: Spool, experiment: Experiment, name: str | None, need: Need | None, taken: Container[str]) -> Job:

@@ -29,7 +29,7 @@ from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.validation_errors import shorten, suggestion
 from quorate.workers.governance.kept_results import KeptResults
-from quorate.workers.governance.site_file import site_here
+from quorate.workers.governance.site_file import site_here, waiting_hint
 
 if TYPE_CHECKING:
     from quorate.learning.inference.adapter_file import Adapter
@@ -270,6 +270,6 @@ def _not_found(wanted: Wanted, base: Path) -> ConfigError:
     if os.path.isdir(base / os.path.expanduser(name)):
         hint = f"that folder has no {ADAPTER}; {hint}"
     elif site := site_here(wanted.site):
-        hint = suggestion(name, KeptResults(site.private).runs())
+        hint = waiting_hint(site, name) or suggestion(name, KeptResults(site.private).runs())
         return ConfigError(f"this site has no result of run {shorten(name)!r}", hint=hint)
     return ConfigError(f"there is no run, export or adapter file {name[:LONGEST_NAME]!r}", hint=hint)

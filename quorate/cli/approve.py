@@ -160,7 +160,6 @@ def _exposure_of(experiment: Experiment, site: Path, policy: Policy) -> Iterator
         yield "this run has no differential privacy, so its updates can reveal something about the images"
         if experiment.use_all_labels and policy.allows_folds:
             yield "with use_all_labels, the updates come from the test images too"
-    yield from _exposure.of_restart(experiment)
 
 
 def _warn_of_weak_units(experiment: Experiment, site: Path) -> None:

@@ -1,6 +1,7 @@
 """`quorate site`: invites, adds, lists and removes sites, each with its keys and its Redis user."""
 
 import json
+from contextlib import suppress
 from dataclasses import asdict
 
 import click
@@ -12,14 +13,17 @@ from quorate.cli.options import JSON, SiteName
 from quorate.infra.access.keyring import Role
 from quorate.infra.access.permissions import acl_line, user_name
 from quorate.infra.network.redis_urls import sentinels_of, without_login
+from quorate.infra.runtime import connect_blobs
 from quorate.infra.settings import redis_url
 from quorate.infra.sites._classes import announced_terms
 from quorate.infra.sites.address import database, public_address
 from quorate.infra.sites.invitation import join_command
 from quorate.infra.sites.status import site_statuses
 from quorate.infra.state_store.redis_sentinel import primary_of
-from quorate.infra.terminal.formatting import stdout, table
-from quorate.schemas.errors import ConfigError, SettingsError, StoreError
+from quorate.infra.terminal.formatting import print_warning, stdout, table
+from quorate.orchestrator.storage import sum_members
+from quorate.schemas.errors import BlobError, ConfigError, SettingsError, StoreError
+from quorate.schemas.exposure import ADDING, REMOVING
 from quorate.schemas.site_terms import remarks
 from quorate.status import site_rows
 
@@ -47,6 +51,8 @@ def invite(name: str, key_holder: bool) -> None:
     if len(folder.sites()[name].generations) > 1:
         click.echo(f"{name} has joined before, and that key stays valid. If its owner did not join, run at once:")
         click.echo(f"  quorate keys retire {name}")
+    if role == "site" and not known:
+        _warn_after_runs(ADDING)
 
 
 @site.command()
@@ -66,6 +72,7 @@ def add(name: str, redis: str | None) -> None:
     click.echo(f"  . ./{name}.env && quorate worker --site {name} --data site.yaml")
     if public and public.ca and not redis:
         click.echo(f"They also need {folder.path / 'gateway/ca.pem'} in QUORATE_CA_FILE (before 0.6: SSL_CERT_FILE).")
+    _warn_after_runs(ADDING)
 
 
 @site.command()
@@ -83,6 +90,15 @@ def remove(name: str) -> None:
         hint = f"run ACL DELUSER {user_name(name)} as an administrator of Redis"
         raise StoreError(f"the keys of {name} are deleted, but its Redis user still works", hint=hint)
     click.echo(f"removed site {name}")
+    _warn_after_runs(REMOVING.format(site=name))
+
+
+def _warn_after_runs(warning: str) -> None:
+    """Print it unless the store shows that there has been no masked run."""
+    with suppress(BlobError, SettingsError):
+        if not any(record.is_masked for record in sum_members.read_all(connect_blobs(operator_settings()))):
+            return
+    print_warning(warning)
 
 
 @site.command("list")

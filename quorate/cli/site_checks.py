@@ -60,6 +60,9 @@ def _compare_terms(
     for site in sites:
         if site in terms and terms[site].budget and site not in lacking:
             findings.add_fact(f"{site} has {terms[site].budget}", is_main=True)
+    demanding = [site for site in sites if site in terms and terms[site].same_members]
+    if demanding and experiment.secure_aggregation:
+        findings.warnings.append(f"{listed(demanding)}: policy.same_members makes every round wait for all sites")
     refusing, privacy = [site for site in lacking if site in certain], experiment.privacy
     if refusing and privacy and privacy.is_per_unit and len(sites) - len(refusing) < experiment.rounds.floor:
         findings.problems += (ConfigError(f"a new run cannot start: {lacking.pop(site)}") for site in refusing)

@@ -17,6 +17,7 @@ from quorate.reports.plain_text import print_steps
 from quorate.reports.run_catalog import RunCatalog
 from quorate.reports.screen import Step
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Experiment
 
 
 @click.command()
@@ -61,6 +62,7 @@ def _submit(
     spool: Spool, service: Service, file: Path, name: str | None, overrides: tuple[str, ...]
 ) -> tuple[Job, str]:
     with starting(file, overrides), loading_torch():
+        from quorate.cli.exposure_forecast import Forecast  # noqa: PLC0415
         from quorate.orchestrator.experiment import preflight  # noqa: PLC0415
         from quorate.orchestrator.experiment.loader import resolve_file  # noqa: PLC0415
         from quorate.orchestrator.experiment.privacy_rules import privacy_warnings  # noqa: PLC0415
@@ -71,13 +73,7 @@ def _submit(
     logs.setup("error")
     resolved = resolve_file(file, overrides)
     plan = submission.checked(resolved.experiment, service)
-    findings = Findings(quiet=True)
-    check_sites(plan.experiment, findings)
-    if findings.problems:
-        raise findings.problems[0]
-    for fact in findings.facts:
-        if fact.startswith("classes "):
-            print_note(fact)
+    findings = _checked_sites(plan.experiment)
     has_masked_sites = plan.experiment.sites and plan.experiment.secure_aggregation
     if has_masked_sites and (
         waiting := about_slow_sites(plan.experiment, plan.method, plan.aggregator, plan.transforms)
@@ -94,6 +90,27 @@ def _submit(
         *findings.warnings,
     ):
         print_warning(warning)
-    submitted = submission.submit(spool, plan, name, service)
+    forecast = Forecast.read(plan)
+    job, outcome = submission.submit(spool, plan, name, service)
     resolved.announce()
-    return submitted
+    _warn_of_exposures(list(forecast.warnings(job.name)) if forecast else [], job)
+    return job, outcome
+
+
+def _checked_sites(experiment: Experiment) -> Findings:
+    """Print which classes the sites have. Raises the first problem with them."""
+    findings = Findings(quiet=True)
+    check_sites(experiment, findings)
+    if findings.problems:
+        raise findings.problems[0]
+    for fact in findings.facts:
+        if fact.startswith("classes "):
+            print_note(fact)
+    return findings
+
+
+def _warn_of_exposures(warnings: list[str], job: Job) -> None:
+    for warning in warnings:
+        print_warning(warning)
+    if warnings:
+        print_note(f"to prevent further sums, type `quorate cancel {job.name}`; `quorate check FILE` warns of this too")

@@ -69,7 +69,7 @@ SCORED_WITH = {
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
-    first = (_early, _review, _overall)
+    first = (_exposed, _early, _review, _overall)
     of_scores = (_missing, _untested, _folds, _distrust, _failures, _private, _each_label, _joining, _earlier)
     made = (make(report, room) for make in (*first, *of_scores, _tuning, _visitors, _reliability, _pace))
     return [section for section in made if section.sentences or section.table or section.details]
@@ -92,6 +92,11 @@ def warnings(report: Report, most: int) -> Iterator[str]:
     yield from (f"warning: {warning}" for warning in report.warnings[:most])
     if len(report.warnings) > most:
         yield f"report.json has all {len(report.warnings)} warnings"
+
+
+def _exposed(report: Report, room: Room) -> Section:
+    note = "This lists only what comparing sums shows. The updates and scores of any site can reveal more."
+    return Section("exposed", "Whom the masked sums single out", list(map(str, report.exposures)), note=note)
 
 
 def _early(report: Report, room: Room) -> Section:

@@ -11,6 +11,7 @@ from typing import Any
 from rich.table import Table
 
 from quorate.infra.terminal.formatting import counted, one_line, percent, size, table
+from quorate.schemas.exposure import LONGEST_SENTENCE
 from quorate.schemas.privacy import SPLIT_NUMBERS
 from quorate.schemas.site_records import SentRecord
 
@@ -32,6 +33,7 @@ class RunSummary:
     """What has left for one run and experiment.
 
     sent: the number of lines by what they were. images: sent to black boxes. refusal: the reason, if that came last.
+    exposures: how the masked sums single this site out.
     epsilon: the budget of the run. charged: what the run by itself has cost this site.
     split_numbers: the masked numbers of some update left in parts.
     """
@@ -49,9 +51,12 @@ class RunSummary:
     refusal: str = ""
     charged: float = 0.0
     split_numbers: bool = False
+    exposures: list[str] = field(default_factory=list)
 
     def add(self, record: SentRecord) -> None:
         """Count one more line."""
+        if record.exposure:
+            return self.exposures.append(record.exposure)
         self.last, self.method, self.epsilon = record.time, record.method or self.method, record.epsilon or self.epsilon
         self.bytes += record.bytes
         self.sent[record.what] += 1
@@ -89,6 +94,7 @@ def summary_table(summaries: Iterable[RunSummary]) -> Table:
 
 def remarks(summary: RunSummary) -> Iterator[str]:
     """What the table has no room for."""
+    yield from (f"{summary.run}: {one_line(exposure, LONGEST_SENTENCE)}" for exposure in summary.exposures)
     if summary.images:
         yield f"{summary.run}: {counted(summary.images, 'image')} went to a black box"
     if models := summary.sent["own_model"]:
@@ -106,6 +112,8 @@ def heading(record: SentRecord) -> str:
     sent = f"{what.replace('_', ' '):<15} {size(record.bytes):>8}  {record.sha256[:12]}"
     if record.release and record.what == "answer":
         sent = "noise added to the counts of right and wrong answers"
+    if record.exposure:
+        sent = "the masked sums single this site out"
     if record.stop_reason:
         sent = f"stopped: {one_line(record.stop_reason)}"
     return f"{record.time.astimezone():%Y-%m-%d %H:%M:%S}  {task:<14} {sent}"
@@ -128,6 +136,8 @@ def details(record: SentRecord) -> Iterator[str]:
         yield f"{content['client']}: {', '.join(named)}"
         if record.split_numbers:
             yield "its numbers were split, so the sums show more than the total"
+    elif record.exposure:
+        yield record.exposure
     elif record.what == "images":
         yield f"{counted(content['images'], 'image')} to {record.to}"
     elif "message" in content and not record.stop_reason:

@@ -17,6 +17,7 @@ from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.run_folder import ADAPTER
 from quorate.reports.screen import Step
 from quorate.schemas.errors import CodecError, ConfigError
+from quorate.schemas.exposure import FEW
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.report import Report
 from quorate.schemas.scores.benefit import PERSONAL_METHODS, UNTRAINED_SHARED
@@ -33,7 +34,7 @@ def after_run(report: Report, folder: Path, experiment: Mapping[str, Any], file:
         if experiment.get("sites") and is_resumable(report.status, report.reason, report.code):
             yield Step("try again", f"quorate run --resume {run}")
         return
-    yield from _with_missing_sites(report, folder / "experiment.yaml")
+    yield from _with_missing_sites(report, folder / "experiment.yaml", experiment)
     yield Step("plots (or --verbose)", f"quorate report {run} --html")
     is_sample, has_classes = data_name(experiment) in ("icons", "shapes"), report.objective != "captions"
     if is_sample:
@@ -81,12 +82,14 @@ def owner_option(report: Report, variants: Mapping[str, str]) -> str:
     return f"--variant {variants[owner]}" if owner in variants else owner and f"--owner {owner}"
 
 
-def _with_missing_sites(report: Report, stored: Path) -> Iterator[Step]:
+def _with_missing_sites(report: Report, stored: Path, experiment: Mapping[str, Any]) -> Iterator[Step]:
     """A new run, which takes a free name. The old one could take no new class, and with masks perhaps no new site."""
     sites = sorted({a.site for a in report.missing if a.site and a.never_counted and not a.refused})
     if sites and is_file(stored):
         purpose = f"when {listed(sites, 1)} {'are' if sites[1:] else 'is'} back"
-        cost = " (spends the privacy budget again)" if report.privacy else ""
+        exposes = experiment.get("secure_aggregation") and len(sites) <= FEW
+        cost = f" (comparing both runs exposes {listed(sites)})" if exposes else ""
+        cost = " (spends the privacy budget again)" if report.privacy else cost
         start = "submit" if is_dir(_SUBMITTED / report.run) else "run"
         yield Step(purpose + cost, shlex.join(["quorate", start, str(stored)]))
 

@@ -1,7 +1,7 @@
 """A run on one screen: the result, what to worry about, and the next steps. `plain_text` has the full report."""
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from quorate.infra.terminal.formatting import ago, counted, duration, listed, percent, plain, wrapped
@@ -22,7 +22,7 @@ from quorate.reports import _sections
 from quorate.reports._tables import COLUMNS, WITHIN_OWNERS
 from quorate.reports.next_steps import has_untrained_shared
 from quorate.reports.screen import HEIGHT, Step, screen
-from quorate.schemas.events import WaitingEvent
+from quorate.schemas.events import WaitingEvent, exposures_in
 from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
 from quorate.schemas.from_events.timeline import RunTimeline
@@ -35,6 +35,8 @@ from quorate.schemas.scores.class_scores import ranking_scores
 _UNCLEAR = "unclear"
 _LONGEST_LIST = 80
 """Characters of a list of owners with their accuracies. Of a longer one, only the lowest and the highest are named."""
+_MOST_EXPOSURES = 5
+"""So many are shown beside the first other worry, even if they do not fit the screen."""
 _NO_AUC = "The AUC needs scores per class, which evaluate.per_class or the sites' policies withhold."
 
 
@@ -43,9 +45,10 @@ def lines(report: Report, steps: Sequence[Step], width: int, facts: Sequence[str
     head = [line for text in (*result(report, method), *facts) for line in wrapped(plain(text), width, "  ")]
     joining = [*_questions(report, method), *(line for text in _legend(report) for line in wrapped(text, width, "  "))]
     doubts, more = worries(report), f"quorate report {report.run} --verbose"
-    whole = screen([head, joining], doubts, steps, width, more)
+    kept = min(len(report.exposures), _MOST_EXPOSURES) + 1
+    whole = screen([head, joining], doubts, steps, width, more, kept=kept)
     if len(whole) > HEIGHT and any(_over_all_images(report)):  # that figure takes the room of the second step
-        return screen([head, joining], doubts, steps[:1], width, more)
+        return screen([head, joining], doubts, steps[:1], width, more, kept=kept)
     return whole
 
 
@@ -127,7 +130,7 @@ def meaning(report: Report) -> Iterator[str]:
 
 def so_far(
     run: RunTimeline, mean: float | None, worst: float | None, measure: Measure = "accuracy", *,
-    is_ready: bool = False, events: Iterable[Event] = (),
+    is_ready: bool = False, events: Sequence[Event] = (),
 ) -> list[str]:  # fmt: skip
     """How far a run without a report is.
 
@@ -148,6 +151,7 @@ def so_far(
         said.append(f"It is {waiting_for(run.waiting)}.")
     if run.waiting and run.waiting.meanwhile:
         said.append(_sentence(run.waiting.meanwhile))
+    said += [f"Watch out: {exposure}." for exposure in exposures_in(events)]
     return said + ([f"Its last event was {ago(run.last)}."] if run.last else [])
 
 
@@ -168,7 +172,7 @@ def worries(report: Report) -> list[str]:
         section.key: [s for s in section.sentences if not isinstance(s, Answer | Detail)]
         for section in _sections.sections(report)
     }
-    keys = ("early", "review", "missing", "trust", "untested", "private")
+    keys = ("exposed", "early", "review", "missing", "trust", "untested", "private")
     first = [*(sentence for key in keys for sentence in said.pop(key, [])), *report.warnings]
     if skipped := sum(report.skipped.values()):
         first.append(f"left out {counted(skipped, 'file')} that cannot be read as images")

@@ -32,7 +32,7 @@ def why_all_wait(experiment: Mapping[str, Any], known: Evaluations | None = None
     reason = (
         "all three sites wait for the slowest, because in a masked sum of two each could work out the other's update"
     )
-    if experiment.get("privacy") or (rounds.get("min_updates") and not rounds.get("max_staleness")):
+    needs_all = experiment.get("method", {}).get("name") == "logistic" or experiment.get("model", {}).get("standardise")
+    if needs_all or experiment.get("privacy") or (rounds.get("min_updates") and not rounds.get("max_staleness")):
         return reason  # four sites would wait too
-    needs_new_run = experiment.get("method", {}).get("name") == "logistic"
-    return f"{reason}; {'a new run with ' if needs_new_run else ''}a fourth site lifts this"
+    return f"{reason}; a fourth site lifts this, but the sums single out a newcomer"

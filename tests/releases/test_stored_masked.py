@@ -4,6 +4,9 @@ import json
 
 import pytest
 
+from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.schemas.early_model import EarlyModel
+from quorate.schemas.exposure import Exposure
 from tests.support.objectives import command
 from tests.support.stored_masked_runs import RUNS, open_masked_run
 
@@ -40,3 +43,33 @@ def test_a_masked_run_ends_as_in_its_release(name, tmp_path, monkeypatch):
     assert (report.status, report.version) == ("finished", expected["version"])
     assert report.accuracy.final == expected["accuracy"]
     assert_answers(run, expected["top"])
+
+
+@pytest.fixture
+def no_more_sums(monkeypatch):
+    monkeypatch.setattr(KeyHolder, "sum_masks", lambda *_: pytest.fail("another sum was unmasked"))
+
+
+@pytest.mark.usefixtures("no_more_sums")
+@pytest.mark.parametrize("name", ["logistic-early", "fedclip-early"])
+def test_a_run_in_its_early_phase_ends_with_its_early_model(name, tmp_path, monkeypatch):
+    run = open_masked_run(name, tmp_path, monkeypatch)
+    report = run.resume().report
+    assert (report.status, report.version) == ("finished", run.expected["version"])
+    assert report.early == EarlyModel(lacks=("south",), uses_half=True, run_goes_on=False)
+    assert all(report.accuracy.final[site] for site in ("east", "north", "west"))
+    assert any("ended early" in warning for warning in report.warnings)
+
+
+@pytest.mark.usefixtures("no_more_sums")
+@pytest.mark.parametrize("name", ["logistic-early-0", "fedclip-early-0", "fedclip-anew"])
+def test_a_run_whose_current_version_is_untrained_stops_and_keeps_what_it_has(name, tmp_path, monkeypatch):
+    run = open_masked_run(name, tmp_path, monkeypatch)
+    report = run.resume().report
+    assert report.status == "failed" and ("r@3" in report.reason) == (name == "fedclip-anew")
+    assert_answers(run, run.expected["top"])
+
+
+def test_a_resumed_run_names_the_site_that_an_earlier_sum_has_lacked(tmp_path, monkeypatch):
+    report = open_masked_run("logistic-slow-site", tmp_path, monkeypatch).resume().report
+    assert report.exposures[0] == Exposure(case="projection", sites=("south",))

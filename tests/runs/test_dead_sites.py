@@ -23,7 +23,6 @@ FIXED = {"rounds": {"versions": 7, "min_updates": 3}}
 RUNS = {
     "fixed versions": FIXED,
     "logistic": {"method": "logistic"},
-    "masked logistic": {"method": "logistic", "secure_aggregation": True},
     "masked fedclip": {"method": NARROW, "secure_aggregation": True, "rounds": {"tolerance": 0.1, "min_updates": 3}},
 }
 NAMES = [pytest.param(name, marks=[pytest.mark.slow] * ("masked" in name)) for name in RUNS]
@@ -129,9 +128,9 @@ def test_a_site_that_has_its_updates_still_gets_versions_to_catch_up(sites):
     assert all("south" in closed.facts["weights"] for closed in events(seen, "closed")[-4:])
 
 
-def test_round_1_of_masked_logistic_waits_one_deadline_for_a_dead_site(sites):
-    outcome, seen = away(sites, inf, RUNS["masked logistic"], base=0)
-    assert events(seen, "closed")[0].at == DEADLINE_S
+def test_round_1_of_masked_logistic_waits_start_s_for_a_dead_site(sites):
+    outcome, seen = away(sites, inf, {"method": "logistic", "secure_aggregation": True, "start_s": 100}, base=0)
+    assert events(seen, "closed")[0].at == events(seen, "offline")[0].at + 100
     assert any(warning.startswith("south missed version 1") for warning in outcome.report.warnings)
 
 

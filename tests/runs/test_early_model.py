@@ -32,14 +32,14 @@ __all__ = ["images"]
 
 pytestmark = pytest.mark.slow
 
-HALF = EarlyModel(lacks=("south",), uses_half=True, run_goes_on=True)
+EARLY = EarlyModel(lacks=("south",), uses_half=False, run_goes_on=True)
 
 
 @pytest.fixture(scope="module")
 def moments(images, tmp_path_factory):
-    """Copies of a masked `logistic` run: on `hold`, one version `after` the restart, and at its `end`."""
+    """Copies of a run of FedCLIP: on `hold`, one version `after` the restart, and at its `end`."""
     root = tmp_path_factory.mktemp("moments")
-    experiment, restarts = as_written("logistic", masks=True, evaluate={"every": 1, "alone": False}), []
+    experiment, restarts = as_written("fedclip", masks=False, evaluate={"every": 1, "alone": False}), []
 
     def watch(event):
         if event.event == "delivered" and event.facts.get("expected"):
@@ -86,12 +86,11 @@ def test_the_name_of_the_run_stands_for_the_early_model_which_says_what_it_lacks
         run_folder.checked_adapter(found.file).facts,
         run_folder.read_report(found.file.parent / "report.json"),
     )
-    assert (facts.version, facts.early, report.early) == (version, HALF, HALF)
+    assert (facts.version, facts.early, report.early) == (version, EARLY, EARLY)
     assert facts.doubt.calibrating
     assert report.accuracy.final["east"] is not None
     predicted = said("predict", "r", str(image), "--plugin", SLOW_BACKBONE)
-    assert predicted.count(str(HALF)) == said("report", "r").count(str(HALF)) == 1
-    assert "new logistic run" not in predicted
+    assert predicted.count(str(EARLY)) == said("report", "r").count(str(EARLY)) == 1
     assert ("calibrated on this site's images alone" in predicted) == bool(site)
     card = model_card.write(model_card.CardData(facts, report, read_journal(found.file.parent), None, 1))
     assert card.count("lacks south") == 1
@@ -166,13 +165,13 @@ def test_at_the_end_the_name_stands_for_the_final_model_and_the_early_one_stays(
     folder, report = go_to("end", site), moments[1].report
     final, early = (run_folder.checked_adapter(find_result(Wanted("r", v)).file) for v in (None, report.hold.version))
     assert (final.facts.sha256, final.facts.early) == (report.adapter_sha256, None)
-    assert early.facts.early == HALF.model_copy(update={"run_goes_on": False})
+    assert early.facts.early == EARLY.model_copy(update={"run_goes_on": False})
     assert has_seen_end(folder / "east", "r")
 
 
 def test_a_site_keeps_the_early_model_however_long_the_training_takes_after_it(moments, go_to):
     results, early = KeptResults(go_to("after") / "east"), moments[1].report.hold.version
-    ((file, kept),) = KeptResults(moments[0] / "end" / "east").read("r", early + 2).items()
+    ((file, kept),) = KeptResults(moments[0] / "end" / "east").read("r", moments[1].report.version - 1).items()
     for version in range(early + 2, early + 3 + KEPT_VERSIONS):
         results.write(kept.model_copy(update={"version": version}), file.read_bytes())
     assert results.versions("r")[:2] == [0, early]
@@ -183,15 +182,9 @@ def test_a_site_keeps_the_early_model_however_long_the_training_takes_after_it(m
 def test_a_site_that_hears_of_the_end_expects_no_final_model(go_to, ending):
     go_to("hold", "east")
     Path(run_states.FILE).write_text(state_line("r", ending))
-    assert find_model(Wanted("r")).early == HALF.model_copy(update={"run_goes_on": False})
+    expected = None if ending == "finished" else EARLY.model_copy(update={"run_goes_on": False})
+    assert find_model(Wanted("r")).early == expected
     assert has_seen_end(Path(), "r") == (ending == "finished")
-
-
-def test_finish_says_that_the_run_trains_anew_if_it_holds_half_of_the_images(go_to):
-    go_to("hold")
-    assert "anew" in said("finish", "r")
-    go_to("after")
-    assert "anew" not in said("finish", "r")
 
 
 def test_the_summary_says_what_the_wait_has_cost(moments, go_to):
@@ -209,13 +202,11 @@ def test_the_summary_says_what_the_wait_has_cost(moments, go_to):
     assert report.best.version > page.first_version == report.hold.version + 1
 
 
-def test_a_run_that_has_ended_with_half_of_the_images_says_so_and_names_who_took_no_part(moments):
+def test_a_run_that_has_ended_with_its_early_model_names_who_took_no_part(moments):
     events = moments[1].events
     events = events[: next(place for place, event in enumerate(events) if event.event == "joined")]
     report = build_report("r", [*events, last_event(events[-1], events[-1].version, "finished", {})], None)
-    first, second, *_ = short_report.worries(report)
-    assert first == str(HALF.model_copy(update={"run_goes_on": False}))
-    assert second.startswith("south")
+    assert short_report.worries(report)[0].startswith("south")
     assert [(absence.name, absence.unready) for absence in report.missing] == [("south", True)]
     assert report.hold.came == ()
 

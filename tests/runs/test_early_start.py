@@ -4,25 +4,20 @@ import contextlib
 
 import pytest
 
-from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.audit.event_rules import History
 from quorate.orchestrator.engine import encoding
 from quorate.orchestrator.engine.encoding import SOON_S
 from quorate.orchestrator.engine.loop import Loop
-from quorate.orchestrator.engine.scheduler import Scheduler
-from quorate.orchestrator.engine.startup_tasks import ABSENT_S, StartupTasks
+from quorate.orchestrator.engine.startup_tasks import StartupTasks
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.lease import Lease
-from quorate.orchestrator.storage.model_lookup import Wanted, find_model
 from quorate.schemas.activity import Activity
 from quorate.schemas.decisions import ON_HOLD
 from quorate.schemas.messages import STILL_ENCODING, Manifest
 from quorate.schemas.run_records import OpenTask
-from quorate.workers.execution import halves
 from tests.support.embedded import Killed
 from tests.support.four_sites import FOUR
-from tests.support.hospitals import NIGHT_S, PENDING, REFUSES, Trouble, assert_sites_survive_crashes
+from tests.support.hospitals import REFUSES, Trouble, assert_sites_survive_crashes
 from tests.support.slow_encoder import ENCODING_S, as_written, commits_of, images, with_slow_south
 from tests.support.small_runs import events
 from tests.support.toys import COLOURS
@@ -30,7 +25,6 @@ from tests.support.toys import COLOURS
 __all__ = ["images"]
 
 READY = {"east", "north", "west"}
-STARTS_ANEW = [("logistic", True), ("fedclip", False), ("fedclip", True), ("lora", False), ("lora", True)]
 slow = pytest.mark.slow
 
 
@@ -43,11 +37,6 @@ def watched(sites, experiment, act=lambda _: None):
     """The outcome, and all events, including those that the journal does not keep."""
     seen = []
     return sites.run(experiment, watch=lambda event: (seen.append(event), act(event))), seen
-
-
-def finishing(root, name):
-    """Types `quorate finish` at each event of this name."""
-    return lambda event: event.event == name and FileState(root / "state").flag("r", "finish")
 
 
 def begin_long_ago(tasks, task_ids):
@@ -69,10 +58,9 @@ def with_south(outcome):
     return [closed for closed in events(outcome.events, "closed") if "south" in owners(closed)]
 
 
-@pytest.mark.parametrize("masks", [pytest.param(False, marks=slow), True])
 @pytest.mark.parametrize("method", ["logistic", *(pytest.param(name, marks=slow) for name in ("fedclip", "lora"))])
-def test_the_ready_sites_get_a_model_and_then_one_with_all(method, masks, images, tmp_path):
-    outcome, seen = watched(with_slow_south(tmp_path, images), as_written(method, masks=masks))
+def test_the_ready_sites_get_a_model_and_then_one_with_all(method, images, tmp_path):
+    outcome, seen = watched(with_slow_south(tmp_path, images), as_written(method, masks=False))
     early, (joined,) = events(seen, "delivered")[0], events(seen, "joined")
     assert early.at < 2 * SOON_S and early.facts["expected"] == ("south",)
     before = [closed for closed in events(seen, "closed") if closed.at < ENCODING_S]
@@ -84,11 +72,11 @@ def test_the_ready_sites_get_a_model_and_then_one_with_all(method, masks, images
 
 
 @slow
-@pytest.mark.parametrize(("method", "masks"), STARTS_ANEW)
-def test_a_run_that_starts_anew_ends_with_the_model_of_one_without_a_straggler(method, masks, images, tmp_path):
-    expected = with_slow_south(tmp_path / "in-time", images, 0.0).run(as_written(method, masks=masks))
+@pytest.mark.parametrize("method", ["fedclip", "lora"])
+def test_a_run_that_starts_anew_ends_with_the_model_of_one_without_a_straggler(method, images, tmp_path):
+    expected = with_slow_south(tmp_path / "in-time", images, 0.0).run(as_written(method, masks=False))
     assert not events(expected.events, "deferred")
-    outcome = with_slow_south(tmp_path / "goes-on", images).run(as_written(method, masks=masks))
+    outcome = with_slow_south(tmp_path / "goes-on", images).run(as_written(method, masks=False))
     (restart,) = (closed for closed in events(outcome.events, "closed") if closed.facts.get("starts_anew"))
     assert outcome.report.version == restart.version + expected.report.version
     assert outcome.report.adapter_sha256 == expected.report.adapter_sha256
@@ -98,7 +86,7 @@ def test_a_run_that_starts_anew_ends_with_the_model_of_one_without_a_straggler(m
 def test_the_early_training_is_given_up_as_soon_as_the_site_is_ready(images, tmp_path):
     sites = with_slow_south(tmp_path, images, 100.0)
     sites.seconds |= dict.fromkeys(READY, 17.0)
-    outcome, seen = watched(sites, as_written("logistic", masks=True, rounds={"tolerance": 0, "versions": 6}))
+    outcome, seen = watched(sites, as_written("fedclip", masks=False, rounds={"tolerance": 0, "versions": 6}))
     (joined,), lost = events(seen, "joined"), events(seen, "lost")
     restart = next(closed for closed in events(seen, "closed") if closed.facts.get("starts_anew"))
     assert restart.version == joined.version + 1
@@ -163,105 +151,20 @@ def test_all_processes_of_a_deferred_site_go_on_encoding(images, tmp_path):
     [
         ("fedclip", {"sites": ("east", "north", "south")}),  # masks need all three
         ("fedclip", {"rounds": {"quorum": 4}}),
-        ("fedclip", {"rounds": {"restart": False}}),
+        ("fedclip", {}),
+        ("fedclip", {"rounds": {"restart": True}}),
+        ("logistic", {}),
+        ("logistic", {"rounds": {"restart": True}}),
+        ("lora", {}),
         ("fedclip", {"method": "fedavg"}),
         ("logistic", {"defaults": "0.32"}),
         ("logistic", {"privacy": {"epsilon": 8, "unit": "image"}}),
     ],
 )
-def test_some_runs_wait_for_every_site(like, changes, images, tmp_path):
+def test_a_masked_run_waits_for_a_site_that_encodes(like, changes, images, tmp_path):
     rounds = {"versions": 2} | changes.get("rounds", {})
     outcome = with_slow_south(tmp_path, images).run(as_written(like, masks=True, **changes | {"rounds": rounds}))
     assert not events(outcome.events, "deferred") and "south" in owners(events(outcome.events, "closed")[0])
-
-
-def test_sites_with_too_few_patients_for_two_halves_wait(images, tmp_path, monkeypatch):
-    monkeypatch.setattr(halves, "LEAST_PATIENTS", 7)  # only south has enough
-    sites = with_slow_south(tmp_path, images)
-    outcome = sites.run(as_written("logistic", masks=True, rounds={"versions": 2}))
-    assert owners(events(outcome.events, "closed")[0]) == set(FOUR)
-    assert any(
-        "east" in noted.facts["text"] and "wait" in noted.facts["text"] for noted in events(outcome.events, "noted")
-    )
-
-
-@slow
-@pytest.mark.parametrize("failure", [None, PENDING])
-def test_masked_logistic_gives_a_model_and_still_takes_a_site_that_comes_next_morning(failure, images, tmp_path):
-    night_s = 1500.0 if failure else NIGHT_S  # a pending site is asked twice a minute
-    sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", 0, night_s, failure)])
-    sites.seconds.clear()
-    made = with_classes(as_written("logistic", masks=True))
-    outcome, seen = watched(sites, made)
-    assert events(seen, "delivered")[0].at <= (made.start_s if failure else ABSENT_S) + 1
-    assert with_south(outcome)[0].at >= night_s and with_south(outcome)[0].facts["constants"]
-
-
-@slow
-@pytest.mark.parametrize("finished_at", ["never", "committed", "delivered"])
-def test_a_model_of_half_the_images_is_not_the_final_one(finished_at, images, tmp_path, monkeypatch):
-    # Round 1 has 96 bits if a site is missing. The run without that site must round alike.
-    monkeypatch.setattr("quorate.orchestrator.privacy.packing_rule.for_first_round", lambda *_: {})
-    sites = with_slow_south(tmp_path, images, troubles=[Trouble("south", "describe", seconds=1e9)])
-    sites.seconds.clear()
-    made = as_written("logistic", masks=True, pause_s=3600)
-    outcome, _ = watched(sites, made, finishing(tmp_path, finished_at))
-    restart = next(closed for closed in events(outcome.events, "closed") if closed.facts.get("starts_anew"))
-    assert (restart.at > made.pause_s) == (finished_at == "never")
-    expected = with_slow_south(tmp_path / "three", images).run(as_written("logistic", masks=True, sites=sorted(READY)))
-    assert outcome.report.adapter_sha256 == expected.report.adapter_sha256
-
-
-@slow
-@pytest.mark.parametrize("method", ["logistic", "lora"])
-def test_a_new_start_waits_for_every_owner_of_the_first_masked_sum(method, images, tmp_path):
-    """Otherwise the first sum would have rows outside the span of the second, which are those of west alone."""
-    sites, made = with_slow_south(tmp_path, images), as_written(method, masks=True, rounds={"versions": 2})
-    sites.troubles.append(Trouble("west", "train", base=3))
-    outcome = sites.run(made)
-    second = with_south(outcome)[0]
-    assert second.facts["constants"] and owners(second) == set(FOUR) and second.at > NIGHT_S
-    assert events(outcome.events, "paused")[0].facts["sites"] == ["west"]
-    history = History()
-    for event in outcome.events:
-        without_west = [update for update in event.facts.get("updates", ()) if update[0] != "west"]
-        history.add(
-            event.model_copy(update={"facts": event.facts | {"updates": without_west}}) if event is second else event
-        )
-    assert any("west is only in the earlier sum" in violation for violation in history.violations)
-
-
-@slow
-@pytest.mark.parametrize(("failure", "finished_at"), [(None, "paused"), (None, "never"), (REFUSES, "never")])
-def test_a_new_start_that_lacks_such_an_owner_leaves_the_early_model(
-    failure, finished_at, images, tmp_path, monkeypatch
-):
-    made = as_written("logistic", masks=True, rounds={"versions": 2}, pause_s=100)
-    sites = with_slow_south(tmp_path, images)
-    sites.troubles.append(Trouble("west", "train", base=3, failure=failure))
-    outcome, _ = watched(sites, made, finishing(tmp_path, finished_at))
-    assert outcome.report.status == "failed" and "r@2" in outcome.report.reason and not with_south(outcome)
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'blobs'}")
-    assert find_model(Wanted("r")).version == 2
-    run_folder.save(outcome, made, tmp_path / "runs")
-    assert find_model(Wanted("r")).early.uses_half
-
-
-@slow
-def test_a_new_start_asks_the_owners_of_the_first_sum_first(images, tmp_path, monkeypatch):
-    picks = iter([["east", "north", "west"]])
-    monkeypatch.setattr(Scheduler, "_pick_online_first", lambda _, free, *__: next(picks, sorted(free))[:3])
-    made = as_written("lora", masks=True, rounds={"versions": 2, "retries": 0})
-    made = made.model_copy(update={"rounds": made.rounds.model_copy(update={"in_flight": 3})})
-    assert with_slow_south(tmp_path, images).run(made).report.status == "finished"
-
-
-@slow
-def test_a_new_start_that_finish_has_caused_makes_all_its_versions(images, tmp_path):
-    sites, made = with_slow_south(tmp_path, images), as_written("lora", masks=True, rounds={"versions": 4})
-    outcome, _ = watched(sites, made, finishing(tmp_path, "delivered"))
-    assert (outcome.report.status, outcome.report.version) == ("finished", 4 + 1 + 4)
 
 
 @slow
@@ -274,7 +177,7 @@ def test_a_refusal_does_not_end_a_run_that_reaches_its_floor_with_the_straggler(
 
 @slow
 def test_a_run_that_is_resumed_much_later_still_expects_its_straggler(images, tmp_path):
-    sites, made = with_slow_south(tmp_path, images, 4000.0), as_written("fedclip", masks=True, rounds={"versions": 2})
+    sites, made = with_slow_south(tmp_path, images, 4000.0), as_written("fedclip", masks=False, rounds={"versions": 2})
 
     def crash(event):
         if event.event == "delivered":
@@ -309,7 +212,7 @@ def test_one_failure_does_not_cost_a_site_its_place_after_it_has_asked_for_more_
 
 @slow
 def test_a_straggler_that_dies_keeps_its_place_for_one_deadline(images, tmp_path):
-    sites, made = with_slow_south(tmp_path, images, 1e9), as_written("fedclip", masks=True)
+    sites, made = with_slow_south(tmp_path, images, 1e9), as_written("fedclip", masks=False)
     runtime, died_at = sites.runtime, []
 
     def with_mortal_south(fuse):
@@ -350,15 +253,15 @@ def test_the_first_share_of_a_new_site_waits_for_a_floor_of_others(images, tmp_p
 
 
 @slow
-@pytest.mark.parametrize(("method", "masks"), [("logistic", False), ("logistic", True), ("fedclip", True)])
+@pytest.mark.parametrize(("method", "masks"), [("logistic", False), ("logistic", True), ("fedclip", False)])
 def test_a_run_survives_crashes_while_it_waits_for_a_straggler(method, masks, images, tmp_path, sweep):
     made = as_written(method, masks=masks, rounds={"versions": 3, "min_updates": 1})
     assert_sites_survive_crashes(lambda root: with_slow_south(root, images), made, tmp_path, sweep)
 
 
 @slow
-def test_the_audit_finds_a_second_sum_of_whole_constants_and_an_update_of_the_early_model(images, tmp_path):
-    outcome = with_slow_south(tmp_path, images).run(as_written("logistic", masks=True, rounds={"versions": 2}))
+def test_the_audit_finds_an_unannounced_new_start_and_an_update_of_the_early_model(images, tmp_path):
+    outcome = with_slow_south(tmp_path, images).run(as_written("fedclip", masks=False, rounds={"versions": 2}))
 
     def violations(name, **facts):
         history = History()
@@ -367,6 +270,5 @@ def test_the_audit_finds_a_second_sum_of_whole_constants_and_an_update_of_the_ea
         return " ".join(history.violations)
 
     assert not violations("deferred")
-    assert "held all images" in violations("deferred", uses_half=False)
     assert "no restart was pending" in violations("deferred", restarts=False)
     assert "belongs to the early model" in violations("accepted", base=0)

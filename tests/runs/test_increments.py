@@ -44,7 +44,7 @@ def assert_sums_match_clients(root, clients=4):
 def test_late_answers_count_and_a_change_that_is_sent_twice_counts_once(images, tmp_path, masked):
     rounds = AT_QUORUM | {"versions": 20, "deadline_s": 1.5, "retries": 20}
     outcome = run(logistic(images, rounds, simulate=UNEVEN, secure_aggregation=masked), tmp_path)
-    assert outcome.report.status == "finished" and events(outcome.events, "late")
+    assert outcome.report.status == "finished" and bool(events(outcome.events, "late")) != masked
     assert any("has made this change" in e.facts["detail"] for e in events(outcome.events, "rejected"))
     assert_sums_match_clients(tmp_path)
 
@@ -94,9 +94,9 @@ def test_digits_carry_the_sums_of_one_image_and_of_a_million():
     torch.testing.assert_close(fixed_point.join(fixed_point.dequantise(3 * words, 8.0)), 3 * values, atol=1e-10, rtol=0)
 
 
-def test_with_masks_version_1_waits_for_all_and_later_ones_close_at_quorum(images, tmp_path):
+def test_with_masks_every_version_waits_for_all(images, tmp_path):
     made = logistic(images, AT_QUORUM | {"versions": 3}, simulate=UNEVEN, secure_aggregation=True)
-    assert [e.facts["counted"] for e in events(run(made, tmp_path).events, "closed")] == [4, 3, 3]
+    assert [e.facts["counted"] for e in events(run(made, tmp_path).events, "closed")] == [4, 4, 4]
 
 
 def test_with_masks_no_first_update_is_unmasked_after_version_1(images, tmp_path):

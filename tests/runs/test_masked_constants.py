@@ -2,7 +2,6 @@
 
 import json
 from collections import defaultdict
-from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -11,10 +10,8 @@ import torch
 
 from quorate.api.functions import read
 from quorate.infra.plugins import load, names
-from quorate.learning.linear.folds import NO_FOLD
-from quorate.learning.linear.moments import COUNTS, GRAM
+from quorate.learning.linear.moments import GRAM
 from quorate.learning.method import ONCE
-from quorate.learning.methods._moments import symmetric
 from quorate.learning.methods.fedclip import FedClip
 from quorate.learning.methods.lora import FOR_HEAD, FOR_PROBE
 from quorate.orchestrator.experiment import constant_rules
@@ -23,13 +20,13 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.base import Choice
+from quorate.schemas.decisions import MEMBER_GONE
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.splits import FOLDS
 from quorate.workers.execution.client_tasks import ClientTask
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR
 from tests.support.hospitals import BACKBONE, Federation, Trouble
-from tests.support.slow_encoder import SlowToy, as_written, fix_secrets
+from tests.support.slow_encoder import SlowToy, as_written
 from tests.support.small_runs import PARAMS, events
 from tests.support.toys import COLOURS, paint
 
@@ -101,26 +98,6 @@ class Observer:
         """The members of each sum that holds this tensor."""
         return [keys for keys in self.sums if any(self.updates[key][0].get(name, torch.zeros(1)).any() for key in keys)]
 
-    def owners_with_new_images(self, name):
-        """By fold, those with a row in the span of the second sum of these moments, and outside that of the first."""
-        first, second = self.sums_with(name)
-        owners = defaultdict(set)
-        for client in map(self.clients.get, second):
-            features = torch.nn.functional.normalize((client.frozen or client.train).x.double(), dim=1)
-            rows = torch.nn.functional.pad(features, (0, 1), value=1)
-            is_new = (self._outside(rows, name, first) > 0.05) & (self._outside(rows, name, second) < 0.001)
-            folds = torch.full((len(rows),), NO_FOLD) if client.folds is None else client.folds
-            for fold in folds[is_new].tolist():
-                owners[fold].add(client.name)
-        return owners
-
-    def _outside(self, rows, name, keys):
-        """The length of each row outside the span of a sum. No weights of the images would change it."""
-        values, vectors = torch.linalg.eigh(
-            symmetric(sum(self.updates[key][0][name] for key in keys).double(), rows.shape[1])
-        )
-        return (rows @ vectors[:, values < 1e-6 * values.max()]).norm(dim=1)
-
     def _isolates_an_owner(self, name):
         unknowns, previous = self._unknowns(name), {}
         columns = defaultdict(lambda: np.zeros(len(self.sums)))
@@ -164,10 +141,15 @@ def test_a_method_hides_each_owner_or_refuses_masks(name, defaults, images, tmp_
         assert "secure_aggregation reveals only a sum" in str(error)
         return
     observer = Observer(monkeypatch)
-    assert run(experiment, tmp_path).report.version == len(observer.sums) == 6
+    report = run(experiment, tmp_path).report
     members = [{owner for owner, _ in keys} for keys in observer.sums]
-    assert {"dies-0", "slow-0"} <= set.union(*members) - set.intersection(*members)
-    assert "late-0" in members[-1] and ("late-0" in members[0]) == (name == "logistic")  # which waits for everybody
+    if name == "logistic":  # it waits for everybody, and ends when an owner has left
+        assert members == [{f"{owner}-0" for owner in OWNERS}] * report.version
+        assert (report.status, report.reason) == ("finished", MEMBER_GONE)
+    else:
+        assert report.version == len(members) == 6
+        assert {"dies-0", "slow-0"} <= set.union(*members) - set.intersection(*members)
+        assert "late-0" in members[-1] - members[0]
     assert observer.exposed() == set()
 
 
@@ -216,8 +198,8 @@ def site_images(tmp_path_factory):
 
 
 def run_with_late_south(images, folder, method, kind):
-    """South answers no task of this kind before version 2. West is slow, so that the others are a quorum first."""
-    model, trouble = {"backbone": WIDE, "classes": list(COLOURS)}, Trouble("south", kind)
+    """South answers no task of this kind for five minutes, or until version 2. West is a little slow."""
+    model, trouble = {"backbone": WIDE, "classes": list(COLOURS)}, Trouble("south", kind, seconds=300.0)
     changes = {"model": model, "use_all_labels": method == "logistic", "evaluate": {"every": 0, "final": False}}
     rounds = {"versions": 2 if method == "logistic" else 4, "min_updates": 2}
     made = as_written(method, masks=True, rounds=rounds, **changes)
@@ -226,7 +208,6 @@ def run_with_late_south(images, folder, method, kind):
         if (event.event, event.version) == ("committed", 2):
             trouble.until = event.at
 
-    fix_secrets(folder)
     seconds = {"west": 2.0} | ({"south": 0.0} if kind == "encode" else {})
     Federation(folder, images, [trouble], seconds=seconds, plugins=(WIDE,)).run(made, watch=let_south_answer)
     return made.rounds.floor
@@ -235,33 +216,14 @@ def run_with_late_south(images, folder, method, kind):
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["encode", "describe"])
 @pytest.mark.parametrize("method", MOMENTS)
-def test_a_site_that_encodes_or_is_off_at_the_start_stays_hidden(method, kind, site_images, tmp_path, monkeypatch):
-    starts_anew = method == "logistic" or kind == "encode"
+def test_constants_are_summed_once_beside_a_late_site(method, kind, site_images, tmp_path, monkeypatch):
+    is_awaited = method == "logistic" or kind == "encode"
     observer = Observer(monkeypatch)
     floor = run_with_late_south(site_images, tmp_path, method, kind)
-    assert {owner for owner, _ in observer.sums[0]} == READY and floor == len(READY)
+    assert {owner for owner, _ in observer.sums[0]} == (set(FOUR) if is_awaited else READY) and floor == len(READY)
     assert observer.exposed() == set()
     entry = next(dict(keys) for keys in observer.sums if "south" in dict(keys))
     bases = {owner: observer.clients[owner, task].base for owner, task in entry.items()}
     assert len([owner for owner in READY if bases.get(owner) == bases["south"]]) >= floor
     for name in MOMENTS[method]:
-        assert len(observer.sums_with(name)) == 1 + starts_anew
-        if starts_anew and method != "fedclip":  # which sends no second moments
-            folds = range(FOLDS) if method == "logistic" else [NO_FOLD]
-            assert observer.owners_with_new_images(name) == {fold: set(FOUR) for fold in folds}
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("is_reweighted", [False, True])
-def test_the_observer_finds_the_leak_of_a_first_sum_with_all_images(is_reweighted, site_images, tmp_path, monkeypatch):
-    """If some images count twice, no constant is repeated. Only the projection then finds the leak."""
-
-    def all_images(_, owner):
-        train = owner.parts.train
-        return replace(owner.parts, train=np.sort([*train, *train[::2]])) if is_reweighted else owner.parts
-
-    monkeypatch.setattr(ClientTask, "_half", all_images)
-    observer = Observer(monkeypatch)
-    run_with_late_south(site_images, tmp_path, "logistic", "encode")
-    assert observer.exposed() & {GRAM, COUNTS} == (set() if is_reweighted else {GRAM, COUNTS})
-    assert observer.owners_with_new_images(GRAM) == {fold: {"south"} for fold in range(FOLDS)}
+        assert len(observer.sums_with(name)) == 1

@@ -61,15 +61,6 @@ def test_a_site_that_leaves_while_it_encodes_is_waited_for(images, tmp_path, mon
     assert ("south", "encode") in {(site, task.kind) for site, task in sites.done}
 
 
-@pytest.mark.parametrize("kind", ["describe", "train"])
-def test_masked_logistic_waits_for_a_site_that_its_floor_does_not_need(images, tmp_path, kind):
-    made = federated(TWO_OF_THREE | {"versions": 1}, secure_aggregation=True)
-    outcome = Federation(tmp_path / "away", images, [Trouble("south", kind)]).run(made)
-    assert outcome.report.ledger["south"].accepted == 1
-    assert outcome.report.warnings == ("the run paused: waiting for south (no answer)",)
-    assert outcome.report.adapter_sha256 == Federation(tmp_path / "there", images).run(made).report.adapter_sha256
-
-
 def test_a_pause_spends_no_privacy_budget(images, tmp_path):
     made = federated({"max_staleness": 0}, method="fedavg", privacy={"epsilon": 8, "participations": 3})
     sites = Federation(tmp_path, images, [Trouble("south", "train", 1)])

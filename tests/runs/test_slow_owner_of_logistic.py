@@ -38,7 +38,7 @@ def test_a_run_ends_sooner_only_beside_a_slow_site_and_if_it_converges_fast(
     monkeypatch.setattr(Logistic, "model_change", lambda *_: next(left))
     evaluate = {"every": 0, "final": False, "alone": False}
     rounds = {"grace_s": 2}  # the other sites take no time, so a proportional grace period would be none
-    experiment = joint(method="logistic", defaults=defaults, secure_aggregation=True, evaluate=evaluate, rounds=rounds)
+    experiment = joint(method="logistic", defaults=defaults, evaluate=evaluate, rounds=rounds)
     report = Federation(tmp_path, images, seconds={"west": seconds}).run(experiment).report
     entry = report.ledger["west"]
     assert (report.reason, report.version, entry.accepted + entry.late) == (SETTLED, versions, answers)

@@ -15,10 +15,10 @@ UPGRADE = 'In a new run with defaults: "0.36" and four or more sites, the others
 @pytest.mark.parametrize(
     ("sites", "changes", "ending"),
     [
-        ("abc", {}, "update; a fourth site lifts this."),
-        ("abcd", {}, "its model stays in the mean."),
+        ("abc", {}, "update; a fourth site lifts this, but the sums single out a newcomer."),
+        ("abcd", {}, "its model stays in the mean. If a site misses a masked sum, its updates can be estimated."),
         ("abcd", {"rounds": {"floor": 4}}, "because rounds.floor is 4."),
-        ("abc", {"method": "logistic"}, "update; a new run with a fourth site lifts this."),
+        ("abc", {"method": "logistic"}, "wait too, because every masked sum of this run needs the same owners."),
         ("abc", {"defaults": "0.29"}, f"update. {UPGRADE}"),
         ("abcd", {"defaults": "0.29"}, f"masks hide each owner's model. {UPGRADE}"),
         ("abc", {"method": "zoopfl"}, "wait too, because method zoopfl does not simply average the owners' models."),
@@ -35,11 +35,11 @@ def test_the_reason_and_the_cure_fit_the_run(sites, changes, ending):
 @pytest.mark.parametrize(
     ("changes", "facts"),
     [
-        ({"defaults": "0.36"}, ("early model", "half")),
-        ({"defaults": "0.36", "rounds": {"restart": False}}, ("start waits", "rounds.restart")),
-        ({}, ("start waits", '"0.36"')),
-        ({"method": "fedavg", "defaults": "0.36"}, ("start waits", "hardly hide", "with method fedclip")),
-        ({"rounds": {"max_staleness": 0}}, ("Each round waits", "higher rounds.max_staleness")),
+        ({}, ("Each round waits", "same owners", "pauses", "fedclip")),
+        ({"defaults": "0.36", "rounds": {"restart": True}}, ("Each round waits", "same owners")),
+        ({"method": "fedclip", "defaults": "0.36"}, ("start waits", "hardly hide", "others go on")),
+        ({"method": "fedavg", "model": {"backbone": BACKBONE, "standardise": True}}, ("same owners", "standardise")),
+        ({"method": "fedclip", "rounds": {"max_staleness": 0}}, ("Each round waits", "higher rounds.max_staleness")),
     ],
 )
 def test_a_masked_run_says_what_a_late_site_does_to_it(changes, facts):

@@ -14,7 +14,7 @@ from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.queues.bus import POOL
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.state import FileState, claim_name
-from quorate.infra.state_store.stream import Entry, FileStream
+from quorate.infra.state_store.stream import START, Entry, FileStream
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits
@@ -89,10 +89,11 @@ class Federation:
         fuse: Fuse | None = None,
         watch: Callable[[Event], None] = ignore,
         reopen: bool = False,
+        name: str = "r",
     ) -> Outcome:
-        """Start or continue the run `r`, and audit it."""
-        outcome = runs.execute(plan(experiment), self.runtime(fuse), "r", watch, reopen=reopen)
-        whole(Commits("r", FileBlobs(self.root / "blobs")))
+        """Start or continue a run, and audit it."""
+        outcome = runs.execute(plan(experiment), self.runtime(fuse), name, watch, reopen=reopen)
+        whole(Commits(name, FileBlobs(self.root / "blobs")))
         return outcome
 
     def stop_at(self, experiment: Experiment, version: int) -> None:
@@ -104,6 +105,11 @@ class Federation:
 
         with contextlib.suppress(Killed):
             self.run(experiment, watch=watch)
+
+    def come_back(self) -> None:
+        """End all troubles after a run, and let the sites work off their queues."""
+        self.troubles, self.seconds, self.busy_until = [], {}, {}
+        Bus(self, Fuse(NEVER)).read("r", START, 0.0)
 
     def runtime(self, fuse: Fuse | None = None) -> Runtime:
         """The stores and the bus of a new loop."""
@@ -138,7 +144,9 @@ class Bus:
             if (trouble.site, trouble.kind, trouble.base, trouble.until) == (site, task.kind, task.base, -inf):
                 trouble.until = now + trouble.seconds
         self.federation.sent.append(task)
-        self.federation.queues[site].append((task, now + self.lifetimes[task.setting.blob.key]))
+        self.federation.queues[site].append(
+            (task, now + (self.lifetimes[task.setting.blob.key] if task.setting.grant else inf))
+        )
 
     def read(self, run: str, after: str, until: float) -> list[Entry]:
         now = self.clock.now()

@@ -37,16 +37,8 @@ def as_written(method: str, /, *, masks: bool, **changes):
     return joint(**document | changes | {"rounds": document.get("rounds", {}) | changes.get("rounds", {})})
 
 
-def fix_secrets(root: Path) -> None:
-    """Give the sites the same halves in each test."""
-    for site in FOUR:
-        (root / site).mkdir(parents=True, exist_ok=True)
-        (root / site / ".secret").write_bytes(site.encode().ljust(32))
-
-
 def with_slow_south(root: Path, images: Path, seconds: float = ENCODING_S, **more) -> Federation:
     """South is online, but answers nothing for so many seconds after its first `encode` task."""
-    fix_secrets(root)
     own = {"troubles": [Trouble("south", "encode", seconds=seconds)], "seconds": {"south": 0.0}}
     return Federation(root, images, plugins=(SLOW_BACKBONE,), **own | more)
 

@@ -93,12 +93,3 @@ def test_a_run_that_drops_its_restart_or_ends_sooner_needs_no_second_answer(appr
     assert not approvals.covers(with_key)
     approvals.approve(experiment_hash(with_key))
     assert approvals.covers(asked) and approvals.covers(federated({"versions": 1}, secure_aggregation=True))
-
-
-@pytest.mark.parametrize(("is_masked", "restart"), [(True, True), (True, False), (False, False)])
-def test_the_owner_reads_what_a_restart_shows_of_masked_sums_even_if_it_is_still_off(approvals, is_masked, restart):
-    asked = federated(seed=7, secure_aggregation=is_masked)
-    approvals.request("anew", asked.model_copy(update={"rounds": asked.rounds.model_copy(update={"restart": restart})}))
-    said = " ".join(command("approve", "anew", "--yes").stdout.split())
-    assert ("rounds.restart" in said and "secret half" in said) == is_masked
-    assert ("rounds.restart, which is on" in said) == restart

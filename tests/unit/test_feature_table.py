@@ -14,7 +14,7 @@ DOCS = Path(__file__).parents[2] / "docs"
     ("method", "feature", "cell"),
     [
         ("logistic", "slow sites", "others go on"),  # a late update still fits into the running sum
-        ("logistic", "secure aggregation", "yes"),  # it needs only sums
+        ("logistic", "secure aggregation", "yes: rounds wait"),  # it needs only sums, of the same owners
         ("logistic", "privacy per owner", "no"),  # its sums must be exact
         ("clipped_logistic", "secure aggregation", "only with privacy per image"),
         ("logistic", "privacy per image", "yes: as `clipped_logistic`, rounds wait, no folds"),

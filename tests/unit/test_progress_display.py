@@ -257,7 +257,7 @@ def test_a_paused_run_names_no_deadline() -> None:
 @pytest.mark.parametrize(
     ("masked", "private", "said"),
     [
-        (True, False, "updates are masked: the orchestrator sees only their sums"),
+        (True, False, "updates are masked, but their sums and each owner's scores are not"),
         (True, True, "updates are masked, and the model is private (epsilon 8, delta 1e-05)"),
         (False, True, "the model is private (epsilon 8, delta 1e-05), but updates are not masked"),
     ],

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from quorate.api.functions import read
-from quorate.orchestrator.experiment.loader import resolve_file
+from quorate.orchestrator.experiment.loader import plan, resolve_file
 from quorate.orchestrator.run import continues
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
@@ -14,14 +14,14 @@ from quorate.workers.governance.approvals import experiment_hash
 from tests.support.hospitals import BACKBONE
 
 FOUR = ["a", "b", "c", "d"]
-MASKED = {"name": "r", "sites": FOUR, "model": BACKBONE, "method": "logistic", "secure_aggregation": True}
-LORA = {"method": "lora", "secure_aggregation": False}
-NEEDING = [{}, {"method": "fedclip"}, LORA, {"method": "lora"}, LORA | {"sites": FOUR[:2]}]
+FEDCLIP = {"name": "r", "sites": FOUR, "model": BACKBONE, "method": "fedclip"}
+LORA = {"method": "lora"}
+NEEDING = [{}, LORA, LORA | {"sites": FOUR[:2]}]
 OTHERS = {
-    "no new start": {"secure_aggregation": False},
+    "no new start": {"method": "logistic"},
     "method fedavg": {"method": "fedavg"},
-    "private": {"privacy": {"epsilon": 3, "unit": "image"}},
-    "floor is 3": {"sites": FOUR[:3]},
+    "private": {"method": "logistic", "privacy": {"epsilon": 3, "unit": "image"}},
+    "floor is 3": {"sites": FOUR[:3], "rounds": {"floor": 3}},
     "floor is 1": LORA | {"sites": FOUR[:1]},
     "quorum": {"rounds": {"quorum": 4}},
     "do not go on": {"rounds": {"min_updates": 0}},
@@ -30,7 +30,7 @@ OTHERS = {
 
 
 def resolved(changes, defaults="0.36", **rounds) -> Experiment:
-    return read(MASKED | changes | {"defaults": defaults, "rounds": changes.get("rounds", {}) | rounds}, "r", {})
+    return read(FEDCLIP | changes | {"defaults": defaults, "rounds": changes.get("rounds", {}) | rounds}, "r", {})
 
 
 def as_sent(experiment: Experiment) -> bytes:
@@ -56,7 +56,7 @@ def test_workers_get_any_other_experiment_as_before_and_the_key_is_refused_there
 def test_older_defaults_take_the_written_key_or_say_why_not(tmp_path):
     assert resolved({}, "0.32", restart=True).rounds.restart
     (file := tmp_path / "r.yaml").write_text(
-        json.dumps(MASKED | {"rounds": {"floor": 3, "quorum": 3, "restart": True}})
+        json.dumps(FEDCLIP | {"rounds": {"floor": 3, "quorum": 3, "restart": True}})
     )
     found = resolve_file(file)
     assert [one.key for one in found.adjustments] == ["rounds.restart"] and not found.experiment.rounds.restart
@@ -72,3 +72,12 @@ def test_a_run_that_gets_more_sites_goes_on_without_a_restart():
     stored, grown = resolved(LORA | {"sites": FOUR[:1]}), resolved(LORA)
     assert grown.rounds.restart and not grown.continuing(stored).rounds.restart
     assert continues(stored, grown)
+
+
+@pytest.mark.parametrize("method", ["logistic", "fedclip", "lora"])
+def test_with_masks_the_key_is_off_and_a_written_one_only_warns(method):
+    masked = {"method": method, "secure_aggregation": True}
+    unset, written = resolved(masked), resolved(masked, restart=True)
+    assert not unset.rounds.restart and as_sent(written) == as_sent(unset)
+    assert [any("rounds.restart" in said for said in plan(e).warnings) for e in (unset, written)] == [False, True]
+    assert continues(written, unset), "release 0.37 has stored the key"

@@ -53,7 +53,6 @@ from quorate.schemas.privacy import Enrolment
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.workers.execution._ready import Ready, result_of
 from quorate.workers.execution.failures import failure_code, is_timeout, public_message, redact_urls
-from quorate.workers.execution.halves import halves_of
 from quorate.workers.execution.resources import concatenate, select
 from quorate.workers.execution.task_inputs import TaskInputs
 from quorate.workers.execution.unsent_update import UnsentUpdate
@@ -97,8 +96,9 @@ class ClientTask(TaskInputs):
         """
         if self._protects_units and (self.setting.experiment.transforms or not self.method.traits.clips):
             raise Refused("privacy per image or group needs a method that clips each, and no transforms")
-        if self.sent.uses_half and self.setting.experiment.privacy:  # one patient can change the half of another
-            raise Refused("privacy does not cover training on half of the images")
+        if self.sent.uses_half:  # no refusal, so that the site still gets the early model
+            message = "a second masked sum of constants would expose the late sites, so this site trains no early model"
+            raise ConfigError(message, hint="upgrade the coordinator, and start a new run")
         if self.task.portion and self.setting.experiment.privacy:  # a repeated question must get the same answer
             raise Refused("a private run keeps whole tasks")
         if self.task.stacked and self.resources.site:  # a stack would pass by the site's protections
@@ -205,7 +205,7 @@ class ClientTask(TaskInputs):
     def _prepare(self, slot: ClientSlot) -> Ready:
         """Read what a client trains on. Raises DataError."""
         owners = self._training_owners(slot)
-        parts = [self._half(owner) if self.sent.uses_half else owner.parts for owner in owners]
+        parts = [owner.parts for owner in owners]
         train, val, encodes = zip(*map(self._split_examples, owners, parts), strict=True)
         private, metrics = self.read_private(slot)
         groups = training_groups(self.setting.experiment, owners[0])
@@ -245,13 +245,6 @@ class ClientTask(TaskInputs):
         """Without the validation images that certify an error rate."""
         places = choosing_places(owner, self.owners, self.setting.experiment)
         return replace(parts, val=parts.val[places.numpy()])
-
-    def _half(self, owner: Owner) -> Parts:
-        """The split without the spared half of the training images. Raises Refused."""
-        halves = halves_of(owner, self.resources)
-        if self.gate:  # the run knows the whole number of images, so an update can show that of either half
-            self.gate.admit_owners([halves.used, halves.spared], training=())
-        return halves.used.parts
 
     def _training_owners(self, slot: ClientSlot) -> list[Owner]:
         """The owners whose images a client trains on: the client itself, or all owners for a method that pools."""

@@ -1,17 +1,19 @@
 """What a worker tells a run about its data, as far as the release of that run's loop understands it."""
 
+import hmac
+
 from quorate import __version__
 from quorate.data.label_matrix import present_classes
 from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.split_gaps import site_test
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.exposure import FIRST_RELEASE
 from quorate.schemas.messages import Description, Task, _is_since
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.splits import SplitChanges, SplitRecord
-from quorate.workers.execution.halves import can_halve
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.run_data import split_fields
-from quorate.workers.execution.site import recorded_by_client, shared_domains
+from quorate.workers.execution.site import Site, recorded_by_client, shared_domains, site_secret
 from quorate.workers.execution.site_result import split_of
 from quorate.workers.privacy.protected_update import trial_seed
 
@@ -42,7 +44,8 @@ def describe(
         shares_lone_labels=bool(has_labels and site and site.data.policy.share_lone_labels),
         review=test.review if test else None,
         gaps=test.gaps if test else None,
-        can_halve=can_halve(experiment, owners, resources),
+        same_members=bool(site and site.data.policy.same_members and _is_since(sender, FIRST_RELEASE)),
+        images_digest=_images_digest(owners, site) if site and _is_since(sender, FIRST_RELEASE) else "",
     )
 
 
@@ -56,3 +59,12 @@ def with_trial_seeds(
 
 def _classes_by_client(owners: Owners) -> dict[str, tuple[str, ...]]:
     return {name: present_classes(owner.images.take(owner.parts.train)) for name, owner in owners.clients.items()}
+
+
+def _images_digest(owners: Owners, site: Site) -> str:
+    """The same for any split, seed, file names and division into owners. Without the site's secret it tells nothing."""
+    lines = []
+    for images in (owner.images for owner in owners.clients.values()):
+        labels = images.texts or [images.classes[label] for label in images.labels]
+        lines += [f"{content} {label!r}" for content, label in zip(images.contents, labels, strict=True)]
+    return hmac.digest(site_secret(site.data.private), "\n".join(sorted(lines)).encode(), "sha256").hex()[:16]

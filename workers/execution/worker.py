@@ -22,6 +22,7 @@ from quorate.data.encoding.encoding_progress import reporting_to
 from quorate.data.splitting.owners import Owner
 from quorate.infra import activity, logs
 from quorate.infra.plugins import load
+from quorate.infra.queues.bus import notice_id
 from quorate.infra.queues.early_scores import early_manifest, send_early
 from quorate.infra.state_store.state import StateStore
 from quorate.infra.state_store.stream import Author, StreamWriter
@@ -70,6 +71,7 @@ from quorate.workers.execution.task_document import fetch_task as fetch_task  # 
 from quorate.workers.execution.task_output import TaskOutput as TaskOutput  # noqa: PLC0414
 from quorate.workers.execution.withdrawal import Withdrawal
 from quorate.workers.governance.gate import Gate
+from quorate.workers.governance.site_file import own_model_hint
 from quorate.workers.governance.withheld_scores import Message
 
 log = structlog.get_logger()
@@ -90,6 +92,7 @@ class Worker:
     stopped = ""  # why the last task was stopped without an answer
     end_process: Callable[[], None] | None = None  # as in Withdrawal
     on_hung_gpu: Callable[[str], None] | None = None  # as `give_up` in GpuWatch; None if no GPU is watched
+    _ready_for = ""  # the last run for which this site has said that it is ready
     _needs_gpu = False  # the experiment of the last task has `device: cuda`
 
     def __init__(
@@ -121,6 +124,8 @@ class Worker:
         self._blobs.start_task(task.deadline_s, task.deadline_key)
         if self._gate:
             self._gate.begin(task)
+            if self.site and isinstance(task, Task) and task.task_id == notice_id(task.base, self.site.name):
+                return self._gate.hear(task)
         self._stall, self._sender = StallDetector(is_transferring=lambda: self._blobs.is_transferring), sender
         self._gpu = GpuWatch(task.deadline_s / 2, self._give_up)  # in time for another worker to get the task
         mark = mark_id(self.site.name if self.site else None, text)
@@ -183,6 +188,7 @@ class Worker:
         try:
             task = fetch_task(message, self._blobs)
             if self._gate:
+                self._gate.hear(task)
                 self._gate.admit(task, self._resources.read_setting(task.setting).experiment)
             with self._encoding_in_time(task):
                 output = self._describe(task, sender) if task.kind == "describe" else self._execute(task)
@@ -369,6 +375,9 @@ class Worker:
         uses_towers = not method.traits.cached or method.learns_words
         if not encodes and uses_towers and not method.traits.mixed:  # `init` would build other sites' backbones too
             method.init(setting)
+        if not encodes and self.site and setting.experiment.secure_aggregation and self._ready_for != task.run:
+            self._ready_for, hint = task.run, own_model_hint(self.site.data)
+            log.info("this site is ready, and the masked run begins when all sites have encoded", hint=hint)
         return TaskOutput(encodes=encodes)
 
     def _training_upload(self, state: State, setting: Setting, method: Method) -> FutureUpload | None:

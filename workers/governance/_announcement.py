@@ -66,7 +66,8 @@ class TermsAnnouncer:
             left = 0.0
         return SiteTerms(
             epsilon=policy.epsilon, left=min(left, 1e9), delta=policy.delta, unit=policy.unit, is_enrolled=is_enrolled,
-            needs_masks=policy.masks or is_enrolled, has_groups=self._has_groups,
+            needs_masks=policy.needs_masks or is_enrolled, has_groups=self._has_groups,
+            same_members=policy.same_members,
         )  # fmt: skip
 
     def announce(self, url: str) -> None:

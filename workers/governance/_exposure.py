@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator
 
 from quorate.schemas.disclosure import MOST_REVEALING, Disclosure, disclosures
-from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.experiment import SiteData
 from quorate.schemas.policy import Policy
 
 SHOWS = "show whether an image was trained on, and its label, to anybody who has the sums and that image"
@@ -24,7 +24,7 @@ def may_leave(site: SiteData) -> list[Disclosure]:
     policy = site.policy
     required = {
         "privacy": {"unit": policy.unit} if policy.epsilon else None,
-        "secure_aggregation": policy.masks or site.key_holder,
+        "secure_aggregation": policy.needs_masks or site.key_holder,
     }
     return disclosures({**MOST_REVEALING, **required}, policy)
 
@@ -60,16 +60,6 @@ def of_folds(policy: Policy) -> Iterator[str]:
         f"worked out; in the trial, 5,000 images then gave away {LABELS_READ_FROM_FOLDS} % of their labels instead of "
         f"{LABELS_READ[5000]} %. `policy: {{cross_validation: false}}` prevents that"
     )
-
-
-def of_restart(experiment: Experiment) -> Iterator[str]:
-    """What masks show in a run that starts anew. Like all of `rounds`, the key needs no approval of its own."""
-    if experiment.secure_aggregation and experiment.method.name in ("fedclip", "logistic", "lora"):
-        state = "is on" if experiment.rounds.restart else "the coordinator may turn on without a new approval"
-        yield (
-            f"with rounds.restart, which {state}, the coordinator may get one sum over a secret half of each ready "
-            "site's patients and one over all images, whose difference holds only the other halves and the late sites"
-        )
 
 
 def _trial(count: int) -> str:

@@ -65,7 +65,7 @@ def refuse_if_working(private: Path, run: str) -> None:
 
 
 def _sent(private: Path, run: str) -> list[SentRecord]:
-    return [record for record in Ledger(private).records(lambda _: None) if record.run == run]
+    return [record for record in Ledger(private).records(lambda _: None) if record.run == run and not record.exposure]
 
 
 def _version(file: Path) -> int:

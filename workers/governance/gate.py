@@ -8,6 +8,7 @@ import json
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from functools import partial
+from itertools import filterfalse
 from typing import TYPE_CHECKING, Any
 
 import safetensors
@@ -55,6 +56,7 @@ class Gate:
     def __init__(self, site: SiteData, stream: StreamWriter) -> None:
         self.site, self._stream = site, stream
         self._ledger, self._approvals = Ledger(site.private), Approvals(site.private)
+        self._told: set[tuple[str, str]] = set()
         self.begin(None)
 
     def begin(self, task: Header | None) -> None:
@@ -67,6 +69,18 @@ class Gate:
         self._labelled: set[str] = set()  # the metrics that have left in the labels of this task's updates
         if task:
             self._facts = {"run": task.run, "task_id": task.task_id, "kind": task.kind, "version": task.base}
+
+    def hear(self, task: Task) -> None:
+        """Record and log each way in which the run's sums single this site out, once."""
+        said = [(task.run, exposure) for exposure in task.notice.exposures] if task.notice else []
+        if self._told.issuperset(said):
+            return
+        with self._ledger.appending() as write:
+            self._told = {(record.run, record.exposure) for record in self._ledger.records(lambda _: None)}
+            for run, exposure in filterfalse(self._told.__contains__, said):
+                write(self._line("answer", NOWHERE, b"", kind="", content={"exposure": exposure}))
+                log.warning("the masked sums single this site out", run=run, reason=exposure)
+        self._told.update(said)
 
     def admit(self, task: Task, experiment: Experiment) -> None:
         """Check a task before any work is done for it. Raises Refused (ApprovalPending), StoreError."""

@@ -16,6 +16,7 @@ from quorate.learning.privacy.accounting import cost_of
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.exposure import Notice
 from quorate.schemas.messages import Task
 from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.schemas.policy import Policy
@@ -60,10 +61,12 @@ def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refu
         yield Refused("this site's policy does not allow the means and deviations of the opening round", hint=hint)
     if experiment.model.inner_blocks and not policy.inner_blocks:
         yield Refused("this site's policy does not allow inner blocks", hint="set model.inner_blocks: false")
-    if (policy.masks or site.key_holder) and not experiment.secure_aggregation:
+    if (policy.needs_masks or site.key_holder) and not experiment.secure_aggregation:
         yield Refused("this site sends only masked updates", hint=_how_to_mask(experiment))
     if site.key_holder:
         yield from _of_enrolment(site.key_holder, task, experiment)
+    if policy.same_members and task.kind == "train":
+        yield from _of_members(task.notice or Notice(), experiment)
     if policy.epsilon:
         yield from _of_privacy(site, experiment)
     if experiment.evaluate.counts_validation and not policy.allows_all_counts:
@@ -126,7 +129,7 @@ def _lacking_budget(policy: Policy, left: float, needed: float) -> Refused:
 
 def of_split_numbers(policy: Policy) -> Iterator[Refused]:
     """The rule for a task whose masked numbers would leave in parts."""
-    if not policy.split_numbers:
+    if policy.same_members or not policy.split_numbers:
         hint = f"upgrade the coordinator, the key holder and all sites to Quorate 0.{WIDE_SINCE}, and start a new run"
         yield Refused(f"this site's policy does not allow a run that {SPLIT_NUMBERS}", hint=hint)
 
@@ -170,6 +173,15 @@ def _of_enrolment(enrolment: Enrolment, task: Task, experiment: Experiment) -> I
     key = task.protection.public_key if task.protection else ""
     if (task.protection or task.kind == "train") and key != enrolment.public_key:
         yield Refused("this site is enrolled with another key holder", hint="check QUORATE_KEY_HOLDER")
+
+
+def _of_members(notice: Notice, experiment: Experiment) -> Iterator[Refused]:
+    """The floor is sealed with each seed as its threshold. So the key holder unmasks no sum that lacks a member."""
+    if not 0 < notice.members <= experiment.rounds.floor:
+        hint = "start a new run while it is online, with a coordinator of release 0.38 or later"
+        yield Refused("this site demands the same members in every sum", hint=hint)
+    for exposure in notice.foreseen:
+        yield Refused(f"this site has policy.same_members, but {exposure}", hint="change that, or ask its owner")
 
 
 def _of_privacy(site: SiteData, experiment: Experiment) -> Iterator[Refused]:

@@ -1,5 +1,6 @@
 """Reads a site.yaml without loading its plugins."""
 
+import shlex
 from pathlib import Path
 
 from quorate.infra.disk.file_status import exists, is_file
@@ -7,6 +8,8 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.validation_errors import parse
+from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.run_states import ending_of
 
 SITE_FILE = Path("site.yaml")
 """Where the owner's commands look for the site."""
@@ -30,3 +33,18 @@ def read_site_file(path: Path | None = None) -> SiteData:
 def site_here(path: Path | None = None) -> SiteData | None:
     """As `read_site_file`, but None if no file is named and the current folder has none."""
     return read_site_file(path) if path or is_file(SITE_FILE) else None
+
+
+def own_model_hint(site: SiteData) -> str:
+    """Return how a site that waits for a joint model trains one on its own images."""
+    params = site.data.params
+    images = shlex.quote(str(params.get("file") or params.get("root") or "IMAGES"))
+    return f"to train a model of your own meanwhile: quorate init {images} --to own.yaml && quorate run own.yaml"
+
+
+def waiting_hint(site: SiteData, run: str) -> str:
+    """Return what a site can do until a run sends a model; empty unless that run is under way. Raises LedgerError."""
+    has_joined = any(record.run == run and record.kind for record in Ledger(site.private).records(lambda _: None))
+    if not has_joined or ending_of(site.private, run):
+        return ""
+    return f"the run may still be waiting for other sites; {own_model_hint(site)}"

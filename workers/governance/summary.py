@@ -49,7 +49,9 @@ def _protection(experiment: Experiment, site: SiteData) -> str:
     if is_masked and not site.key_holder:
         return "masks, but not enrolled: the coordinator may control the key holder"
     return (
-        "masks: the coordinator sees only sums of updates" if is_masked else "none: the coordinator sees your updates"
+        "masks: the coordinator sees sums of updates, and your scores"
+        if is_masked
+        else "none: the coordinator sees your updates"
     )
 
 

@@ -39,7 +39,7 @@ model:
   backbone: {backbone}{inner_blocks}
   # classes: [CLASS, CLASS]  # then a site with another class cannot take part
 {method}{public}
-secure_aggregation: {masks}  # with masks the coordinator sees only sums over several sites
+secure_aggregation: {masks}  # with masks the coordinator sees sums of updates, and each site's scores
 {options}"""
 
 

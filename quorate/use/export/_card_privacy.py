@@ -15,7 +15,10 @@ from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent
 from quorate.schemas.report import Report
 from quorate.use.export._markdown import text
 
-MASKED = "The updates were masked: the orchestrator saw only sums of {floor} or more (secure aggregation)."
+MASKED = (
+    "The updates were masked: the orchestrator saw only sums of {floor} or more (secure aggregation). Masks do not "
+    "cover scores, and comparing sums can single an owner out."
+)
 
 PER_UNIT = (
     "The training has differential privacy for each {unit}: {spent}. That compares the run with one in which the "

@@ -12,7 +12,7 @@ ROOM = _sections.Room(rows=50, is_wide=True)
 
 def sections(report: Report) -> Iterator[str]:
     """The paragraphs for the report of the exported version. A card has no warnings, and begins with `early`."""
-    for section in _sections.sections(report.model_copy(update={"warnings": (), "early": None}), ROOM):
+    for section in _sections.sections(report.model_copy(update={"warnings": (), "early": None, "exposures": ()}), ROOM):
         yield f"## {section.title}"
         if section.sentences:
             yield "\n".join(f"- {text(sentence)}" for sentence in section.sentences)

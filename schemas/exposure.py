@@ -1,0 +1,105 @@
+"""How masked sums single a site out, and what that gives away (docs/masked-rounds.md)."""
+
+import operator
+from collections.abc import Iterable, Sequence
+from typing import Annotated, Literal
+
+from pydantic import Field, StringConstraints
+
+from quorate.schemas.base import Frozen, Name
+
+FEW = 2
+"""So many sites, or fewer, do not protect each other in a sum: each can work out the other's part."""
+
+FIRST_RELEASE = 38
+"""Older workers refuse a task with a `Notice`."""
+
+MOST_NAMED, LONGEST_SENTENCE, MOST_SENTENCES = 5, 600, 16
+
+ADDING = (
+    "after a masked run, adding one or two sites exposes them: the coordinator can compare the sums with and without "
+    "them. Tell their owners first, or add three at once"
+)
+REMOVING = (
+    "if {site} was in a masked run, any further sum without it exposes {site}: the coordinator can compare the sums "
+    "with and without it, and work out its class counts and mean feature. Tell its owner first"
+)
+
+Case = Literal["constants", "projection", "first_update", "missed", "steady", "images", "weight", "classes", "unmasked"]
+
+_SENTENCES: dict[Case, str] = {
+    "constants": "comparing this run with {runs} singles out {who}, so the coordinator can work out {their} constants "
+    "exactly, such as the mean feature or the class counts",
+    "projection": "{who} missed some masked sums, so the coordinator can work out {their} constants, such as "
+    "the mean feature",
+    "first_update": "comparing this run with {runs} singles out {who}, so the coordinator can estimate {their} updates",
+    "missed": "{who} missed some masked sums, so the coordinator can estimate {their} updates and mean feature",
+    "steady": "only {who} took part in every masked sum, so the coordinator can estimate {their} updates",
+    "images": "the images of {who} are not the same as in {runs}, so the difference of the sums shows the images that "
+    "were added, removed or relabelled",
+    "weight": "{who} has most of the weight in a masked sum, so that sum reveals much of its update",
+    "classes": "fewer than three sites have {classes}, so the sums can reveal the number and the mean feature of such "
+    "images at {who}",
+    "unmasked": "{who} sent unmasked updates in {runs}, so the coordinator can already know {their} constants",
+}
+
+
+class Exposure(Frozen):
+    """One way in which the sums single sites out."""
+
+    case: Case = Field(description="what singles them out (docs/masked-rounds.md)")
+    sites: tuple[Name, ...]
+    runs: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_, description="the other runs that it takes")
+    classes: tuple[str, ...] = Field(default=(), exclude_if=operator.not_, description="those that too few sites have")
+
+    def __str__(self) -> str:
+        return self._sentence(self.sites)
+
+    def told_to(self, site: str) -> str:
+        """Return the sentence for one of the sites. It names no other site, whose data are none of its business."""
+        is_one_of_two = self.case in ("constants", "first_update", "steady") and len(self.sites) > 1
+        return self._sentence((site, "one other site") if is_one_of_two else (site,))[:LONGEST_SENTENCE]
+
+    @property
+    def is_refusable(self) -> bool:
+        """Whether the run itself would single the sites out, so that one with `policy.same_members` refuses it."""
+        return self.case != "unmasked" and not (self.case == "images" and len(self.sites) > FEW)
+
+    def _sentence(self, sites: Sequence[str]) -> str:
+        return _SENTENCES[self.case].format(
+            who=_joined(sites),
+            their="their" if sites[1:] else "its",
+            runs=f"{'runs' if self.runs[1:] else 'run'} {_some(self.runs)}",
+            classes=f"the {'classes' if self.classes[1:] else 'class'} {_some([*map(repr, self.classes)])}",
+        )
+
+
+Sentences = Annotated[
+    tuple[Annotated[str, StringConstraints(max_length=LONGEST_SENTENCE)], ...], Field(max_length=MOST_SENTENCES)
+]
+
+
+class Notice(Frozen):
+    """What a task tells its site about the sums of the run.
+
+    exposures: how the sums so far single the site out. The other fields are for a site with `policy.same_members`.
+    members: the number of owners that are in every sum. foreseen: how the first sum would single the site out.
+    """
+
+    exposures: Sentences = ()
+    members: int = Field(default=0, ge=0)
+    foreseen: Sentences = ()
+
+
+def told_to(site: str, exposures: Iterable[Exposure]) -> tuple[str, ...]:
+    """Return the sentences of those exposures that concern a site."""
+    return tuple(dict.fromkeys(found.told_to(site) for found in exposures if site in found.sites))[:MOST_SENTENCES]
+
+
+def _some(names: Sequence[str]) -> str:
+    more = len(names) - MOST_NAMED
+    return _joined([*names[:MOST_NAMED], f"{more:,} more"] if more > 0 else names)
+
+
+def _joined(names: Sequence[str]) -> str:
+    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))

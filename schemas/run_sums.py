@@ -1,0 +1,46 @@
+"""The record of who was in the sums of a run. `orchestrator.storage.sum_members` keeps it."""
+
+from collections.abc import Collection, Iterable
+from typing import Self
+
+from quorate.schemas.base import Frozen, Name
+
+
+class Member(Frozen):
+    """An owner that may be in sums. images: all that it has; 0 if unknown. The rest is as in its site's description."""
+
+    site: Name
+    images: int = 0
+    images_digest: str = ""
+    same_members: bool = False
+
+
+class RunSums(Frozen):
+    """The sums of one run, each as its sorted owners. Equal ones stand once, and an unmasked update is a sum of one.
+
+    began: Unix seconds. first: the sums with which a training began. has_constants: these hold the owners' constants.
+    """
+
+    run: Name
+    began: float = 0.0
+    is_masked: bool = True
+    has_constants: bool = True
+    owners: dict[Name, Member] = {}
+    sums: tuple[tuple[Name, ...], ...] = ()
+    first: tuple[tuple[Name, ...], ...] = ()
+
+    def with_sum(self, owners: Collection[str], *, is_first: bool = False) -> Self:
+        """Return the record after the coordinator has seen updates of these owners."""
+        new = [tuple(sorted(owners))] if self.is_masked and owners else [(owner,) for owner in sorted(owners)]
+        opening = new if is_first or not (self.is_masked and self.first) else []
+        sums, firsts = (tuple(dict.fromkeys(found)) for found in ((*self.sums, *new), (*self.first, *opening)))
+        return self.model_copy(update={"sums": sums, "first": firsts})
+
+    def sites_of(self, owners: Iterable[str]) -> frozenset[str]:
+        """Return the sites of some owners."""
+        return frozenset(self.owners[owner].site for owner in owners)
+
+    @property
+    def sites(self) -> frozenset[str]:
+        """The sites that were in any sum."""
+        return self.sites_of(owner for members in self.sums for owner in members)

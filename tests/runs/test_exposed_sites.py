@@ -1,0 +1,183 @@
+"""A site that the masked sums single out is named in the result, the report and its ledger, and beforehand."""
+
+import json
+import shutil
+
+import pytest
+from click.testing import CliRunner
+from structlog.testing import capture_logs
+
+from quorate.cli.check import check
+from quorate.cli.delete import delete
+from quorate.cli.exposure_forecast import Forecast
+from quorate.cli.ledger import ledger
+from quorate.cli.report import report
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.orchestrator.storage import run_folder, sum_members
+from quorate.schemas.errors import ConfigError
+from quorate.workers.execution import description
+from quorate.workers.governance.ledger import Ledger
+from tests.support.embedded import Killed, run
+from tests.support.four_sites import FOUR, NARROW, four, joint
+from tests.support.hospitals import BACKBONE, Trouble
+from tests.support.slow_encoder import SLOW_BACKBONE
+from tests.support.toys import paint
+
+THREE = ("east", "north", "west")
+slow = pytest.mark.slow
+
+
+@pytest.fixture
+def sites(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'blobs'}")
+    found = four(tmp_path, paint(tmp_path / "images", domains=FOUR, per_class=5))
+    found.plugins += (SLOW_BACKBONE,)
+    return found
+
+
+def masked(**changes):
+    return joint(**{"secure_aggregation": True, "defaults": "0.36", "rounds": {"versions": 3}} | changes)
+
+
+def logistic(**changes):
+    return masked(method="logistic", rounds={"versions": 1}, **changes)
+
+
+def cases(outcome):
+    return [(found.case, *found.sites) for found in outcome.report.exposures]
+
+
+def told(sites):
+    """The sentences in the ledgers, by site."""
+    sites.come_back()
+    lines = {site: [r.exposure for r in Ledger(sites.root / site).records(print) if r.exposure] for site in FOUR}
+    return {site: said for site, said in lines.items() if said}
+
+
+def output(command, *arguments):
+    return " ".join(CliRunner().invoke(command, arguments, catch_exceptions=False).output.split())
+
+
+@pytest.mark.parametrize("is_dead", [False, True])
+def test_a_site_that_misses_a_sum_is_told_once(sites, is_dead):
+    sites.troubles = [Trouble("south", "train", base=1)] if is_dead else []
+    sites.seconds = {} if is_dead else {"south": 30.0}
+    outcome = sites.run(made := masked(rounds={"versions": 6}))
+    assert cases(outcome) == [("missed", "south")]
+    said = str(outcome.report.exposures[0])
+    assert told(sites) == {"south": [said]}
+    run_folder.save(outcome, made, sites.root / "runs")
+    assert said in output(report, "r") and said in output(report, "r", "--verbose")
+    assert "scores are not" in output(report, "r") and "hidden" not in output(report, "r", "--verbose")
+    (file := sites.root / "south.yaml").write_text("data: {params: {root: images/south}}\nprivate: south")
+    assert said in output(ledger, "--data", str(file)) and said in output(ledger, "r", "--data", str(file))
+
+
+@pytest.mark.parametrize(("before", "after"), [(THREE, FOUR), (FOUR, THREE)])
+def test_a_newcomer_and_a_site_that_has_left_are_told_whatever_the_backbone_and_the_seed(sites, before, after):
+    assert not cases(sites.run(logistic(sites=before), name="first"))
+    made = logistic(sites=after, seed=7, model=SLOW_BACKBONE)
+    foreseen = list(Forecast.read(plan(made)).warnings())
+    assert cases(sites.run(made)) == [("constants", "south")]
+    assert told(sites) == {"south": foreseen} and "run first" in foreseen[0]
+
+
+def test_check_and_the_advice_for_adding_a_site_warn_beforehand(sites):
+    sites.run(logistic(sites=THREE))
+    with pytest.raises(ConfigError, match=r"new run .* south.* reveals"):
+        sites.run(logistic())
+    document = {"name": "grown", "sites": FOUR, "model": BACKBONE, "method": "logistic", "secure_aggregation": True}
+    (sites.root / "grown.yaml").write_text(json.dumps(document))
+    assert "singles out south" in output(check, "grown.yaml")
+
+
+def test_a_site_that_is_added_to_a_running_sum_is_warned_of(sites):
+    sites.run(masked(sites=THREE))
+    grown = masked(rounds={"versions": 6})
+    foreseen = list(Forecast.read(plan(grown)).warnings("r"))
+    assert cases(sites.run(grown)) == [("missed", "south")] and told(sites) == {"south": foreseen}
+
+
+@slow
+@pytest.mark.parametrize("has_record", [True, False])
+@pytest.mark.parametrize("left", ["all", "folder", "nothing"])
+def test_deleted_runs_and_those_of_earlier_releases_count(sites, has_record, left):
+    made = logistic(sites=THREE)
+    run_folder.save(sites.run(made, name="first"), made, sites.root / "runs")
+    if not has_record:
+        shutil.rmtree(sites.root / "blobs/members")
+    if left == "folder":
+        shutil.rmtree(sites.root / "blobs/runs/first")
+    elif left == "nothing":
+        assert "deleted run first" in output(delete, "first", "--yes")
+    assert cases(sites.run(logistic())) == [("constants", "south")]
+
+
+def test_the_members_are_stored_before_the_key_holder_answers(sites, monkeypatch):
+    def crash(*_):
+        raise Killed
+
+    monkeypatch.setattr(KeyHolder, "sum_masks", crash)
+    with pytest.raises(Killed):
+        sites.run(logistic())
+    assert [record.first for record in sum_members.read_all(sites.runtime().blobs)] == [(FOUR,)]
+
+
+def test_an_earlier_run_without_masks_counts(sites):
+    sites.run(masked(sites=THREE, secure_aggregation=None), name="first")
+    assert cases(sites.run(logistic())) == [("constants", "south"), ("unmasked", *THREE)]
+
+
+def test_a_relabelled_image_shows_in_the_difference(sites):
+    sites.run(logistic(), name="first")
+    image = next((sites.images / "south/green").iterdir())
+    image.rename(sites.images / "south/blue" / f"moved{image.suffix}")
+    assert cases(sites.run(logistic())) == [("images", "south")]
+
+
+def test_a_rare_class_and_a_large_site_are_named(sites):
+    for site in ("east", "west"):
+        shutil.rmtree(sites.images / site / "green")
+    shutil.rmtree(sites.images / "south")
+    paint(sites.images, domains=("south",), per_class=15)
+    assert cases(sites.run(logistic())) == [("weight", "south"), ("classes", "north", "south")]
+    (said,) = told(sites)["north"]
+    assert "green" in said and "south" not in said
+
+
+@slow
+def test_a_gate_that_keeps_the_earlier_moments_sums_no_constants(sites):
+    made = masked(sites=THREE, method=NARROW)
+    run_folder.save(sites.run(made, name="first"), made, sites.root / "runs")
+    assert cases(sites.run(masked(method=NARROW, start_from="first"), name="next")) == [("first_update", "south")]
+    assert cases(sites.run(masked(method=NARROW))) == [("constants", "south")]
+
+
+@slow
+def test_simulations_and_private_runs_are_left_out(sites):
+    run(logistic(sites=None, data={"params": {"root": str(sites.images)}, "partition": "by_domain"}), sites.root)
+    sites.run(logistic(sites=THREE, privacy={"epsilon": 8, "unit": "image"}), name="private")
+    assert sum_members.read_all(sites.runtime().blobs) == []
+
+
+def test_an_older_site_gets_no_notice_with_its_work_so_the_coordinator_must_tell_it(sites, monkeypatch):
+    monkeypatch.setattr(description, "__version__", "0.37.0")
+    sites.seconds = {"south": 30.0}
+    outcome = sites.run(masked(rounds={"versions": 6}))
+    assert not any(task.notice for task in sites.sent)
+    assert any("south" in said and "tell its owner" in said for said in outcome.report.warnings)
+
+
+def test_a_damaged_record_is_replaced_by_the_journal(sites):
+    sites.run(logistic(sites=THREE), name="first")
+    next((sites.root / "blobs/members").iterdir()).write_text('{"run": "fir')
+    assert cases(sites.run(logistic())) == [("constants", "south")]
+
+
+def test_a_ready_site_learns_how_to_train_its_own_model(sites):
+    with capture_logs() as logged:
+        sites.run(logistic(model=SLOW_BACKBONE))
+    hints = [line["hint"] for line in logged if "quorate init" in line.get("hint", "")]
+    assert len(hints) == len(FOUR) and any(str(sites.images / "south") in hint for hint in hints)

@@ -1,0 +1,200 @@
+"""Masked `logistic` has the same members in every sum, and a site can demand that of any method."""
+
+import json
+
+import pytest
+
+from quorate.infra.state_store.state import FileState
+from quorate.orchestrator.audit.event_rules import History
+from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
+from quorate.workers.governance.kept_results import KeptResults
+from tests.support.embedded import run
+from tests.support.four_sites import FOUR, NARROW, four, images, joint, sites
+from tests.support.hospitals import BACKBONE, NIGHT_S, PENDING, REFUSES, Trouble, assert_sites_survive_crashes
+from tests.support.slow_encoder import SLOW_BACKBONE
+from tests.support.small_runs import events
+
+__all__ = ["images", "sites"]
+
+ALL, OTHERS = set(FOUR), {"east", "north", "west"}
+DEMANDS = {"policy": {"same_members": True}}
+slow = pytest.mark.slow
+EVERY_DEFAULTS = [*(pytest.param(name, marks=slow) for name in ("0.3", "0.4", "0.29", "0.31", "0.32")), "0.36"]
+
+
+def logistic(defaults="0.36", rounds=None, **changes):
+    rounds = {"versions": 3, "tolerance": 0, "in_flight": 4, "quorum": 3, "floor": 3} | (rounds or {})
+    return joint(method="logistic", secure_aggregation=True, defaults=defaults, rounds=rounds, **changes)
+
+
+def averaging(**changes):
+    return joint(**{"secure_aggregation": True, "defaults": "0.36", "rounds": {"versions": 4}} | changes)
+
+
+def members(outcome):
+    return [{owner for owner, _ in closed.facts["updates"]} for closed in events(outcome.events, "closed")]
+
+
+@pytest.mark.parametrize("defaults", EVERY_DEFAULTS)
+def test_every_sum_of_logistic_waits_for_a_slow_site(sites, defaults):
+    sites.seconds["south"] = 20.0
+    outcome = sites.run(logistic(defaults))
+    assert members(outcome) == [ALL] * 3 and not outcome.report.exposures
+    made = plan(logistic(defaults))
+    assert "waits for the slowest" in about_slow_sites(made.experiment, made.method, made.aggregator, ())
+
+
+@pytest.mark.parametrize("in_flight", [4, pytest.param(3, marks=slow)])
+def test_a_simulation_waits_for_a_slow_owner_too(images, tmp_path, in_flight):
+    (trace := tmp_path / "trace.json").write_text(json.dumps({"south-0": 20.0}))
+    data = {"params": {"root": str(images)}, "partition": "by_domain"}
+    simulate = {"latency": {"name": "trace", "params": {"file": str(trace)}}}
+    made = logistic(rounds={"in_flight": in_flight}, sites=None, data=data, simulate=simulate)
+    assert list(map(len, members(run(made, tmp_path)))) == [4] * 3
+
+
+@pytest.mark.parametrize("defaults", EVERY_DEFAULTS)
+def test_the_others_get_the_current_version_until_a_dead_site_returns(sites, defaults):
+    sites.troubles, held = [Trouble("south", "train", base=2)], {}
+
+    def watch(event):
+        if event.event == "online":
+            held.update({site: KeptResults(sites.root / site).current("r") for site in OTHERS})
+
+    outcome = sites.run(logistic(defaults), watch=watch)
+    scored = [event for event in events(outcome.events, "evaluated") if event.version == 2]
+    assert held == dict.fromkeys(OTHERS, 2) and max(event.at for event in scored) <= 60
+    assert members(outcome) == [ALL] * 3 and events(outcome.events, "closed")[-1].at >= NIGHT_S
+
+
+@slow
+@pytest.mark.parametrize("standardise", [False, True])
+def test_a_method_with_an_opening_round_waits_like_logistic(sites, standardise):
+    sites.troubles = [Trouble("south", "train", base=2)]
+    outcome = sites.run(averaging(method="fedavg", model={"backbone": BACKBONE, "standardise": standardise}))
+    assert members(outcome) == [ALL] * 2 + [ALL if standardise else OTHERS] * 2
+
+
+def test_finish_ends_the_wait_without_another_sum(sites):
+    sites.troubles, state = [Trouble("south", "train", base=2)], FileState(sites.root / "state")
+    outcome = sites.run(logistic(), watch=lambda event: event.event == "paused" and state.flag("r", "finish"))
+    assert outcome.report.status == "finished" and members(outcome) == [ALL] * 2
+    assert all(KeptResults(sites.root / site).has_final("r") for site in OTHERS)
+
+
+@slow
+@pytest.mark.parametrize("failure", [None, REFUSES])
+def test_a_run_that_loses_a_member_stops_and_can_be_resumed(sites, failure):
+    sites.troubles, made = [Trouble("south", "train", base=2, failure=failure)], logistic(pause_s=100)
+    report = sites.run(made).report
+    assert (report.status, report.version) == ("failed", 2) and "south" in report.reason and "r@2" in report.reason
+    assert all(KeptResults(sites.root / site).current("r") == 2 for site in OTHERS if not failure)
+    sites.troubles = []
+    assert members(sites.run(made, reopen=True)) == [ALL] * 3
+
+
+@slow
+@pytest.mark.parametrize("defaults", ["0.4", "0.36"])
+@pytest.mark.parametrize("kind", ["describe", "encode", "train"])
+@pytest.mark.parametrize(("off_s", "expected"), [(500.0, ALL), (NIGHT_S, OTHERS)])
+def test_a_site_that_is_still_off_after_start_s_stays_out(sites, defaults, kind, off_s, expected):
+    sites.troubles, sites.plugins = [Trouble("south", kind, seconds=off_s)], (SLOW_BACKBONE,)
+    outcome = sites.run(made := logistic(defaults, model=SLOW_BACKBONE))
+    assert members(outcome) == [expected] * 3
+    assert 0 <= events(outcome.events, "closed")[0].at - min(off_s, made.start_s) <= made.rounds.deadline_s
+
+
+@slow
+@pytest.mark.parametrize("kind", ["describe", "train"])
+def test_the_start_waits_longer_if_the_others_miss_the_floor(sites, kind):
+    sites.troubles = [Trouble("south", kind)]
+    assert members(sites.run(logistic(rounds={"floor": 4, "quorum": 4}))) == [ALL] * 3
+
+
+@slow
+def test_a_site_that_waits_for_its_owners_approval_is_not_off(sites):
+    sites.troubles = [Trouble("south", "describe", seconds=900.0, failure=PENDING)]
+    assert members(sites.run(logistic())) == [ALL] * 3
+
+
+@slow
+def test_the_wait_for_a_member_survives_crashes(images, tmp_path, sweep):
+    def prepare(root):
+        return four(root, images, troubles=[Trouble("south", "train", base=1)])
+
+    assert_sites_survive_crashes(prepare, logistic(), tmp_path, sweep)
+
+
+def test_the_audit_finds_a_sum_without_a_member(sites):
+    history = History()
+    for event in sites.run(logistic()).events:
+        fewer = {"updates": event.facts["updates"][1:]} if (event.event, event.version) == ("closed", 2) else {}
+        history.add(event.model_copy(update={"facts": event.facts | fewer}))
+    assert any("east is not in every masked sum" in violation for violation in history.violations)
+
+
+@pytest.mark.parametrize("demands", [False, True])
+def test_a_demand_makes_an_averaging_method_wait_for_a_dead_site(sites, demands):
+    sites.troubles, sites.settings = [Trouble("south", "train", base=1)], {"east": DEMANDS} if demands else {}
+    outcome = sites.run(averaging())
+    assert members(outcome) == [ALL, *[ALL if demands else OTHERS] * 3]
+    assert bool(outcome.report.exposures) != demands
+
+
+@slow
+def test_a_slow_site_still_gets_short_tasks(sites, monkeypatch):
+    sites.seconds, sites.settings = dict.fromkeys(OTHERS, 5.0) | {"south": 30.0}, {"east": DEMANDS}
+    outcome = sites.run(averaging(method=NARROW, rounds={"versions": 4, "tolerance": 0}))
+    shares = [task.portion.share for site, task in sites.done if (site, task.kind) == ("south", "train")]
+    assert members(outcome) == [ALL] * 4 and shares[0] == 1 > max(shares[1:])
+
+
+@pytest.mark.parametrize("kind", ["describe", "train"])
+def test_a_demand_makes_the_start_wait_for_everybody(sites, kind):
+    sites.troubles, sites.settings = [Trouble("south", kind)], {"east": DEMANDS}
+    assert members(sites.run(averaging())) == [ALL] * 4
+
+
+@slow
+def test_a_later_run_waits_for_the_demanding_site_itself(sites):
+    sites.settings = {"south": DEMANDS}
+    sites.run(averaging(), name="first")
+    sites.troubles = [Trouble("south", "describe")]
+    assert members(sites.run(averaging())) == [ALL] * 4
+
+
+def test_a_demanding_site_does_not_join_a_run_that_has_begun(sites):
+    sites.troubles, sites.settings = [Trouble("south", "describe", seconds=70.0)], {"south": DEMANDS}
+    sites.seconds = dict.fromkeys(OTHERS, 10.0)
+    outcome = sites.run(averaging())
+    assert members(outcome) == [OTHERS] * 4 and "same members" in events(outcome.events, "refused")[0].facts["reason"]
+
+
+def test_the_key_holder_enforces_the_demand(sites, monkeypatch):
+    monkeypatch.setattr(RunState, "members", lambda _: set())
+    sites.troubles, sites.settings, seen = [Trouble("south", "train", base=1)], {"east": DEMANDS}, []
+    with pytest.raises(AssertionError, match="south is not in every masked sum"):  # the audit
+        sites.run(averaging(), watch=seen.append)
+    assert sum("a sum needs 4" in event.facts["reason"] for event in events(seen, "warned")) == 3
+
+
+def test_the_site_sends_nothing_to_a_run_that_ignores_its_demand(sites, monkeypatch):
+    monkeypatch.setattr(Plan, "among", lambda self, _: self)
+    sites.settings = {"south": DEMANDS}
+    assert members(sites.run(averaging())) == [OTHERS] * 4
+
+
+def test_a_demanding_newcomer_refuses_before_any_sum(sites):
+    sites.run(logistic(sites=sorted(OTHERS)), name="first")
+    sites.settings = {"south": DEMANDS}
+    outcome = sites.run(logistic())
+    assert outcome.report.status == "failed" and "run first" in outcome.report.reason
+    assert not members(outcome) and "south" not in {event.client for event in events(outcome.events, "accepted")}
+
+
+def test_a_demanding_site_refuses_a_run_without_masks(sites):
+    sites.settings = {"south": DEMANDS}
+    assert members(sites.run(averaging(secure_aggregation=None))) == [OTHERS] * 4

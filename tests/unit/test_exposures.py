@@ -1,0 +1,107 @@
+"""Which sites the members of sums single out. A site is a letter here, and a sum is a word."""
+
+from itertools import combinations
+
+import numpy as np
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from quorate.orchestrator.privacy.exposures import find
+from quorate.schemas.exposure import Exposure
+from quorate.schemas.run_sums import Member, RunSums
+
+
+def run_of(*sums, run="r", changed="", **more):
+    owners = {o: Member(site=o[0], images_digest=str(o in changed)) for members in sums for o in members}
+    record = RunSums(run=run, owners=owners, **more)
+    for members in sums:
+        record = record.with_sum(members)
+    return record
+
+
+def cases(run, *others, classes=None, weights=None):
+    return [(one.case, "".join(one.sites)) for one in find(run, others, classes or {}, weights or {})]
+
+
+@pytest.mark.parametrize(
+    ("sums", "expected"),
+    [
+        (["abcd", "abcd"], []),
+        (["abcd", "abc", "abcd"], [("missed", "d")]),
+        (["abc", "abcd"], [("missed", "d")]),
+        (["abcd", "abc", "abd"], [("missed", "cd"), ("steady", "ab")]),
+        ([["a.1", "a.2", "b"]], [("steady", "ab")]),
+        ([["a.1", "a.2", *"bcd"], ["a.1", *"bcd"]], [("missed", "a")]),
+    ],
+)
+def test_within_a_run(sums, expected):
+    assert cases(run_of(*sums)) == expected
+
+
+@pytest.mark.parametrize(
+    ("earlier", "now", "expected"),
+    [
+        (["abc"], "abc", []),
+        (["abc"], "abcd", ["d"]),
+        (["abcd"], "abc", ["d"]),
+        (["abc"], "abcde", ["de"]),
+        (["abcd"], "abce", ["de"]),
+        (["abc"], "abcdef", []),
+        (["abc"], "def", []),
+        (["abc", "abcd"], "abcd", ["d"]),
+        (["abc", "def"], "abcdefg", ["g"]),
+        (["abcdefg", "def"], "abc", ["g"]),
+        (["abc", "abcd"], "efg", []),
+    ],
+)
+def test_constants_across_runs(earlier, now, expected):
+    assert cases(run_of(now), *map(run_of, earlier)) == [("constants", sites) for sites in expected]
+
+
+def test_without_constants_a_newcomer_is_only_estimated():
+    assert cases(run_of("abcd", has_constants=False), run_of("abc")) == [("first_update", "d")]
+
+
+def test_an_unmasked_update_is_a_sum_of_one():
+    unmasked = run_of("abc", is_masked=False)
+    assert cases(run_of("abcd"), unmasked) == [("constants", "d"), ("unmasked", "abc")]
+    assert cases(unmasked, run_of("abcd")) == [("constants", "d")]
+    assert cases(run_of("abcd", is_masked=False), unmasked) == []
+
+
+def test_changed_images_make_no_other_site():
+    assert cases(run_of("abc", changed="a"), run_of("abc")) == [("images", "a")]
+    assert cases(run_of("abcd", changed="abc"), run_of("abc")) == [("constants", "d"), ("images", "abc")]
+
+
+def test_a_class_needs_three_sites_in_every_sum():
+    classes = {"a": ["cat", "dog"], "b": ["cat", "Dog"], "c": ["cat"], "d": ["cat", "dog"]}
+    assert cases(run_of("abcd"), classes=classes) == []
+    assert cases(run_of("abcd", "abc"), classes=classes) == [("missed", "d"), ("classes", "a"), ("classes", "b")]
+    assert cases(run_of("abce"), classes=classes) == [], "e has not said which classes it has"
+
+
+@pytest.mark.parametrize(("weight", "expected"), [(10, []), (11, [("weight", "a")])])
+def test_the_owners_of_a_site_weigh_together(weight, expected):
+    weights = {"a.1": 10, "a.2": weight, "b": 10, "c": 10}
+    assert cases(run_of(list(weights)), weights=weights) == expected
+
+
+@pytest.mark.parametrize("case", ["constants", "missed", "classes"])
+def test_a_site_is_not_told_about_another(case):
+    exposure = Exposure(case=case, sites=("north", "south"), runs=("first",), classes=("cat",))
+    assert "south" in str(exposure) and "north" in exposure.told_to("north")
+    assert "south" not in exposure.told_to("north")
+
+
+@given(st.lists(st.tuples(st.sets(st.sampled_from("abcdefg"), min_size=3), st.booleans()), min_size=1, max_size=5))
+def test_any_one_or_two_sites_that_linear_algebra_isolates_were_named(history):
+    runs = [run_of(sites, is_masked=is_masked) for sites, is_masked in history]
+    named = {site for n, run in enumerate(runs) for _, sites in cases(run, *runs[:n]) for site in sites}
+    named |= {site for run in runs if not run.is_masked for site in run.sites}
+    rows = [[site in members for site in "abcdefg"] for run in runs for members in run.sums]
+    for few in (*combinations("abcdefg", 1), *combinations("abcdefg", 2)):
+        wanted = [site in few for site in "abcdefg"]
+        if np.linalg.matrix_rank(np.array([*rows, wanted], float)) == np.linalg.matrix_rank(np.array(rows, float)):
+            assert named.issuperset(few)
