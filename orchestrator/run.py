@@ -20,8 +20,9 @@ from quorate.infra.runtime import CheckedStore, Runtime
 from quorate.infra.state_store.stream_copy import CopiedStream
 from quorate.learning.inference.adapter_file import flatten_groups
 from quorate.orchestrator.engine import lost_tasks
-from quorate.orchestrator.engine.final_model import send_to_absent_sites, tell_exposed_sites
+from quorate.orchestrator.engine.final_model import send_to_absent_sites
 from quorate.orchestrator.engine.loop import Loop
+from quorate.orchestrator.engine.notices import send_last_notices
 from quorate.orchestrator.engine.registration import sites_joined_later
 from quorate.orchestrator.engine.startup import Startup
 from quorate.orchestrator.engine.unwanted_tasks import withdraw_at_end
@@ -121,7 +122,7 @@ def _run(
     if final := commits.final():
         again = had_ended and not plan.method.has_personal_models  # at a site, the joint model would hide them
         send_to_absent_sites(plan.experiment, runtime, commits, final, again=again)
-        tell_exposed_sites(plan.experiment, runtime, commits, final)
+        send_last_notices(runtime.bus, commits, final)
         withdraw_at_end(runtime.sent, final)
     _clean(commits, runtime)
     found = outcome(commits)

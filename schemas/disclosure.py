@@ -300,8 +300,8 @@ DISCLOSURES = (
         {"Claim": "host config digests key_id files"},
     ),
     Disclosure(
-        "a digest of its images and labels under a secret key, which shows whether they have changed between two runs",
-        {"Description": "images_digest"},
+        "digests of its images, labels and split under a secret key, which show whether these differ in two runs",
+        {"Description": "digests", "Digests": "key_id images training"},
         when="unless the run has `privacy`",
         is_sent=lambda experiment: not experiment.get("privacy"),
     ),

@@ -17,8 +17,8 @@ FIRST_RELEASE = 38
 MOST_NAMED, LONGEST_SENTENCE, MOST_SENTENCES = 5, 600, 16
 
 ADDING = (
-    "after a masked run, adding one or two sites exposes them: the coordinator can compare the sums with and without "
-    "them. Tell their owners first, or add three at once"
+    "after a masked run, adding a site exposes it: the coordinator can compare the sums with and without it, and work "
+    "out its class counts and mean feature. Tell its owner first"
 )
 REMOVING = (
     "if {site} was in a masked run, any further sum without it exposes {site}: the coordinator can compare the sums "
@@ -35,11 +35,11 @@ _SENTENCES: dict[Case, str] = {
     "first_update": "comparing this run with {runs} singles out {who}, so the coordinator can estimate {their} updates",
     "missed": "{who} missed some masked sums, so the coordinator can estimate {their} updates and mean feature",
     "steady": "only {who} took part in every masked sum, so the coordinator can estimate {their} updates",
-    "images": "the images of {who} are not the same as in {runs}, so the difference of the sums shows the images that "
-    "were added, removed or relabelled",
-    "weight": "{who} has most of the weight in a masked sum, so that sum reveals much of its update",
-    "classes": "fewer than three sites have {classes}, so the sums can reveal the number and the mean feature of such "
-    "images at {who}",
+    "images": "the images of {who} have changed since {runs}, so the difference of the sums shows the training "
+    "images that were added, removed or relabelled",
+    "weight": "{who} has most of the weight in {where}, which thus reveals much of its update",
+    "classes": "fewer than three sites in {where} have {classes}, which can reveal the number and the mean feature "
+    "of such images at {who}",
     "unmasked": "{who} sent unmasked updates in {runs}, so the coordinator can already know {their} constants",
 }
 
@@ -60,16 +60,13 @@ class Exposure(Frozen):
         is_one_of_two = self.case in ("constants", "first_update", "steady") and len(self.sites) > 1
         return self._sentence((site, "one other site") if is_one_of_two else (site,))[:LONGEST_SENTENCE]
 
-    @property
-    def is_refusable(self) -> bool:
-        """Whether the run itself would single the sites out, so that one with `policy.same_members` refuses it."""
-        return self.case != "unmasked" and not (self.case == "images" and len(self.sites) > FEW)
-
     def _sentence(self, sites: Sequence[str]) -> str:
+        runs = f"{'runs' if self.runs[1:] else 'run'} {_some(self.runs)}"
         return _SENTENCES[self.case].format(
             who=_joined(sites),
             their="their" if sites[1:] else "its",
-            runs=f"{'runs' if self.runs[1:] else 'run'} {_some(self.runs)}",
+            runs=runs,
+            where=f"the difference between this run and {runs}" if self.runs else "a masked sum",
             classes=f"the {'classes' if self.classes[1:] else 'class'} {_some([*map(repr, self.classes)])}",
         )
 
@@ -77,6 +74,17 @@ class Exposure(Frozen):
 Sentences = Annotated[
     tuple[Annotated[str, StringConstraints(max_length=LONGEST_SENTENCE)], ...], Field(max_length=MOST_SENTENCES)
 ]
+
+
+class Digests(Frozen):
+    """Digests of a site's images with their labels, under its secret. Only those of the same `key_id` can be compared.
+
+    images: of all, whatever their split, file names and owners are. training: of those that it trains on.
+    """
+
+    key_id: str = Field(max_length=64)
+    images: str = Field(max_length=64)
+    training: str = Field(max_length=64)
 
 
 class Notice(Frozen):
@@ -94,6 +102,12 @@ class Notice(Frozen):
 def told_to(site: str, exposures: Iterable[Exposure]) -> tuple[str, ...]:
     """Return the sentences of those exposures that concern a site."""
     return tuple(dict.fromkeys(found.told_to(site) for found in exposures if site in found.sites))[:MOST_SENTENCES]
+
+
+def notices(exposures: Sequence[Exposure]) -> dict[str, Notice]:
+    """Return a notice for each site that is named."""
+    sites = sorted({site for exposure in exposures for site in exposure.sites})
+    return {site: Notice(exposures=told_to(site, exposures)) for site in sites}
 
 
 def _some(names: Sequence[str]) -> str:

@@ -13,7 +13,7 @@ from pydantic import BaseModel, Field, SecretStr, StringConstraints, ValidationE
 
 from quorate.old_paths import keep_released_names
 from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire, canonical, digest
-from quorate.schemas.exposure import Notice
+from quorate.schemas.exposure import Digests, Notice
 from quorate.schemas.privacy import Protection, SealedSeed
 from quorate.schemas.scores._doubt import Margins, PooledDoubt
 from quorate.schemas.scores._paired import BY_AUC, Asked, Paired
@@ -391,7 +391,7 @@ class Description(Frozen):
     trial_seeds: with masks and privacy, one for each client. The run tries them at the key holder, and drops them.
     can_halve: only workers of 0.36 and 0.37 send it, and it has no effect.
     release: the second number of the workers' version, such as 36 for 0.36.0; 0 if they are too old to say.
-    same_members: as in the site's policy. images_digest: changes with the images and labels of a site's clients.
+    same_members: as in the site's policy. digests: of a site's clients, unless the run has privacy.
     """
 
     site: Name | None = None
@@ -414,7 +414,7 @@ class Description(Frozen):
     can_halve: bool = Field(default=False, exclude_if=operator.not_)
     release: Count = Field(default=0, exclude_if=operator.not_)
     same_members: bool = Field(default=False, exclude_if=operator.not_)
-    images_digest: str = Field(default="", max_length=64, exclude_if=operator.not_)
+    digests: Digests | None = Field(default=None, exclude_if=operator.not_)
 
 
 class Rejected(Frozen):

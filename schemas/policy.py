@@ -107,7 +107,7 @@ class Policy(Frozen):
         if not self.split_numbers:
             yield "no run that splits its masked numbers for an older release"
         if self.same_members:
-            yield "every masked sum of a run has the same members, and no run of this site may single it out"
+            yield "every masked sum of a run has the same members, and its first sum may not single this site out"
         if self.epsilon:
             whose = "together" if self.accounting == "exact" else "each"
             yield f"all runs spend epsilon {self.epsilon:g} per {self.unit} at most, with delta {self.delta:g} {whose}"

@@ -4,14 +4,20 @@ from collections.abc import Collection, Iterable
 from typing import Self
 
 from quorate.schemas.base import Frozen, Name
+from quorate.schemas.exposure import Digests
 
 
 class Member(Frozen):
-    """An owner that may be in sums. images: all that it has; 0 if unknown. The rest is as in its site's description."""
+    """An owner that trains. images: all that it has. weight: in a sum. Both are 0 if they are unknown.
+
+    The rest is of its whole site. classes: those with training images; None if they are unknown.
+    """
 
     site: Name
     images: int = 0
-    images_digest: str = ""
+    weight: float = 0.0
+    classes: tuple[str, ...] | None = None
+    digests: Digests | None = None
     same_members: bool = False
 
 
@@ -44,3 +50,7 @@ class RunSums(Frozen):
     def sites(self) -> frozenset[str]:
         """The sites that were in any sum."""
         return self.sites_of(owner for members in self.sums for owner in members)
+
+    def at(self, site: str) -> list[Member]:
+        """Return the owners of a site."""
+        return [member for member in self.owners.values() if member.site == site]

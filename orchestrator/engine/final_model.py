@@ -2,28 +2,20 @@
 
 Its URLs may die before a site returns. So a resumed run also sends the model to those whose last scores it lacks.
 Everything follows from the store. So a run that was interrupted here, or is resumed later, sends the model again.
-
-An absent site also learns here whether the sums have singled it out.
 """
 
 import structlog
 
-from quorate.infra.queues.bus import LocalBus, delivery_id, notice_id
+from quorate.infra.queues.bus import LocalBus, delivery_id
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.engine.publisher import Publisher
 from quorate.orchestrator.storage.commits import Commits
-from quorate.schemas.errors import BusError
-from quorate.schemas.events import exposures_in
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.exposure import Notice, told_to
-from quorate.schemas.messages import VISITORS, Ref, Task
+from quorate.schemas.messages import VISITORS
 from quorate.schemas.run_records import Commit, Final, OpenTask, home
 
 KEEPS_RESULTS = 37
 """From this release on, a worker does not replace its own result with a delivered model."""
-
-NOTICE_S = 60.0
-"""How long a worker may take to write a notice into its ledger."""
 
 log = structlog.get_logger()
 
@@ -48,29 +40,6 @@ def send_to_absent_sites(
             runtime.bus.backlog(site)  # raises in an outage, which the run waits out; else the site may have no key
         else:
             log.warning("the final model was not sent", run=final.run, site=site)
-
-
-def tell_exposed_sites(experiment: Experiment, runtime: Runtime, commits: Commits, final: Final) -> None:
-    """Leave a notice for each exposed site that has not scored the final model. Raises as `send_to_absent_sites`.
-
-    Such a site may have left the federation, so the task lets it read nothing.
-    """
-    if isinstance(runtime.bus, LocalBus) or not (experiment.sites and (last := commits.last())):
-        return
-    events = commits.journal()
-    exposures = exposures_in(events)
-    scored = {e.client for e in events if (e.event, e.version) == ("evaluated", last.version)}
-    told = {d.site for d in last.descriptions if final.status == "finished" and not scored.isdisjoint(d.clients)}
-    for site in sorted({site for exposure in exposures for site in exposure.sites} - told):
-        task = Task(
-            run=final.run, task_id=notice_id(last.version, site), kind="evaluate", base=last.version, seed=0,
-            deadline_s=NOTICE_S, setting=Ref(blob=last.setting), notice=Notice(exposures=told_to(site, exposures)),
-        )  # fmt: skip
-        try:
-            runtime.bus.send(task, site)
-        except BusError:
-            runtime.bus.backlog(site)  # as above
-            log.warning("a site was not told that the sums single it out", run=final.run, site=site)
 
 
 def _group_of_visitor(site: str, last: Commit) -> str:

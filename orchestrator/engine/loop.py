@@ -24,6 +24,7 @@ from quorate.orchestrator.engine.delivery import Delivery
 from quorate.orchestrator.engine.dispatch import Dispatcher
 from quorate.orchestrator.engine.ledger import Ledger
 from quorate.orchestrator.engine.liveness import LivenessMonitor
+from quorate.orchestrator.engine.notices import send_notices
 from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.publisher import Publisher
 from quorate.orchestrator.engine.refinement import Refinement
@@ -110,6 +111,7 @@ class Loop:
         """Replay, if a commit was loaded; then evaluate, ask, close or listen, once. False if nothing is left to do."""
         self.replay()
         with self._adopting():
+            send_notices(self.runtime.bus, self.state.commit, self.versions.sums.take_news())
             self._stop_if_done()
             if self.state.has_last_version():
                 self.refinement.require_success(self.commits)

@@ -31,6 +31,8 @@ def is_unwanted(state: RunState, sent: SentTask) -> bool:
 
     The answer to any attempt at a task may count. A repeat that encodes is no waste: it goes on where the other stops.
     """
+    if _is_notice(sent):
+        return False
     if task := state.open.get(sent.task_id):
         is_repeat = sent.attempt in state.needless.get(sent.task_id, ()) and sent.kind not in STARTING
         return is_repeat or is_too_late(state, task)
@@ -39,6 +41,10 @@ def is_unwanted(state: RunState, sent: SentTask) -> bool:
     bases = (state.rounds[group].base for group in state.groups_in_turn())
     may_be_asked_again = sent.base >= min(bases, default=state.version)  # if the stream was emptied
     return sent.kind in STARTING or sent.task_id in state.finished or not may_be_asked_again
+
+
+def _is_notice(sent: SentTask) -> bool:
+    return sent.task_id == notice_id(sent.base, sent.site or "")
 
 
 def is_too_late(state: RunState, task: OpenTask) -> bool:
@@ -56,7 +62,7 @@ def withdraw_at_end(sent: SentTasks, final: Final) -> None:
     """Withdraw the tasks of a run that has ended, except those that bring sites its result or a notice."""
 
     def brings_result(task: SentTask) -> bool:
-        if task.site and task.task_id == notice_id(task.base, task.site):
+        if _is_notice(task):
             return True
         return bool(task.site) and (final.status, task.kind, task.base) == ("finished", "evaluate", final.version)
 

@@ -5,41 +5,49 @@ functions find only what comparing sums shows, so a site that they do not name m
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from itertools import product
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby, product
+from operator import itemgetter
+from typing import Literal
 
 import numpy as np
 
 from quorate.schemas.exposure import FEW, Case, Exposure
 from quorate.schemas.names import reading
-from quorate.schemas.run_sums import RunSums
+from quorate.schemas.run_sums import Member, RunSums
 
 Sites = frozenset[str]
 
 
-def find(
-    run: RunSums,
-    others: Sequence[RunSums],
-    classes: Mapping[str, Collection[str]],
-    weights: Mapping[str, float],
-    *,
-    spans_features: bool = False,
-) -> tuple[Exposure, ...]:
-    """Return what the sums of a run give away, the gravest first.
+def find(run: RunSums, others: Sequence[RunSums], *, spans_features: bool = False) -> tuple[Exposure, ...]:
+    """Return what the sums of a run give away, the gravest first. others: the other runs, oldest first.
 
-    others: the other runs, oldest first. classes: by site. weights: by owner. Both may be empty if they are unknown.
     spans_features: a sum without an owner gives that owner's constants away, and not only its updates.
     """
     if not run.sums:
         return ()
-    found = list(_gravest([*_by_one_run(run, others), *_by_several_runs(run, others)]))
+    groups, compared = _separated_groups(run, others), _compared(run, others)
+    found = list(_gravest([*_by_one_run(run, others), *_by_several_runs(run, others, groups)]))
     if run.is_masked:
         found += _within_run(run, "projection" if spans_features else "missed")
         found += _gravest(_changed_images(run, others))
-        found += _heavy_sites(run, weights)
-        found += _rare_classes(run, classes)
-        found += _unmasked_before(run, others)
-    return tuple(found)
+        found += _lopsided([[run.owners[owner] for owner in members] for members in run.sums], ())
+    said = {(one.case, site, one.classes) for one in found for site in one.sites}
+    parts = [_latest_members(group, [*others, run]) for group in groups if len(group) > FEW]
+    found += (e for e in _lopsided(parts, compared) if any((e.case, site, e.classes) not in said for site in e.sites))
+    return (*found, *_unmasked_before(run, others)) if run.is_masked else tuple(found)
+
+
+def avoidable(run: RunSums, others: Sequence[RunSums]) -> list[Exposure]:
+    """Return the exposures that a site with `policy.same_members` refuses: those that this very run brings about."""
+    is_repeat = any(_is_like(run, other) and other.has_constants >= run.has_constants for other in others)
+
+    def is_avoidable(found: Exposure) -> bool:
+        if found.case == "images":
+            return len(found.sites) <= FEW
+        return found.case != "unmasked" and not (found.runs and is_repeat)
+
+    return list(filter(is_avoidable, find(run, others)))
 
 
 def _within_run(run: RunSums, case: Case) -> Iterator[Exposure]:
@@ -64,22 +72,38 @@ def _gravest(found: Iterable[Exposure]) -> Iterator[Exposure]:
 def _by_one_run(run: RunSums, others: Sequence[RunSums]) -> Iterator[Exposure]:
     """Newcomers and sites that have left. Even without constants, an owner's first updates are alike in two runs."""
     for other in reversed([other for other in others if other.is_masked and run.is_masked]):
-        case: Case = "constants" if run.has_constants and other.has_constants else "first_update"
+        case: Case = "constants" if _is_exact(run) and _is_exact(other) else "first_update"
         for ours, theirs in product(_first_sums([run]), _first_sums([other])):
             if ours & theirs and 0 < len(ours ^ theirs) <= FEW:
                 yield _exposure(case, ours ^ theirs, [other])
 
 
-def _by_several_runs(run: RunSums, others: Sequence[RunSums]) -> Iterator[Exposure]:
-    """The few sites that no other site accompanies in all first sums, if they are in this run or it has parted them."""
-    runs = [*others, run]
+def _by_several_runs(run: RunSums, others: Sequence[RunSums], groups: Iterable[Sites]) -> Iterator[Exposure]:
+    exact = _first_sums(filter(_is_exact, [*others, run]))
+    for group in (group for group in groups if len(group) <= FEW):
+        is_exact = _is_exact(run) and _is_combination(group, exact)
+        yield _exposure("constants" if is_exact else "first_update", group, _compared(run, others))
+
+
+def _separated_groups(run: RunSums, others: Sequence[RunSums]) -> list[Sites]:
+    """The masked sites that are together in all first sums, if they are a part of this run or it has parted them."""
+    if not _compared(run, others):
+        return []
+    runs, before = [*others, run], _peers(_first_sums(others))
     unmasked = {site for record in runs if not record.is_masked for site in record.sites}
-    before, exact = _peers(_first_sums(others)), _first_sums(record for record in runs if record.has_constants)
-    compared = [other for other in reversed(others) if other.sites & run.sites and not _is_like(run, other)]
-    for group in _peers(_first_sums(runs)) if compared else ():
-        if len(group) <= FEW and not group & unmasked and (group & run.sites or group not in before):
-            is_exact = run.has_constants and _is_combination(group, exact)
-            yield _exposure("constants" if is_exact else "first_update", group, compared)
+    masked = (group for group in _peers(_first_sums(runs)) if not group & unmasked)
+    return [group for group in masked if group & run.sites or group not in before]
+
+
+def _compared(run: RunSums, others: Sequence[RunSums]) -> list[RunSums]:
+    """The runs that have some of its sites, but other first sums; the newest first."""
+    return [other for other in reversed(others) if other.sites & run.sites and not _is_like(run, other)]
+
+
+def _is_exact(run: RunSums) -> bool:
+    """Whether the first sums hold the constants of whole sites. If owners take turns, they hold only some."""
+    owners = {owner for members in run.first for owner in members}
+    return run.has_constants and not run.sites_of(owners) & run.sites_of(run.owners.keys() - owners)
 
 
 def _is_like(run: RunSums, other: RunSums) -> bool:
@@ -106,53 +130,62 @@ def _is_combination(group: Sites, sums: Sequence[Sites]) -> bool:
 
 
 def _changed_images(run: RunSums, others: Sequence[RunSums]) -> Iterator[Exposure]:
-    """Beside a run of nearly the same sites, the images that have changed are nearly all that differs."""
-    ours = _images_by_site(run)
+    """Another split counts only at a few sites. Another seed changes that of all, and so singles none out."""
     for other in reversed(others):
-        theirs = _images_by_site(other)
-        apart = ours.keys() ^ theirs.keys() if other.is_masked else ours.keys() - theirs.keys()
-        if len(apart) <= FEW:
-            changed = [site for site in ours.keys() & theirs.keys() if _differ(ours[site], theirs[site])]
-            yield _exposure("images", changed, [other])
+        changes = {site: _change(run.at(site), other.at(site)) for site in run.sites & other.sites}
+        changed = [site for site, change in changes.items() if change]
+        if len(changed) > min(FEW, len(changes) - 1):
+            changed = [site for site in changed if changes[site] == "images"]
+        yield _exposure("images", changed, [other])
 
 
-def _images_by_site(run: RunSums) -> dict[str, tuple[int, str]]:
-    """The number of each site's images in the first sums, and its digest."""
-    members = [run.owners[owner] for owner in {owner for members in run.first for owner in members}]
-    counts = Counter[str]()
-    for member in members:
-        counts[member.site] += member.images
-    return {member.site: (counts[member.site], member.images_digest) for member in members}
+def _change(ours: Sequence[Member], theirs: Sequence[Member]) -> Literal["images", "split"] | None:
+    """What differs at one site. Without comparable digests, only another number of images shows."""
+    now, before = ours[0].digests, theirs[0].digests
+    if not (now and before and now.key_id == before.key_id):
+        counts = {sum(member.images for member in members) for members in (ours, theirs)}
+        return "images" if len(counts - {0}) > 1 else None
+    if now.images != before.images:
+        return "images"
+    return "split" if now.training != before.training else None
 
 
-def _differ(ours: tuple[int, str], theirs: tuple[int, str]) -> bool:
-    return any(one and other and one != other for one, other in zip(ours, theirs, strict=True))
+def _latest_members(group: Sites, runs: Sequence[RunSums]) -> list[Member]:
+    """The owners of sites that were always together, as of their latest run."""
+    latest = next(run for run in reversed(runs) if group <= run.sites)
+    return [member for member in latest.owners.values() if member.site in group]
 
 
-def _heavy_sites(run: RunSums, weights: Mapping[str, float]) -> Iterator[Exposure]:
-    heavy = set[str]()
-    for members in run.sums:
-        by_site = defaultdict[str, float](float)
-        for owner in members:
-            by_site[run.owners[owner].site] += weights.get(owner, 0.0)
-        half = sum(by_site.values()) / 2
-        heavy.update(site for site, weight in by_site.items() if weight > half)
-    return (_exposure("weight", [site]) for site in sorted(heavy))
+def _lopsided(sums: Sequence[Sequence[Member]], runs: Sequence[RunSums]) -> Iterator[Exposure]:
+    """The sites that have most of the weight in one of these sums, or a class that few of its sites have.
 
-
-def _rare_classes(run: RunSums, classes: Mapping[str, Collection[str]]) -> Iterator[Exposure]:
-    """The classes that too few members of some sum have. A site whose classes are unknown may have any."""
-    known = {site: {name: reading(name) for name in names} for site, names in classes.items()}
-    rare = defaultdict[str, set[str]](set)
-    for sites in {run.sites_of(members) for members in run.sums} if len(run.sites) > FEW else ():
-        holders = Counter(key for site in sites & known.keys() for key in known[site].values())
-        most = FEW - len(sites - known.keys())
-        for site in sites & known.keys():
-            rare[site].update(name for name, key in known[site].items() if holders[key] <= most)
+    runs: those that it takes to work the sums out.
+    """
+    for site in sorted({site for members in sums for site in _heavy_site(members)}):
+        yield _exposure("weight", [site], runs)
+    rare = sorted({found for members in sums for found in _rare_classes(members)})
     alike = defaultdict[tuple[str, ...], list[str]](list)
-    for site in sorted(rare):
-        alike[tuple(sorted(rare[site]))].append(site)
-    return (Exposure(case="classes", sites=tuple(sites), classes=names) for names, sites in alike.items() if names)
+    for site, own in groupby(rare, key=itemgetter(0)):
+        alike[tuple(name for _, name in own)].append(site)
+    for names, sites in alike.items():
+        yield _exposure("classes", sites, runs).model_copy(update={"classes": names})
+
+
+def _heavy_site(members: Iterable[Member]) -> list[str]:
+    weights = defaultdict[str, float](float)
+    for member in members:
+        weights[member.site] += member.weight
+    half = sum(weights.values()) / 2
+    return [site for site, weight in weights.items() if weight > half]
+
+
+def _rare_classes(members: Iterable[Member]) -> list[tuple[str, str]]:
+    """Pairs of a site and its class. A site whose classes are unknown may have any. Two sites are few anyway."""
+    classes = {member.site: member.classes for member in members}
+    pairs = [(site, name) for site, names in classes.items() for name in names or ()]
+    holders = Counter(reading(name) for _, name in pairs)
+    most = FEW - sum(names is None for names in classes.values())
+    return [(site, name) for site, name in pairs if holders[reading(name)] <= most and len(classes) > FEW]
 
 
 def _unmasked_before(run: RunSums, others: Sequence[RunSums]) -> Iterator[Exposure]:

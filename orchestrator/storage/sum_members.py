@@ -90,12 +90,8 @@ def _events(blobs: BlobStore, run: str) -> list[Event]:
 
 
 def _of_events(run: str, events: Sequence[Event]) -> RunSums:
-    experiment, owners = first(events, StartedEvent).experiment, dict[str, Member]()
-    for event, facts in of_type(events, Owners):
-        sites = [event.facts["site"]] if "site" in event.facts else experiment["sites"]
-        for owner, split in facts.clients.items():
-            site = max((site for site in sites if f"{owner}.".startswith(f"{site}.")), key=len, default=owner)
-            owners[owner] = Member(site=site, images=Split.model_validate(split).images)
+    experiment = first(events, StartedEvent).experiment
+    owners = dict(_owners_in(events, experiment["sites"]))
     is_masked = bool(experiment.get("secure_aggregation"))
     has_constants = not is_masked or _had_constants(experiment)
     record = RunSums(run=run, began=events[0].wall, is_masked=is_masked, has_constants=has_constants, owners=owners)
@@ -106,6 +102,17 @@ def _of_events(run: str, events: Sequence[Event]) -> RunSums:
     for _, closed in of_type(events, ClosedEvent):
         record = record.with_sum(owners.keys() & dict(closed.updates), is_first=closed.constants)
     return record
+
+
+def _owners_in(events: Sequence[Event], sites: Sequence[str]) -> Iterator[tuple[str, Member]]:
+    """Those that train. An owner is named after its site, and its weight is usually its number of images."""
+    for event, facts in of_type(events, Owners):
+        for owner, counts in facts.clients.items():
+            fitting = (site for site in sites if f"{owner}.".startswith(f"{site}."))
+            site, split = event.facts.get("site") or max(fitting, key=len, default=owner), Split.model_validate(counts)
+            classes = facts.tests[site].classes if site in facts.tests else None
+            if split.train:
+                yield owner, Member(site=site, images=split.images, weight=split.train, classes=classes)
 
 
 def _had_constants(experiment: Mapping[str, Any]) -> bool:

@@ -1,13 +1,17 @@
 """Says before a run whom its sums will single out, for `check` and `submit`."""
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Self
 
 from quorate.infra import settings
+from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.runtime import connect_blobs
 from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced, announced_terms
+from quorate.infra.sites.status import site_statuses
+from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.experiment.constant_rules import sums_constants
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy import exposures
@@ -25,8 +29,9 @@ class Forecast:
 
     plan: Plan
     records: list[RunSums] | None
-    classes: Mapping[str, Collection[str]] = field(default_factory=dict)
+    classes: Mapping[str, Sequence[str]] = field(default_factory=dict)
     demanding: Collection[str] = ()
+    offline: Collection[str] = ()
 
     @classmethod
     def read(cls, plan: Plan) -> Self | None:
@@ -41,24 +46,35 @@ class Forecast:
         if keyed is None:
             return cls(plan, records)
         demanding = [site for site, terms in announced_terms(keyed, sites).items() if terms.same_members]
-        return cls(plan, records, announced(keyed, sites), demanding)
+        statuses = site_statuses(keyed, KeyFolder(Path(keyed.keys)).sites())
+        offline = [status.name for status in statuses if status.name in sites and status.state == "offline"]
+        return cls(plan, records, announced(keyed, sites), demanding, offline)
 
     def warnings(self, run: str = "") -> Iterator[str]:
         """Yield a sentence for each exposure. run: its name, if it may have made sums already."""
         if self.records is None and self.plan.experiment.secure_aggregation:
             yield "the store cannot be read from here, so only the run can tell whom it exposes beside earlier runs"
         others = [record for record in self.records or () if record.run != run]
-        for exposure in exposures.find(self._with_all_sites(run), others, self.classes, {}):
-            refusing = [site for site in exposure.sites if site in self.demanding and exposure.is_refusable]
+        sites = set(self.plan.experiment.sites or ())
+        planned = self._with_sum_of(sites, run)
+        found, avoidable = exposures.find(planned, others), exposures.avoidable(planned, others)
+        for exposure in found:
+            refusing = [site for site in exposure.sites if site in self.demanding and exposure in avoidable]
             yield f"{exposure}" + "".join(f"; {site} has policy.same_members, and will refuse" for site in refusing)
+        online = sites.difference(self.offline)
+        if not self.demanding and self.plan.experiment.rounds.floor <= len(online) < len(sites):
+            for exposure in exposures.find(self._with_sum_of(online, run), others):
+                if exposure not in found:
+                    yield f"if the run begins without {listed(sorted(self.offline))}, {exposure}"
 
-    def _with_all_sites(self, run: str) -> RunSums:
-        """The record after a sum of all sites. A new site counts as one owner."""
+    def _with_sum_of(self, sites: set[str], run: str) -> RunSums:
+        """The record after one more sum. A new site counts as one owner."""
         experiment = self.plan.experiment
         new = RunSums(run="new", is_masked=bool(experiment.secure_aggregation), has_constants=sums_constants(self.plan))
         record = next((record for record in self.records or () if record.run == run), new)
         if record.sums and (self.demanding or self.plan.straggler_policy.has_same_members):
             return record
-        newcomers = {site: Member(site=site) for site in set(experiment.sites or ()) - record.sites}
+        classes = {site: tuple(names) for site, names in self.classes.items()}
+        newcomers = {site: Member(site=site, classes=classes.get(site)) for site in sites - record.sites}
         members = {*newcomers, *(owner for members in record.sums for owner in members)}
         return record.model_copy(update={"owners": record.owners | newcomers}).with_sum(members)

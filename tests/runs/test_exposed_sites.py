@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from dataclasses import replace
 
 import pytest
 from click.testing import CliRunner
@@ -181,3 +182,35 @@ def test_a_ready_site_learns_how_to_train_its_own_model(sites):
         sites.run(logistic(model=SLOW_BACKBONE))
     hints = [line["hint"] for line in logged if "quorate init" in line.get("hint", "")]
     assert len(hints) == len(FOUR) and any(str(sites.images / "south") in hint for hint in hints)
+
+
+def test_a_site_that_has_left_is_told_after_the_first_sum(sites):
+    sites.run(masked(), name="first")
+    sites.stop_at(masked(sites=THREE), 2)
+    assert told(sites).keys() == {"south"}
+
+
+def test_the_forecast_says_what_beginning_without_an_offline_site_would_do(sites):
+    sites.run(logistic(), name="first")
+    (said,) = replace(Forecast.read(plan(masked(method=NARROW))), offline=["south"]).warnings()
+    assert "without south" in said and "singles out south" in said
+
+
+def split_by_table(sites, site, is_tested):
+    files = sorted((sites.images / site).glob("*/*.png"))
+    rows = [f"{f.parent.name}/{f.name},{f.parent.name},{'test' if is_tested(f) else 'train'}" for f in files]
+    (table := sites.images / site / "labels.csv").write_text("\n".join(["path,label,split", *rows]))
+    sites.settings[site] = {"data": {"name": "csv", "params": {"file": str(table)}}}
+
+
+def test_an_image_that_one_site_moves_out_of_its_training_shows(sites):
+    split_by_table(sites, "south", lambda file: file.stem == "000")
+    sites.run(logistic(), name="first")
+    split_by_table(sites, "south", lambda file: file.stem == "000" or file.match("green/001.png"))
+    assert cases(sites.run(logistic())) == [("images", "south")]
+
+
+def test_a_class_counts_only_where_it_is_trained_on(sites):
+    for site in THREE:
+        split_by_table(sites, site, lambda file: file.parent.name == "green")
+    assert cases(sites.run(logistic())) == [("classes", "south")]

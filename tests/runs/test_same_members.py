@@ -10,6 +10,7 @@ from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
+from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR, NARROW, four, images, joint, sites
@@ -198,3 +199,21 @@ def test_a_demanding_newcomer_refuses_before_any_sum(sites):
 def test_a_demanding_site_refuses_a_run_without_masks(sites):
     sites.settings = {"south": DEMANDS}
     assert members(sites.run(averaging(secure_aggregation=None))) == [OTHERS] * 4
+
+
+@slow
+@pytest.mark.parametrize("masks", [None, True])
+def test_a_run_stops_if_the_refusal_of_a_demanding_site_would_expose_it(sites, masks):
+    sites.settings = {"south": DEMANDS}
+    sites.run(averaging(), name="first")
+    sites.troubles = [Trouble("south", "describe", failure=REFUSES)]
+    outcome = sites.run(averaging(secure_aggregation=masks))
+    assert "south has policy.same_members" in outcome.report.reason and not events(outcome.events, "asked")
+
+
+@slow
+def test_a_demanding_site_refuses_split_numbers(sites, monkeypatch):
+    monkeypatch.setattr(KeyHolder, "adds_64_bits", lambda _: False)
+    sites.settings = {"south": DEMANDS}
+    outcome = sites.run(logistic())
+    assert "splits its masked numbers" in outcome.report.reason and not members(outcome)

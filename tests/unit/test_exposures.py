@@ -7,21 +7,29 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.orchestrator.privacy.exposures import find
-from quorate.schemas.exposure import Exposure
+from quorate.orchestrator.privacy.exposures import avoidable, find
+from quorate.schemas.exposure import Digests, Exposure
 from quorate.schemas.run_sums import Member, RunSums
 
 
-def run_of(*sums, run="r", changed="", **more):
-    owners = {o: Member(site=o[0], images_digest=str(o in changed)) for members in sums for o in members}
-    record = RunSums(run=run, owners=owners, **more)
+def member(owner, *, changed="", resplit="", rekeyed="", classes=None, weights=None):
+    marks = {"key_id": rekeyed, "images": changed + rekeyed, "training": changed + resplit + rekeyed}
+    digests = Digests(**{name: str(owner in sites) for name, sites in marks.items()})
+    return Member(
+        site=owner[0], digests=digests, classes=(classes or {}).get(owner), weight=(weights or {}).get(owner, 0)
+    )
+
+
+def run_of(*sums, is_masked=True, has_constants=True, **of_members):
+    owners = {owner: member(owner, **of_members) for members in sums for owner in members}
+    record = RunSums(run="r", owners=owners, is_masked=is_masked, has_constants=has_constants)
     for members in sums:
         record = record.with_sum(members)
     return record
 
 
-def cases(run, *others, classes=None, weights=None):
-    return [(one.case, "".join(one.sites)) for one in find(run, others, classes or {}, weights or {})]
+def cases(run, *others):
+    return [(one.case, "".join(one.sites)) for one in find(run, others)]
 
 
 @pytest.mark.parametrize(
@@ -75,17 +83,43 @@ def test_changed_images_make_no_other_site():
     assert cases(run_of("abcd", changed="abc"), run_of("abc")) == [("constants", "d"), ("images", "abc")]
 
 
+def test_changed_images_show_beside_any_run_of_their_site():
+    assert cases(run_of("abcdef", changed="d"), run_of("abc"), run_of("def")) == [("images", "d")]
+
+
+def test_a_sites_own_split_counts_but_not_another_seed_or_a_lost_secret():
+    assert cases(run_of("abc", resplit="a"), run_of("abc")) == [("images", "a")]
+    assert cases(run_of("abc", resplit="abc"), run_of("abc")) == cases(run_of("abc", rekeyed="a"), run_of("abc")) == []
+
+
+@pytest.mark.parametrize(("earlier", "now"), [("abc", "abcdef"), ("abcdef", "abc")])
+def test_three_newcomers_or_leavers_are_a_sum_of_their_own(earlier, now):
+    classes = dict.fromkeys("abcd", ("cat", "dog")) | dict.fromkeys("ef", ("cat",))
+    facts = {"classes": classes, "weights": dict.fromkeys("abcf", 10) | dict.fromkeys("de", 1)}
+    assert cases(run_of(now, **facts), run_of(earlier, **facts)) == [("weight", "f"), ("classes", "d")]
+
+
+def test_constants_are_not_exact_if_a_first_sum_has_only_a_part_of_a_site():
+    earlier = run_of(["a.1", *"bc"], ["a.2", *"bc"])
+    assert cases(run_of(["a.1", "a.2", *"bcd"]), earlier) == [("first_update", "d")]
+
+
+def test_a_site_does_not_refuse_a_sum_that_the_coordinator_has_already():
+    assert avoidable(run_of("abcd"), [run_of("abc")])
+    assert not avoidable(run_of("abcd"), [run_of("abcd"), run_of("abc")])
+
+
 def test_a_class_needs_three_sites_in_every_sum():
     classes = {"a": ["cat", "dog"], "b": ["cat", "Dog"], "c": ["cat"], "d": ["cat", "dog"]}
-    assert cases(run_of("abcd"), classes=classes) == []
-    assert cases(run_of("abcd", "abc"), classes=classes) == [("missed", "d"), ("classes", "a"), ("classes", "b")]
-    assert cases(run_of("abce"), classes=classes) == [], "e has not said which classes it has"
+    assert cases(run_of("abcd", classes=classes)) == []
+    assert cases(run_of("abcd", "abc", classes=classes)) == [("missed", "d"), ("classes", "a"), ("classes", "b")]
+    assert cases(run_of("abce", classes=classes)) == [], "e has not said which classes it has"
 
 
 @pytest.mark.parametrize(("weight", "expected"), [(10, []), (11, [("weight", "a")])])
 def test_the_owners_of_a_site_weigh_together(weight, expected):
     weights = {"a.1": 10, "a.2": weight, "b": 10, "c": 10}
-    assert cases(run_of(list(weights)), weights=weights) == expected
+    assert cases(run_of(list(weights), weights=weights)) == expected
 
 
 @pytest.mark.parametrize("case", ["constants", "missed", "classes"])

@@ -1,13 +1,15 @@
 """What a worker tells a run about its data, as far as the release of that run's loop understands it."""
 
 import hmac
+from collections.abc import Iterable
 
 from quorate import __version__
+from quorate.data.images import Images
 from quorate.data.label_matrix import present_classes
 from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.split_gaps import site_test
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.exposure import FIRST_RELEASE
+from quorate.schemas.exposure import FIRST_RELEASE, Digests
 from quorate.schemas.messages import Description, Task, _is_since
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.splits import SplitChanges, SplitRecord
@@ -45,7 +47,7 @@ def describe(
         review=test.review if test else None,
         gaps=test.gaps if test else None,
         same_members=bool(site and site.data.policy.same_members and _is_since(sender, FIRST_RELEASE)),
-        images_digest=_images_digest(owners, site) if site and _is_since(sender, FIRST_RELEASE) else "",
+        digests=_digests(owners, site) if site and _is_since(sender, FIRST_RELEASE) else None,
     )
 
 
@@ -61,10 +63,18 @@ def _classes_by_client(owners: Owners) -> dict[str, tuple[str, ...]]:
     return {name: present_classes(owner.images.take(owner.parts.train)) for name, owner in owners.clients.items()}
 
 
-def _images_digest(owners: Owners, site: Site) -> str:
-    """The same for any split, seed, file names and division into owners. Without the site's secret it tells nothing."""
+def _digests(owners: Owners, site: Site) -> Digests:
+    secret, clients = site_secret(site.data.private), owners.clients.values()
+    return Digests(
+        key_id=_digest(secret, ()),
+        images=_digest(secret, (owner.images for owner in clients)),
+        training=_digest(secret, (owner.images.take(owner.parts.train) for owner in clients)),
+    )
+
+
+def _digest(secret: bytes, parts: Iterable[Images]) -> str:
     lines = []
-    for images in (owner.images for owner in owners.clients.values()):
+    for images in parts:
         labels = images.texts or [images.classes[label] for label in images.labels]
         lines += [f"{content} {label!r}" for content, label in zip(images.contents, labels, strict=True)]
-    return hmac.digest(site_secret(site.data.private), "\n".join(sorted(lines)).encode(), "sha256").hex()[:16]
+    return hmac.digest(secret, "\n".join(sorted(lines)).encode(), "sha256").hex()[:16]
