@@ -1,6 +1,7 @@
 """How well the published versions of a masked run approximate one owner's update: docs/masked-rounds.md.
 
-The attack gets the true values to choose its linear combination, so no real linear attack does better.
+The attack gets the true values to choose its linear combination, so no real linear attack does better. The runs have
+no opening round, because all masked rounds would then wait for the owner.
 """
 
 import json
@@ -52,6 +53,7 @@ def main(images: Path, owner: str, methods: tuple[str, ...], split: bool) -> Non
         Path("others.json").write_text(json.dumps(dict.fromkeys(others, SLOW_S)), encoding="utf-8")
         for method in methods:
             experiment = quorate.init(images, method=method, defaults=NEWEST_DEFAULTS, verbose=False)
+            experiment["model"] |= {"standardise": False}
             cosines = [best_cosine(experiment | {"simulate": trouble}, owner) for trouble in troubles.values()]
             rows.append([method, *(f"{cosine:.2f}" for cosine in cosines)])
     click.echo(markdown.table(["the owner", *troubles], rows))
@@ -72,7 +74,7 @@ def _cosines(sent: Sequence[tuple[Client, Update]], owner: str) -> list[float]:
         raise click.UsageError(f"{owner} has sent no update; choose one of {', '.join(sorted(owners))}")
     versions = {(weights := _weights(client.incoming)).numpy().tobytes(): weights for client, _ in sent}
     updates = torch.stack([_weights(update.tensors) for client, update in sent if client.name == owner])
-    updates = updates[updates.any(dim=1)]  # an opening round changes no weight
+    updates = updates[updates.any(dim=1)]  # a round that only sums constants changes no weight
     basis = torch.linalg.qr(torch.stack(list(versions.values()), dim=1)).Q
     return list(map(float, (updates @ basis).norm(dim=1) / updates.norm(dim=1)))
 

@@ -34,7 +34,7 @@ from quorate.schemas.names import reading
 from quorate.schemas.report import Report
 
 SLOW_RUN: Changes = {
-    "secure_aggregation": True,
+    "secure_aggregation": False,  # masked rounds of `logistic` wait for the slow owner
     "evaluate": UNSCORED,
     "simulate": {"latency": {"name": "trace", "params": {"file": "trace.json"}}},
 }
