@@ -7,7 +7,7 @@ from textwrap import fill
 
 from benchmarks.markdown import by_commit, table, verdict
 from benchmarks.stragglers import cases
-from benchmarks.stragglers.cases import CASES, SLOWER_BY, Case
+from benchmarks.stragglers.cases import CASES, SAME_MEMBERS, SLOWER_BY, Case
 from benchmarks.stragglers.results import Measured, Trial
 
 IN_WORDS: dict[cases.Trouble, str] = {
@@ -23,7 +23,7 @@ MEANINGS = {
     "slow": f"A slow site is stopped for {SLOWER_BY - 1}/{SLOWER_BY} of the time.",
     "random": f"At random, each training task is slowed like that with a chance of {cases.SLOW_CHANCE:g}, with the "
     "same draws in both runs.",
-    "encodes": "The site with the empty cache has just started, and is not slowed.",
+    "encodes": "The site with the empty cache has just started, and is not slowed. Both runs wait for it.",
     "slow-line": f"The slow line carries {cases.LINE_BITS_PER_S / 1e6:g} Mbit/s in each direction.",
     "dies-in-training": f"A site dies at version {cases.DIES_AFTER_VERSION}, and the mean accuracy then lacks it.",
 }
@@ -35,7 +35,7 @@ BUSY = 5.0
 
 @dataclass(frozen=True)
 class Row:
-    """An asynchronous case. baseline: its synchronous run, if that was measured in the same setting."""
+    """A case with the default rounds. baseline: its synchronous run, if that was measured in the same setting."""
 
     case: Case
     measured: Measured
@@ -44,6 +44,10 @@ class Row:
     @property
     def trial(self) -> Trial:
         return self.measured.typical
+
+    @property
+    def method(self) -> str:
+        return f"`{self.case.method}`" + ", `same_members`" * self.case.has_same_members
 
     @property
     def arms(self) -> list[Trial]:
@@ -68,8 +72,8 @@ class Row:
 def rows(results: Mapping[str, Measured]) -> list[Row]:
     """Those of the cases that were measured."""
     found = []
-    for case in (Case(method, trouble) for trouble in IN_WORDS for method in cases.SLOW_GOALS):
-        if case.name in CASES and (measured := results.get(case.name)):
+    for case in sorted(CASES.values(), key=lambda case: (list(IN_WORDS).index(case.trouble), case.method)):
+        if not case.is_synchronous and (measured := results.get(case.name)):
             other = results.get(case.baseline.name)
             found.append(Row(case, measured, other.typical if other and other.is_like(measured) else None))
     return found
@@ -81,11 +85,12 @@ def section(results: Mapping[str, Measured]) -> str:
     meanings = [text for trouble, text in MEANINGS.items() if any(row.case.trouble == trouble for row in shown)]
     used = {row.case.method for row in shown}
     backbones = [f"`{method}` has the backbone `{name}`." for method, name in cases.BACKBONES.items() if method in used]
+    usual = [row for row in shown if not row.case.has_same_members]
     findings = (
-        *_comparison(shown),
-        *_slowness(shown),
+        *_comparison(usual),
+        *_same_members(results),
+        *_slowness(usual),
         *_limits(shown),
-        *_early_models(shown),
         *_deaths(shown),
         *_beside(shown),
     )
@@ -99,8 +104,9 @@ def section(results: Mapping[str, Measured]) -> str:
 
 `python -m benchmarks.stragglers SETS/blood-cells --split` runs a coordinator, a key holder and four invited sites,
 which share one machine. The largest of the three laboratories is split into two sites, and features are cached. The
-experiment is what `init` writes, so it uses secure aggregation. The *synchronous* run only adds `rounds.quorum: 4`, so
-that each round waits for a whole task of every live site.
+*default* run is what `init --method` writes, so it uses secure aggregation. Its rounds are asynchronous, except that
+masked `logistic` [waits for every site](masked-rounds.md#the-rules). The *synchronous* run only adds
+`rounds.quorum: 4`, so that each round waits for a whole task of every live site.
 
 {_wrapped(" ".join([*meanings, *backbones]))}
 
@@ -112,14 +118,14 @@ that each round waits for a whole task of every live site.
 
 def summary(results: Mapping[str, Measured]) -> str:
     """The table in docs/benchmarks.md."""
-    heads = ["what happens", "method", "asynchronous", "synchronous", "ratio", "first model", "report", "MB"]
+    heads = ["what happens", "method", "default", "synchronous", "ratio", "first model", "report", "MB"]
     return table([*heads, "mean accuracy, %", "at that site, %"], [_cells(row) for row in rows(results)])
 
 
 def goals(results: Mapping[str, Measured]) -> Iterator[str]:
     """A line for each goal that the results can judge."""
     for row in rows(results):
-        if row.case.trouble == "slow" and row.ratio:
+        if row.case.trouble == "slow" and row.ratio and not row.case.has_same_members:
             most = cases.SLOW_GOALS[row.case.method]
             yield f"{row.case.name}: {row.ratio:.2f} of the synchronous time; goal {most:g} {verdict(row.ratio, most)}"
         if other := _other_release(row):
@@ -141,7 +147,7 @@ def _cells(row: Row) -> list[str]:
 
     return [
         IN_WORDS[row.case.trouble],
-        f"`{row.case.method}`",
+        row.method,
         _final(row.trial),
         _final(row.baseline) if row.baseline else "",
         f"**{row.ratio:.2f}**" if row.ratio else "",
@@ -171,7 +177,7 @@ def _origins(shown: list[Row]) -> str:
     for row in shown:
         runs = len(row.measured.releases[0].trials)
         which = f"the run with the median report of {runs}" if runs > 1 else "a single run"
-        name = f"`{row.case.method}` with *{IN_WORDS[row.case.trouble]}*"
+        name = f"{row.method} with *{IN_WORDS[row.case.trouble]}*"
         names.setdefault(f"{which} {by_commit(row.measured.where)}", []).append(name)
     if not names:
         return ""
@@ -222,7 +228,7 @@ def _slowness(shown: list[Row]) -> Iterator[str]:
 def _limits(shown: list[Row]) -> Iterator[str]:
     """What a run with a slow site cannot save."""
     valid = {row.case: row.trial for row in shown if row.trial.is_valid}
-    pairs = {m: (valid.get(Case(m, "slow")), valid.get(Case(m, "healthy"))) for m in cases.SLOW_GOALS}
+    pairs = {m: (valid.get(Case(m, "slow")), valid.get(Case(m, "healthy"))) for m in cases.METHODS}
     lost = [
         f"{slow.final_seconds - ok.final_seconds:.0f} s with `{m}`" for m, (slow, ok) in pairs.items() if slow and ok
     ]
@@ -233,11 +239,24 @@ def _limits(shown: list[Row]) -> Iterator[str]:
         )
 
 
-def _early_models(shown: list[Row]) -> Iterator[str]:
-    early = [row for row in shown if row.case.trouble == "encodes" and row.trial.early_seconds]
-    if early:
-        after = " and ".join(f"{row.trial.early_seconds:.0f} s with `{row.case.method}`" for row in early)
-        yield f"The ready sites got an [early model](rounds.md#a-site-that-is-not-ready) after {after}."
+def _same_members(results: Mapping[str, Measured]) -> Iterator[str]:
+    """What the policy costs, with the times of all runs, because the differences are small."""
+    names = (case.name for case in (SAME_MEMBERS, Case("fedclip", "slow"), SAME_MEMBERS.baseline))
+    found = [results[name] for name in names if name in results]
+    if len(found) < 3 or not all(one.is_like(found[0]) and one.typical.is_valid for one in found):
+        return
+    demanded, default, synchronous = map(_range_of_times, found)
+    tasks = found[0].typical.timeline.tasks.get(found[0].troubled, [])
+    yield (
+        f"If a fast site has [`same_members`](masked-rounds.md#demand-the-same-members), every round waits for the "
+        f"slow one. That took {demanded}, against {default} by default and {synchronous} with synchronous rounds. "
+        f"Of the slow site's {len(tasks)} tasks, {sum(task.share < 1 for task in tasks)} were short."
+    )
+
+
+def _range_of_times(measured: Measured) -> str:
+    seconds = [trial.final_seconds for trial in measured.releases[0].trials if trial.is_valid]
+    return " to ".join(dict.fromkeys(f"{end:.0f}" for end in (min(seconds), max(seconds)))) + " s"
 
 
 def _deaths(shown: list[Row]) -> Iterator[str]:

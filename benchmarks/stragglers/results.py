@@ -32,8 +32,8 @@ class Timeline(Frozen):
 class Trial(Frozen, extra="ignore"):
     """One run. seconds: from submission to the printed report; if `is_over`, the limit at which it was cancelled.
 
-    first_seconds, early_seconds, model_seconds: to the first trained version, and until the early and the final
-    model were announced. The final one is not announced if the report comes with it.
+    first_seconds, model_seconds: to the first trained version, and until the final model was announced. It is not
+    announced if the report comes with it.
     load: over its last minute. flaws: why it does not show what its case says.
     bytes: up and down. bytes_key_holder: None if the release does not count them. counted: updates by owner.
     training_s: the median task of each site. slowed_tasks: in the case `random`.
@@ -46,7 +46,6 @@ class Trial(Frozen, extra="ignore"):
     flaws: list[str] = []
     status: str = "cancelled"
     first_seconds: float | None = None
-    early_seconds: float | None = None
     model_seconds: float | None = None
     version: int = 0
     bytes: int = 0

@@ -107,12 +107,10 @@ def times(events: Sequence[Event], began_wall: float) -> dict[str, Any]:
     versions = {e["version"]: round(e["wall"] - began_wall, 1) for e in events if e["event"] == "committed"}
     versions.pop(0, None)
     delivered = {e["version"]: round(e["wall"] - began_wall, 1) for e in reversed(events) if e["event"] == "delivered"}
-    final = delivered.pop(max(versions, default=0), None)
     tasks = _tasks(events, began_wall)
     return {
         "first_seconds": min(versions.values(), default=None),
-        "early_seconds": min(delivered.values(), default=None),
-        "model_seconds": final,
+        "model_seconds": delivered.get(max(versions, default=0)),
         "training_s": {site: round(median(task.end - task.start for task in own), 2) for site, own in tasks.items()},
         "timeline": Timeline(tasks=tasks, versions=list(versions.values())),
     }
@@ -154,8 +152,10 @@ def _flaws(federation: Federation, case: Case, run: str, events: Sequence[Event]
     experiment: dict[str, Any] = next((e["facts"]["experiment"] for e in events if e["event"] == "started"), {})
     answers = (e["facts"] for e in events if e["event"] == "answered")
     has_encoded = any(answer.get("encodes") for answer in answers)
+    members = {len(e["facts"]["updates"]) for e in events if e["event"] == "closed"}
     found = {
         "updates were not masked": not experiment.get("secure_aggregation"),
+        "a sum lacked a site": case.has_same_members and members != {len(federation.sites)},
         "the site was never killed": case.trouble == "dies-in-training" and federation.troubled in federation.members,
         "images were encoded": has_encoded and case.trouble != "encodes" and case.method != "lora",
         "no image was encoded": not has_encoded and case.trouble == "encodes",

@@ -59,7 +59,7 @@ def test_the_figures_beside_the_paper_are_those_of_its_table():
 
 
 def test_the_times_of_whole_runs_are_the_stored_ones():
-    found = {(row.case.method, row.case.trouble): row for row in compared(WHOLE_RUNS)}
+    found = {(row.case.method, row.case.trouble): row for row in compared(WHOLE_RUNS) if not row.case.has_same_members}
     death = [found["fedclip", trouble].trial for trouble in ("dies-in-training", "healthy")]
     slow = [found[method, "slow"].arms for method in ("fedclip", "lora") if (method, "slow") in found]
     seconds = [[f"{trial.final_seconds:.0f}" for trial in pair] for pair in (death, *slow)]

@@ -12,7 +12,7 @@ import pytest
 from benchmarks.machine import Where
 from benchmarks.stragglers import picture, results
 from benchmarks.stragglers.__main__ import failures
-from benchmarks.stragglers.cases import CASES, SLOW_CHANCE, Case
+from benchmarks.stragglers.cases import CASES, SAME_MEMBERS, SLOW_CHANCE, Case
 from benchmarks.stragglers.federation import with_largest_split
 from benchmarks.stragglers.line import BURST_S, Direction
 from benchmarks.stragglers.page import goals, section, summary
@@ -92,10 +92,10 @@ def test_the_timeline_counts_from_the_submission() -> None:
     assert times(events, 100)["timeline"] == Timeline(tasks={"east": [Task(2, 5, 0.2, 2)]}, versions=[6])
 
 
-def test_an_early_model_is_never_taken_for_the_final_one() -> None:
+def test_an_earlier_version_is_never_taken_for_the_final_one() -> None:
     events = [event("committed", 1, 1), event("committed", 2, 2), event("delivered", 3, 2), event("committed", 8, 3)]
     unannounced, announced = (trial(10, **times(some, 0)) for some in (events, [*events, event("delivered", 9, 3)]))
-    assert (unannounced.first_seconds, unannounced.early_seconds, unannounced.final_seconds) == (1, 3, 10)
+    assert (unannounced.first_seconds, unannounced.final_seconds) == (1, 10)
     assert announced.final_seconds == 9
 
 
@@ -137,6 +137,15 @@ def test_a_row_compares_the_final_models_and_counts_the_key_holder() -> None:
 @pytest.mark.parametrize(("seconds", "counts"), [(50, ("1", "none")), (95, ("none", "none")), (120, ("none", "1"))])
 def test_the_verdict_follows_from_the_times(seconds: float, counts: tuple[str, str]) -> None:
     assert tuple(re.findall(r"(?:faster|slower) in (\w+)", section(pair(trial(seconds), trial(100))))) == counts
+
+
+def test_the_same_members_share_the_baseline_and_do_not_count_as_asynchronous() -> None:
+    timeline = Timeline(tasks={"east": [Task(0, 1), Task(1, 2, 0.2), Task(2, 3, 0.2)]})
+    found = pair(trial(50), trial(100)) | {SAME_MEMBERS.name: measured(trial(70, timeline=timeline))}
+    comparison, cost = section(found).split("\n- ")[1:]
+    assert cells(found)[:3] == ["70 s", "100 s", "**0.70**"]
+    assert "1 of 1" in comparison and len(list(goals(found))) == 1
+    assert re.findall(r"\d+", cost) == ["70", "50", "100", "3", "2"]
 
 
 def test_a_baseline_of_another_commit_is_left_out() -> None:
