@@ -45,7 +45,8 @@ def test_late_answers_count_and_a_change_that_is_sent_twice_counts_once(images, 
     rounds = AT_QUORUM | {"versions": 20, "deadline_s": 1.5, "retries": 20}
     outcome = run(logistic(images, rounds, simulate=UNEVEN, secure_aggregation=masked), tmp_path)
     assert outcome.report.status == "finished" and bool(events(outcome.events, "late")) != masked
-    assert any("has made this change" in e.facts["detail"] for e in events(outcome.events, "rejected"))
+    refusal = "counted" if masked else "has made this change"  # masked rounds wait, so both answers have one base
+    assert any(refusal in str(e.facts) for e in events(outcome.events, "rejected"))
     assert_sums_match_clients(tmp_path)
 
 

@@ -278,7 +278,7 @@ def test_a_cancelled_run_keeps_its_newest_scores(sites) -> None:
 
 
 def test_each_monitor_says_once_why_three_masked_sites_wait(sites) -> None:
-    made = federated({"versions": 2}, secure_aggregation=True)
+    made = federated({"versions": 2}, method="fedavg", secure_aggregation=True)
     display = ProgressDisplay(made, "r", Console(file=io.StringIO(), width=200), 2)
     outcome = sites(Trouble("south", "train", 1, 200.0)).run(made, watch=display.watch)
     page = page_of(Snapshots(settings()))

@@ -140,7 +140,8 @@ def test_no_masked_sum_has_fewer_recorders_of_a_label_than_the_floor(of_the_fast
     """Three of four owners make a round, unless only two of them record stars."""
     columns = {"a": FINDINGS, "b": FINDINGS, "c": FINDINGS, "d": of_the_fastest}
     rounds = {"versions": 6, "in_flight": 4, "quorum": 3, "floor": 3, "grace_s": 0}
-    quorate.run(simulation(columns, count=30) | MASKS | {"rounds": rounds, "simulate": SLOW}, name="r", verbose=False)
+    averaging = {"method": "fedavg", "rounds": rounds, "simulate": SLOW}  # logistic waits for everybody anyway
+    quorate.run(simulation(columns, count=30) | MASKS | averaging, name="r", verbose=False)
     events = map(json.loads, Path("runs/r/journal.jsonl").read_text().splitlines())
     sums = [set() for _ in range(7)]
     for event in (event for event in events if event["event"] == "accepted"):

@@ -36,6 +36,7 @@ def test_a_run_ends_sooner_only_beside_a_slow_site_and_if_it_converges_fast(
 ):
     left = iter(changes)
     monkeypatch.setattr(Logistic, "model_change", lambda *_: next(left))
+    monkeypatch.setattr(Logistic, "begins_with_moments", True)  # so that the first change has every site
     evaluate = {"every": 0, "final": False, "alone": False}
     rounds = {"grace_s": 2}  # the other sites take no time, so a proportional grace period would be none
     experiment = joint(method="logistic", defaults=defaults, evaluate=evaluate, rounds=rounds)
