@@ -88,7 +88,7 @@ def test_the_moments_are_those_of_all_owners_images(method, setting):
 
 @pytest.mark.slow
 def test_it_learns_a_faint_signal_of_the_inner_blocks_which_visitors_do_not_read(method, setting):
-    model, test = trained(method, setting, [examples(0), examples(1)], 20), examples(2)
+    model, test = trained(method, setting, [examples(0, 120), examples(1, 120)], 20), examples(2, 600)
 
     def accuracy(module):
         return float((module(test.x).argmax(dim=1) == test.y).float().mean())
