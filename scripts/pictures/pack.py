@@ -19,6 +19,7 @@ import torch
 import torch.nn.functional as F
 from PIL import Image
 
+from quorate.data.datasets.icons import toggle_checksums
 from quorate.infra.plugins import load
 from quorate.schemas.base import Choice
 from scripts.pictures.bench_things import THINGS
@@ -108,8 +109,9 @@ def write(files: dict[str, Image.Image]) -> None:
 def pack(contents: dict[str, bytes]) -> bytes:
     """The archive that `quorate.data.datasets.icons` reads."""
     sizes = json.dumps({name: len(content) for name, content in contents.items()})
-    settings = {"id": lzma.FILTER_LZMA2, "lc": 4, "pb": 0}  # the files are not aligned
-    return lzma.compress(b"".join([sizes.encode(), b"\n", *contents.values()]), filters=[settings])
+    settings = {"id": lzma.FILTER_LZMA2, "lc": 4, "pb": 0, "preset": 6 | lzma.PRESET_EXTREME}  # for unaligned files
+    archive = b"".join([sizes.encode(), b"\n", *contents.values()])
+    return lzma.compress(toggle_checksums(archive), filters=[settings])
 
 
 if __name__ == "__main__":

@@ -8,8 +8,10 @@ import functools
 import io
 import json
 import lzma
+import re
 import shutil
 import tempfile
+import zlib
 from collections import Counter
 from dataclasses import replace
 from pathlib import Path
@@ -59,7 +61,17 @@ def _archive() -> bytes:
 
     They are compressed as a whole, because small pictures have much in common. The headers of zip would add 4 %.
     """
-    return lzma.decompress(PACKED.read_bytes())
+    return toggle_checksums(lzma.decompress(PACKED.read_bytes()))
+
+
+def toggle_checksums(archive: bytes) -> bytes:
+    """Replace the checksums of the PNGs' chunks with zeros, which compress well, or put them back. xz has its own."""
+    toggled = bytearray(archive)
+    for chunk in re.finditer(rb"PLTE|IDAT", archive):
+        end = chunk.end() + int.from_bytes(archive[chunk.start() - 4 : chunk.start()])
+        checksum = int.from_bytes(archive[end : end + 4]) ^ zlib.crc32(archive[chunk.start() : end])
+        toggled[end : end + 4] = checksum.to_bytes(4)
+    return bytes(toggled)
 
 
 def unpack(folder: Path) -> list[Path]:
