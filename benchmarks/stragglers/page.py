@@ -47,7 +47,7 @@ class Row:
 
     @property
     def method(self) -> str:
-        return f"`{self.case.method}`" + ", `same_members`" * self.case.has_same_members
+        return f"`{self.case.method}`" + " with `same_members`" * self.case.has_same_members
 
     @property
     def arms(self) -> list[Trial]:
@@ -113,6 +113,10 @@ masked `logistic` [waits for every site](masked-rounds.md#the-rules). The *synch
 {summary(results)}
 {_wrapped(f"{legend} {_origins(shown)} {_busy(shown)}")}
 
+**The results depend on the machine.** On a slower one, asynchronous `fedclip` lost with random delays: 66 s against
+53 s _(commit d9c897fa, Intel Xeon, 2 cores)_. A death lowered the other sites' accuracy there from 86.5 % to 83.7 %
+_(commit 33f654cd)_. With `lora`, one test image of the slow site is 9 points.
+
 """ + "".join(f"{_wrapped(f'- {finding}', '  ')}\n" for finding in findings)
 
 
@@ -177,12 +181,14 @@ def _origins(shown: list[Row]) -> str:
     for row in shown:
         runs = len(row.measured.releases[0].trials)
         which = f"the run with the median report of {runs}" if runs > 1 else "a single run"
-        name = f"{row.method} with *{IN_WORDS[row.case.trouble]}*"
+        name = f"{row.method} (*{IN_WORDS[row.case.trouble]}*)"
         names.setdefault(f"{which} {by_commit(row.measured.where)}", []).append(name)
     if not names:
         return ""
     usual, *others = sorted(names, key=lambda origin: -len(names[origin]))
-    return " ".join([f"Each figure is from {usual}.", *(f"For {', '.join(names[o])}, it is from {o}." for o in others)])
+    return " ".join(
+        [f"Each figure is from {usual}.", *(f"For {' and '.join(names[o])}, it is from {o}." for o in others)]
+    )
 
 
 def _busy(shown: list[Row]) -> str:
@@ -250,7 +256,8 @@ def _same_members(results: Mapping[str, Measured]) -> Iterator[str]:
     yield (
         f"If a fast site has [`same_members`](masked-rounds.md#demand-the-same-members), every round waits for the "
         f"slow one. That took {demanded}, against {default} by default and {synchronous} with synchronous rounds. "
-        f"Of the slow site's {len(tasks)} tasks, {sum(task.share < 1 for task in tasks)} were short."
+        f"Of the slow site's {len(tasks)} tasks, {sum(task.share < 1 for task in tasks)} were short. Short tasks "
+        "do not help a slow line, and a dead site pauses such a run."
     )
 
 
