@@ -2,7 +2,8 @@
 
 `workers.method` and `quorate.workers.method` are now `quorate.learning.method`. A name without `quorate.` is ours only
 where nobody else has a package of that name. `old_paths.pth` lies beside the installed package and loads this module
-when Python starts. The tables are in `old_folders`, `old_modules` and `old_names`.
+when Python starts. So it imports little, and loads the tables in `old_folders`, `old_modules` and `old_names` only for
+a name that no present module has.
 """
 
 import contextlib
@@ -13,21 +14,20 @@ import os
 import sys
 import warnings
 from collections.abc import Sequence
-from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder
 from types import CodeType, ModuleType
 from typing import Any
 
 import quorate
-from quorate.old_folders import relocated
-from quorate.old_modules import IN_OTHER_FOLDERS, MOVED  # noqa: F401  programs may import both
-from quorate.old_names import RENAMED
 
 PACKAGES = ("orchestrator", "workers", "schemas", "infra")
 
 
-class OldPaths(MetaPathFinder, Loader):
-    """Finds the old names, before Python would load a second copy of a module from a checkout."""
+class OldPaths:
+    """Finds and loads the old names, before Python would load a second copy of a module from a checkout.
+
+    Base classes from `importlib.abc` would take longer to import than all the rest.
+    """
 
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
@@ -41,7 +41,7 @@ class OldPaths(MetaPathFinder, Loader):
             return None
         if found is None:
             return None
-        spec = ModuleSpec(name, self, origin=found.origin)
+        spec = ModuleSpec(name, self, origin=found.origin)  # type: ignore[arg-type]
         spec.has_location = found.has_location
         if found.submodule_search_locations is not None:
             spec.submodule_search_locations = [*found.submodule_search_locations, *old_folders(name)]
@@ -58,7 +58,7 @@ class OldPaths(MetaPathFinder, Loader):
         Other successors are loaded when they are asked for something.
         """
         name = module.__name__
-        if name.startswith("quorate.") and name not in MOVED and not hasattr(module, "__path__"):
+        if name.startswith("quorate.") and name not in _moved() and not hasattr(module, "__path__"):
             sys.modules[name] = importlib.import_module(relocated(name))
 
     def get_resource_reader(self, name: str) -> Any:
@@ -102,7 +102,7 @@ class OldModule(ModuleType):
     @property
     def __all__(self) -> list[str]:
         names = {name for path in new_paths(self.__name__) for name in dir(importlib.import_module(path))}
-        names.update(*(RENAMED.get(path, ()) for path in (self.__name__, *new_paths(self.__name__))))
+        names.update(*(_lost_names(path) for path in (self.__name__, *new_paths(self.__name__))))
         return sorted(name for name in names if not name.startswith("_") and hasattr(self, name))
 
 
@@ -112,16 +112,16 @@ def keep_released_names(module: str) -> None:
     A `__getattr__` in the module itself would make mypy accept any name from it.
     """
     present = vars(sys.modules[module])
-    lost = RENAMED.get(module, {})  # none if it runs as `__main__`
 
     def find(name: str) -> Any:
         if name == "__all__":
-            return [own for own in (*present, *lost) if not own.startswith("_")]
-        if moved := _loaded_module(module, name):
+            return [own for own in (*present, *_lost_names(module)) if not own.startswith("_")]
+        may_be_old = not (name.startswith("__") or _is_present(f"{module}.{name}"))  # each import asks for these
+        if may_be_old and (moved := _loaded_module(module, name)):
             return moved
-        if name not in lost:
-            raise AttributeError(f"module {module!r} has no attribute {name!r}")
-        return getattr(OldModule(module), name)
+        if may_be_old and name in _lost_names(module):
+            return getattr(OldModule(module), name)
+        raise AttributeError(f"module {module!r} has no attribute {name!r}")
 
     present["__getattr__"] = find
 
@@ -133,9 +133,9 @@ def renamed(name: str) -> str:
 
 def new_paths(name: str) -> list[str]:
     """Where the contents of a module are now, also if they have moved twice."""
-    if name not in MOVED and name.startswith("quorate."):
+    if name not in _moved() and name.startswith("quorate."):
         return [relocated(name)]
-    paths = [f"quorate.{new}" for new in MOVED.get(name, name).split()]
+    paths = [f"quorate.{new}" for new in _moved().get(name, name).split()]
     return [now for path in paths for now in new_paths(path)]
 
 
@@ -143,6 +143,33 @@ def old_folders(package: str) -> list[str]:
     """The folders that still exist under the old name of a package. Users may have files of their own there."""
     parts = package.removeprefix("quorate.").split(".")
     return [folder for root in quorate.__path__ if os.path.isdir(folder := os.path.join(root, *parts))]
+
+
+def relocated(name: str) -> str:
+    """See `old_folders.relocated`."""
+    from quorate import old_folders  # noqa: PLC0415
+
+    return old_folders.relocated(name)
+
+
+def _moved() -> dict[str, str]:
+    from quorate.old_modules import MOVED  # noqa: PLC0415
+
+    return MOVED
+
+
+def _lost_names(module: str) -> dict[str, str]:
+    from quorate.old_names import RENAMED  # noqa: PLC0415
+
+    return RENAMED.get(module, {})
+
+
+def _is_present(name: str) -> bool:
+    """Whether a present package has a file for this module. A folder that an upgrade has left behind is none."""
+    package = sys.modules.get(name.rpartition(".")[0])
+    folders = () if isinstance(package, OldModule) else getattr(package, "__path__", ())
+    found = PathFinder.find_spec(name, folders)
+    return bool(found and found.origin)
 
 
 def _loaded_module(package: str, name: str) -> ModuleType | None:
@@ -154,7 +181,7 @@ def _loaded_module(package: str, name: str) -> ModuleType | None:
 @functools.cache  # `mock.patch` deletes a name before it restores it
 def _home(module: str, name: str) -> tuple[ModuleType, str]:
     """The module that holds a name of an old one, and what it is called there. Raises AttributeError."""
-    home, _, new_name = RENAMED.get(module, {}).get(name, name).rpartition(".")
+    home, _, new_name = _lost_names(module).get(name, name).rpartition(".")
     paths = [relocated(f"quorate.{home}")] if home else new_paths(module)
     for path in () if name.startswith("__") else paths:
         successor = importlib.import_module(path)
@@ -167,7 +194,7 @@ def _home(module: str, name: str) -> tuple[ModuleType, str]:
 def _is_old(name: str) -> bool:
     package = name.partition(".")[0]
     if package == "quorate":
-        return name in MOVED or relocated(name) != name
+        return name != package and not _is_present(name) and (name in _moved() or relocated(name) != name)
     return package in PACKAGES and not _is_foreign(package)
 
 
@@ -194,5 +221,6 @@ def _is_in_checkout(place: str) -> bool:
     return os.path.isfile(link) or os.path.realpath(link) == os.path.realpath(place)
 
 
+keep_released_names(__name__)
 if not any(isinstance(finder, OldPaths) for finder in sys.meta_path):
     sys.meta_path.insert(0, OldPaths())

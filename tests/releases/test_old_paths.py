@@ -17,6 +17,7 @@ from quorate import old_paths
 from quorate.infra.plugins import names, plugin_class
 from quorate.learning.method import Method
 from quorate.old_folders import relocated
+from quorate.old_names import RENAMED
 from tests.support.sources import product_files
 
 HERE = Path(__file__).parent
@@ -56,6 +57,30 @@ def test_a_module_runs_under_its_old_name(tmp_path: Path) -> None:
     words = [sys.executable, "-m", "orchestrator.cli", "version"]
     ran = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=True)
     assert ran.stderr == "warning: orchestrator.cli.__main__ is now quorate.cli.__main__\n"
+
+
+TABLES_LOADED = """
+import sys, quorate.old_paths
+def show(): print(*(name for name in ("folders", "modules", "names") if f"quorate.old_{name}" in sys.modules))
+show()
+from quorate.schemas import messages
+from quorate.schemas.messages import Task
+show()
+from schemas.log import Share
+show()
+"""
+
+
+def test_only_an_old_name_loads_the_tables(tmp_path: Path) -> None:
+    words = [sys.executable, "-c", TABLES_LOADED]
+    ran = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=True)
+    assert ran.stdout.splitlines() == ["", "", "folders modules names"]
+
+
+def test_no_present_module_hides_an_old_name() -> None:
+    lost = {f"{module}.{name}" for module, names in RENAMED.items() for name in names}
+    present = [f"quorate.{name}" for name in product_files()]
+    assert [name for name in present if name in lost or old_paths.new_paths(name) != [name]] == []
 
 
 PROJECT = """
