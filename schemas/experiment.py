@@ -26,7 +26,7 @@ from pydantic import (
 
 from quorate.schemas.base import UNRESOLVED, Choice, Frozen, Label, TypedName, resumed_choice
 from quorate.schemas.bool_or_auto import BoolOrAuto
-from quorate.schemas.earlier_defaults import METHOD_DEFAULTS, Release, as_stored, is_since
+from quorate.schemas.earlier_defaults import PLAIN_DEFAULTS, RELEASES, Release, Switches, as_stored
 from quorate.schemas.names import alike, difference
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.policy import Policy
@@ -42,16 +42,11 @@ START_S, WEEK_S = 600.0, 604_800.0
 HUB_NAME = r"\w[\w.-]*/[a-zA-Z][\w.-]*(@\S+)?"
 """OWNER/MODEL or OWNER/MODEL@REVISION, but not OpenAI's spelling `ViT-B/32`."""
 Section = TypeVar("Section", bound=Frozen)
-_TURNED_ON_BY_METHODS = {
-    "": ("use_all_labels",),
-    "model": ("inner_blocks", "zero_shot_for_visitors"),
-    "rounds": ("tolerance", "min_updates", "keep_latest", "grace_factor"),
-    "evaluate": ("personal", "tuning_images"),
-    "secure_aggregation": ("running_sum",),
-}
-_TURNED_ON_BY_PRIVACY = {"evaluate": ("noisy_scores",)}
-_TURNED_ON_SINCE_0_36 = {"rounds": ("restart", "short_tasks"), "model": ("standardise",), "evaluate": ("test_share",)}
-_TURNED_ON_BY_LORA = {"": ("augment",), "rounds": ("task_s",), "evaluate": ("test_share",)}
+_TURNED_ON_BY_METHODS = (
+    "use_all_labels", "model.inner_blocks", "model.zero_shot_for_visitors",
+    "rounds.tolerance", "rounds.min_updates", "rounds.keep_latest", "rounds.grace_factor",
+    "evaluate.personal", "evaluate.tuning_images", "secure_aggregation.running_sum",
+)  # fmt: skip
 
 
 class Data(Frozen):
@@ -260,7 +255,7 @@ class Experiment(Frozen):
     start_s: Seconds = Field(default=START_S, gt=0)
     pause_s: Seconds = Field(default=WEEK_S, exclude_if=lambda seconds: seconds == WEEK_S)
     device: Literal["auto", "cpu", "cuda"] = Field(default="auto", exclude_if=lambda device: device == "auto")
-    defaults: Release = "0.4"
+    defaults: Release = PLAIN_DEFAULTS
 
     @classmethod
     def from_stored(cls, values: object) -> Self:
@@ -289,7 +284,7 @@ class Experiment(Frozen):
 
     def _with_sizes_of(self, stored: "Experiment") -> Self:
         """With the stored defaults that follow from data and sites, which may grow; unchanged if other keys differ."""
-        kept = self.with_plain_defaults() if stored.defaults == "0.4" else self
+        kept = self if stored.has_method_defaults else self.with_plain_defaults()
         rounds, evaluate = self.rounds, with_default(self.evaluate, "tuning_images", stored.evaluate.tuning_images)
         is_weakly_masked = self.secure_aggregation and stored.rounds.floor == 2  # keeping that must be a choice
         at_sites = () if is_weakly_masked else stored.protected_counts
@@ -301,13 +296,18 @@ class Experiment(Frozen):
         return kept if ours == theirs and not any(rounds.conflicts()) else self
 
     @property
+    def switches(self) -> Switches:
+        """What its value of `defaults` changes."""
+        return Switches(self.defaults)
+
+    @property
     def has_method_defaults(self) -> bool:
         """Whether unset keys get the best values for the method, and each written value is used or refused."""
-        return self.has_defaults_of(METHOD_DEFAULTS)
+        return self.switches.has_method_defaults
 
     def has_defaults_of(self, release: Release) -> bool:
         """Whether its defaults are those of this release or of a later one."""
-        return is_since(self.defaults, release)
+        return RELEASES.index(self.defaults) >= RELEASES.index(release)
 
     @property
     def is_protected(self) -> bool:
@@ -340,7 +340,7 @@ class Experiment(Frozen):
         if backbone.name == "open_clip":
             backbone = Choice(name=backbone.name, params=params)
         model = self.model.model_copy(update={"backbone": backbone})
-        return self.model_copy(update={"defaults": "0.4", "model": model})
+        return self.model_copy(update={"defaults": PLAIN_DEFAULTS, "model": model})
 
     @property
     def is_logistic_on_labels(self) -> bool:
@@ -383,16 +383,21 @@ class Experiment(Frozen):
         values = serialise(self)
         if not self.has_method_defaults or info.include or info.exclude:
             return values
-        of_lora = _TURNED_ON_BY_LORA.items() if self.method.name == "lora" else ()
-        of_privacy = _TURNED_ON_BY_PRIVACY.items() if self.privacy and self.has_defaults_of("0.32") else ()
-        newer = _TURNED_ON_SINCE_0_36.items() if self.has_defaults_of("0.36") else ()
-        for name, keys in (*_TURNED_ON_BY_METHODS.items(), *of_lora, *of_privacy, *newer):
+        for path in self._keys_turned_on():
+            name, _, key = path.rpartition(".")
             section, dumped = (getattr(self, name), values.get(name, {})) if name else (self, values)
-            if section is None:
-                continue
-            kept = (key for key in keys if key in section.model_fields_set or not info.exclude_unset)
-            dumped.update({key: getattr(section, key) for key in kept})
+            if section is not None and (key in section.model_fields_set or not info.exclude_unset):
+                dumped[key] = getattr(section, key)
         return values
+
+    def _keys_turned_on(self) -> Iterator[str]:
+        switches = self.switches
+        yield from _TURNED_ON_BY_METHODS
+        yield from ("augment", "rounds.task_s", "evaluate.test_share") if self.method.name == "lora" else ()
+        yield from ("evaluate.noisy_scores",) if self.privacy and switches.has_noisy_scores else ()
+        yield from ("rounds.restart",) if switches.restarts_for_late_sites else ()
+        yield from ("rounds.short_tasks",) if switches.has_short_tasks else ()
+        yield from ("model.standardise", "evaluate.test_share") if switches.standardises else ()
 
     @field_validator("secure_aggregation", mode="before")
     @classmethod
@@ -479,14 +484,15 @@ class Setting(Frozen):
 
         `use_all_labels: auto` is `true` for them, until the run decides otherwise.
         """
-        has_new_grace = experiment.has_defaults_of("0.36") and experiment.rounds.grace_factor
+        has_new_grace = experiment.switches.ends_solver_sooner and experiment.rounds.grace_factor
         experiment = experiment.with_plain_defaults().with_all_labels(bool(experiment.use_all_labels))
         rounds = experiment.rounds.for_workers().model_copy(update={"restart": experiment.may_restart})
         if experiment.method.name == "logistic":  # releases before 0.16 refuse any other value with it
             grace_s = Rounds().grace_s if has_new_grace else rounds.grace_s  # a new default keeps a site's approval
             rounds = rounds.model_copy(update={"server_lr": 1.0, "grace_s": grace_s})
         values = serialise(experiment.model_copy(update={"rounds": rounds})).items()
-        return {key: value for key, value in values if (key, value) != ("defaults", "0.3") and key != "pause_s"}
+        omitted = ("pause_s",) if experiment.switches.names_defaults else ("pause_s", "defaults")
+        return {key: value for key, value in values if key not in omitted}
 
 
 class SiteData(Frozen):

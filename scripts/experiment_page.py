@@ -1,7 +1,7 @@
 """The page docs/experiment.md: the keys of `quorate list experiment`, and a table of the methods' best settings."""
 
 import json
-from typing import Any, get_args
+from typing import Any
 
 from benchmarks.markdown import table
 from quorate.discovery.show.new_experiment import averages_models
@@ -20,7 +20,7 @@ from quorate.orchestrator.experiment.best_settings import (
     best_settings,
 )
 from quorate.schemas.base import Choice
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS, Release
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS, RELEASES
 from scripts.plugin_pages import GENERATED
 
 METHODS = ("logistic", "fedclip", "lora", "fedavg", "gda")
@@ -62,7 +62,7 @@ These hold for sites, SigLIP and one class per image. An empty cell stands for t
 def pages() -> dict[str, str]:
     """Return the page by its path below docs/."""
     start, keys = key_list.as_markdown().rpartition("<!--")[0].split(NEXT_HEADING)
-    older = ", ".join(f'`"{release}"`' for release in get_args(get_args(Release)[0]) if release != NEWEST_DEFAULTS)
+    older = ", ".join(f'`"{release}"`' for release in RELEASES[:-1])
     section = SECTION.format(table=_table(), images=4 * TUNING_IMAGES, newest=NEWEST_DEFAULTS, older=older)
     return {"experiment.md": f"{start}{section}{NEXT_HEADING}{keys}{GENERATED}\n"}
 

@@ -50,7 +50,7 @@ GPU_TASKS = 4
 def inherit_from_earlier_model(draft: Draft) -> Iterator[Change]:
     """Take its prompts, its fit, its inner blocks and the parameters of its model. Raises ConfigError."""
     e = draft.experiment
-    if e.start_from is None or e.defaults == "0.3":
+    if e.start_from is None or not e.switches.inherits_from_earlier_model:
         return
     facts = starting_model.read(e.start_from).facts
     inputs = {"model.inner_blocks": facts.inner_blocks, "model.standardise": facts.standardised}
@@ -69,8 +69,8 @@ def _with_fit_of(earlier: AdapterFacts, model: Model) -> Model:
 def withhold_class_counts(draft: Draft) -> Iterator[Change]:
     """A private run has no counts by class, unless it asks for them or needs them, or is only simulated."""
     e = draft.experiment
-    is_simulated = e.data and e.has_defaults_of("0.32")
-    if e.privacy and e.defaults != "0.3" and not (e.evaluate.counts_validation or is_simulated):
+    is_simulated = e.data and e.switches.shows_simulated_class_counts
+    if e.privacy and e.switches.withholds_private_class_counts and not (e.evaluate.counts_validation or is_simulated):
         yield Change(with_unset(e, {"evaluate.per_class": False}), "the privacy budget does not cover counts by class")
 
 
@@ -112,7 +112,7 @@ def following_unit(experiment: Experiment) -> Experiment:
         method = Choice(name=other, params=method.params)
     privacy = with_default(privacy, "participations", min(max(1, experiment.rounds.versions), MAX_PARTICIPATIONS))
     has_time = min(experiment.rounds.versions, privacy.participations) >= FEWEST_ROUNDS
-    if method.name == "clipped_logistic" and experiment.has_defaults_of("0.32") and has_time:
+    if method.name == "clipped_logistic" and experiment.switches.has_adaptive_head and has_time:
         method = Choice(name=method.name, params={"adaptive": True} | method.params)
     return experiment.model_copy(update={"method": method, "privacy": privacy})
 
@@ -139,7 +139,7 @@ def against_all_labels(experiment: Experiment, traits: Traits) -> tuple[str, str
         "evaluate.patience needs validation images": spec.patience,
         "evaluate.thresholds: true needs validation images": spec.thresholds is True,
         "evaluate.all_images trains nothing": spec.all_images,
-        'defaults: "0.3" keeps the split of that release': experiment.defaults == "0.3",
+        'defaults: "0.3" keeps the split of that release': not experiment.switches.keeps_copies_together,
         "privacy allows it only per image or group, with logistic": privacy
         and not (privacy.is_per_unit and traits.clips),
         "with privacy, evaluate.error_rate needs validation images": privacy and spec.error_rate,

@@ -51,7 +51,7 @@ def fill_in(draft: Draft) -> Iterator[Change | Conflict | Note]:
     method = Choice(name="logistic") if is_private_logistic else e.method
     averages = draft.method.averages_models
     setup = Setup(method, averages, e.model.backbone, e.objective, _size(e), bool(e.sites))
-    if e.secure_aggregation and averages and not e.privacy and e.has_defaults_of("0.31"):
+    if e.secure_aggregation and averages and not e.privacy and e.switches.has_running_sum:
         e = with_unset(e, {"secure_aggregation.running_sum": True})
         draft = replace(draft, experiment=e)
     counts = {f"rounds.{key}": count for key, count in _counts(draft, setup).items()}
@@ -63,7 +63,7 @@ def fill_in(draft: Draft) -> Iterator[Change | Conflict | Note]:
 def fit_narrow_gate(draft: Draft) -> Iterator[Change]:
     """Add the settings of FedCLIP's preset `narrow`, once it is certain that the run has it."""
     e = draft.experiment
-    if not (e.has_defaults_of("0.31") and e.method.name == "fedclip" and is_narrow(e.method) and e.rounds.versions):
+    if not (e.switches.fits_narrow_gate and e.method.name == "fedclip" and is_narrow(e.method) and e.rounds.versions):
         return
     e = with_unset(e, NARROW_GATE)
     if e.method.params["track_error"]:
@@ -74,7 +74,7 @@ def fit_narrow_gate(draft: Draft) -> Iterator[Change]:
 def fit_to_standardised(draft: Draft) -> Iterator[Change]:
     """Add the method's parameters for standardised features, once it is certain that the run has them."""
     e = draft.experiment
-    if not (e.model.standardise and e.has_defaults_of("0.36")):
+    if not (e.model.standardise and e.switches.standardises):
         return
     best = STANDARDISED_PARAMS.get(e.method.name, {})
     if e.start_from:  # the form of the model follows the earlier run
@@ -97,7 +97,8 @@ def _with_params(experiment: Experiment, params: dict[str, Any]) -> Experiment:
 def _size(experiment: Experiment) -> Size:
     if experiment.data is None:
         return Size(owners=named_owners(experiment))
-    independent = bool(experiment.privacy and experiment.privacy.is_per_unit and experiment.has_defaults_of("0.32"))
+    privacy = experiment.privacy
+    independent = bool(privacy and privacy.is_per_unit and experiment.switches.fits_private_rounds)
     try:
         images = read_images(experiment.data, settings.read().cache)
         owners = owners_of(images, experiment.data, seed=experiment.seed, independent=independent).clients.values()
@@ -113,22 +114,32 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
         best.pop("evaluate.personal", None)
     if best.get("use_all_labels") is False and (experiment.start_from or experiment.privacy):
         best["use_all_labels"] = "auto"  # the size may not matter then, see `fold_rules.against_auto`
-    if experiment.has_defaults_of("0.32"):
-        best |= {"method.params.fast_attention": True} if experiment.method.name == "lora" else {}
-        best |= {"evaluate.noisy_scores": True} if experiment.privacy else {}
-    if experiment.has_defaults_of("0.36"):
-        best["rounds.restart"] = not experiment.secure_aggregation  # `unused_keys` takes it back if it is needless
-        best |= {"rounds.short_tasks": True} if experiment.sites else {}
-        if _asks_for_opening(draft.method.unwrapped) and setup.is_published and experiment.objective == "single_label":
-            best |= STANDARDISED | ({} if experiment.privacy else TEST_SHARE)
-        if experiment.method.name == "logistic" and not experiment.privacy:
-            best |= FEWER_UPDATES | (PROPORTIONAL_GRACE if experiment.sites else {})
+    best |= _of_switches(draft, setup)
     if draft.is_written("rounds.grace_s"):  # then it is the whole grace period
         best.pop("rounds.grace_factor", None)
     if experiment.start_from:
         best = _after_earlier_model(best, experiment.start_from)
     if draft.is_written(key := "model.backbone.params.reduced_decoding"):
         best[key] = False  # parsing keeps a written true, but drops a false
+    return best
+
+
+def _of_switches(draft: Draft, setup: Setup) -> dict[str, Any]:
+    e, switches = draft.experiment, draft.experiment.switches
+    best: dict[str, Any] = {}
+    if switches.has_fast_attention and e.method.name == "lora":
+        best["method.params.fast_attention"] = True
+    if switches.has_noisy_scores and e.privacy:
+        best["evaluate.noisy_scores"] = True
+    if switches.restarts_for_late_sites:
+        best["rounds.restart"] = not e.secure_aggregation  # `unused_keys` takes it back if it is needless
+    if switches.has_short_tasks and e.sites:
+        best["rounds.short_tasks"] = True
+    suits_opening = setup.is_published and e.objective == "single_label"
+    if switches.standardises and suits_opening and _asks_for_opening(draft.method.unwrapped):
+        best |= STANDARDISED | ({} if e.privacy else TEST_SHARE)
+    if switches.ends_solver_sooner and e.method.name == "logistic" and not e.privacy:
+        best |= FEWER_UPDATES | (PROPORTIONAL_GRACE if e.sites else {})
     return best
 
 
@@ -158,7 +169,7 @@ def _counts(draft: Draft, setup: Setup) -> dict[str, int]:
         asked = min(asked, MAX_IN_FLIGHT)
     has_masks, has_privacy = bool(e.secure_aggregation), bool(e.privacy)
     best = best_counts(setup, asked, has_masks=has_masks, has_privacy=has_privacy, has_running_sum=e.has_running_sum)
-    if e.privacy and e.has_defaults_of("0.32"):
+    if e.privacy and e.switches.fits_private_rounds:
         best = private_counts(best, shares_noise=has_masks and e.privacy.is_per_unit)
     highest_floor = written.get("quorum", asked)
     floor = written.get("floor", max(min(best["floor"], highest_floor), draft.aggregator.least))

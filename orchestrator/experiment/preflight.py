@@ -196,7 +196,7 @@ def read_data(experiment: Experiment, environment: Settings) -> tuple[Images, Ow
         sites = ", ".join(experiment.sites or ())
         raise ConfigError(f"the data are at {sites} and can only be checked there", hint="quorate check site.yaml")
     images = data_owners.read_images(experiment.data, environment.cache)
-    images = as_in_0_3(images) if experiment.defaults == "0.3" else with_copies(images, environment.cache)
+    images = with_copies(images, environment.cache) if experiment.switches.keeps_copies_together else as_in_0_3(images)
     splitter = Splitter.of(experiment, experiment.data)
     owners = splitter.owners(images, splitter.decide(images)[0] if splitter.cross_validates else None)
     owners.check_objective(experiment.objective)

@@ -68,7 +68,7 @@ def privacy_warnings(plan: Plan) -> Iterator[str]:
     if budget and len(plan.experiment.sites or ()) == 1 and budget.spec.is_per_unit:
         yield "the only site spends its privacy budget on a model of its own images (add a site)"
     if budget and budget.spec.is_per_unit:
-        if plan.experiment.has_defaults_of("0.32") and 0 < plan.versions < FEW_VERSIONS:
+        if plan.experiment.switches.fits_private_rounds and 0 < plan.versions < FEW_VERSIONS:
             yield "so few versions cost the same epsilon, and can spoil the model (leave out rounds.versions)"
         yield from _needless_noise(plan.experiment)
         return
@@ -90,7 +90,7 @@ def privacy_warnings(plan: Plan) -> Iterator[str]:
 def _needless_noise(e: Experiment) -> Iterator[str]:
     clients = len(e.sites) if e.sites else e.rounds.in_flight
     shares = e.rounds.floor if e.secure_aggregation else 1
-    if e.has_defaults_of("0.32") and clients < MASKS_FROM:
+    if e.switches.fits_private_rounds and clients < MASKS_FROM:
         return
     if shares < clients - clients // 5 and clients < MAX_IN_FLIGHT:
         cure = "raise rounds.floor" if e.secure_aggregation else "set secure_aggregation: true, and raise rounds.floor"

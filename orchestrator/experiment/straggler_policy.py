@@ -143,7 +143,8 @@ def _why_start_waits(experiment: Experiment, method: Method) -> Reason | None:
 
 def _goes_on_at_once(experiment: Experiment, method: Method) -> bool:
     rounds, traits = experiment.rounds, method.traits
-    if not (experiment.sites and traits.trains and rounds.versions > 1 and experiment.has_defaults_of("0.31")):
+    has_later_rounds = traits.trains and rounds.versions > 1
+    if not (experiment.sites and has_later_rounds and experiment.switches.starts_without_slow_sites):
         return False
     tolerates_stragglers = rounds.waits_for_slow_sites and rounds.max_staleness > 0
     return tolerates_stragglers and not (experiment.may_end_anywhere or traits.groups)
@@ -183,7 +184,7 @@ def _about_the_start(experiment: Experiment, policy: StragglerPolicy) -> str:
     rounds_wait = experiment.privacy or policy.why_rounds_wait(rounds.in_flight) or rounds.quorum >= rounds.in_flight
     if reason in (None, Reason.NEW_SITE) or rounds_wait or not experiment.sites:
         return ""
-    key = "rounds.restart: true" if experiment.has_defaults_of("0.36") else f'defaults: "{NEWEST_DEFAULTS}"'
+    key = "rounds.restart: true" if experiment.switches.restarts_for_late_sites else f'defaults: "{NEWEST_DEFAULTS}"'
     cure = "" if experiment.secure_aggregation else f"; with {key}, it does not"
     return f"The start waits for every site to encode, because {policy.explain(reason)}{cure}."
 
@@ -215,7 +216,7 @@ def _cure(experiment: Experiment, method: Method, policy: StragglerPolicy, reaso
         key = "a higher rounds.max_staleness" if is_kept else "rounds.keep_latest: true"
         return f"; with {key} the others go on"
     if reason is Reason.NO_REUSE and policy.against_reuse == MASKS_HIDE_MODELS:
-        is_old = not experiment.has_defaults_of("0.31")
+        is_old = not experiment.switches.has_running_sum
         key = f'defaults: "{NEWEST_DEFAULTS}"' if is_old else "secure_aggregation.running_sum: true"
         return f". In a new run with {key} and four or more sites, the others go on"
     return ""

@@ -83,7 +83,7 @@ def _against_restart(draft: Draft) -> str:
         f"method {e.method.name} needs no new start for a late site": not gains_by_restart(e, policy),
         f"rounds.floor is {rounds.floor}, so no site can be spared": len(e.sites or ()) <= rounds.floor,
         "rounds.quorum needs every owner that is asked": rounds.quorum >= rounds.in_flight,
-        'defaults before "0.31" let the start wait for every site': not e.has_defaults_of("0.31"),
+        'defaults before "0.31" let the start wait for every site': not e.switches.starts_without_slow_sites,
         "the rounds of this run do not go on without a slow site": not policy.goes_on_at_once,
     }
     return next((reason for reason, holds in reasons.items() if holds), "")

@@ -22,7 +22,7 @@ from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.storage.journal import read_journal, read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.reports import comparison
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS, WITH_METHOD_DEFAULTS
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS, Switches
 from quorate.schemas.errors import AggregationError, Cancelled, ConfigError, QuorumError, RunFailed
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.short_names import shortened
@@ -349,7 +349,7 @@ def resolved(experiment: Source, name: str | None, changes: Mapping[str, Any]) -
         values = _set_keys(experiment) if isinstance(experiment, Experiment) else experiment
         document = Document({"name": name or "run", **_plain(values)}, "the argument")
     document.change(_plain(changes))
-    has_method_defaults = str(document.values.get("defaults")) in WITH_METHOD_DEFAULTS
+    has_method_defaults = Switches(str(document.values.get("defaults"))).has_method_defaults
     if path is None and "method" not in document.changed() and not has_method_defaults:
         _keep_fedclip(document)
     return resolve_document(document, folder)

@@ -53,7 +53,7 @@ class AutoSteps(Frozen):
         """The value of `auto_steps` that is in force."""
         if self.auto_steps is not None:
             return self.auto_steps
-        return experiment.defaults != "0.3" and not self.names_steps()
+        return experiment.switches.chooses_steps and not self.names_steps()
 
     def names_steps(self) -> bool:
         """Whether the experiment says how long the steps are."""

@@ -152,7 +152,7 @@ class RunData:
     def _read(self) -> Images:
         # Any plugin may be named here: in the pool the experiment names it, at a site the site itself.
         images = read_images(self._splitter.data, self._cache)
-        return as_in_0_3(images) if self._setting.experiment.defaults == "0.3" else images
+        return images if self._setting.experiment.switches.keeps_copies_together else as_in_0_3(images)
 
     def _key(self, run: str, seed: int) -> str:
         return digest(canonical([run, self._splitter.site, seed, self._splitter.data.model_dump(mode="json")]))

@@ -7,7 +7,7 @@ import yaml
 from quorate.discovery.show.new_experiment import Proposal, averages_models, size_of
 from quorate.orchestrator.experiment.best_settings import Setup, best_counts, best_settings
 from quorate.schemas.base import Choice
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS, WITH_METHOD_DEFAULTS
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS, Switches
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Model
 from quorate.schemas.input_parsing import parse_input
@@ -15,9 +15,10 @@ from quorate.schemas.input_parsing import parse_input
 
 def as_dict(proposal: Proposal, defaults: str) -> dict[str, Any]:
     """Return the experiment with these defaults. Raises ConfigError."""
-    if defaults not in ("0.4", *WITH_METHOD_DEFAULTS):
+    switches = Switches(defaults)
+    if not switches.names_defaults:
         raise ConfigError(f"init cannot write the defaults {defaults!r}", hint=f"pass {NEWEST_DEFAULTS!r} or '0.4'")
-    return _spelled_out(proposal) if defaults == "0.4" else _as_written(proposal) | {"defaults": defaults}
+    return _as_written(proposal) | {"defaults": defaults} if switches.has_method_defaults else _spelled_out(proposal)
 
 
 def _as_written(proposal: Proposal) -> dict[str, Any]:

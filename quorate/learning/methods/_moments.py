@@ -42,7 +42,7 @@ class SumOfMoments(Method):
 
     def is_automatic(self, setting: Setting) -> bool:
         """Whether the run takes `automatic_head`: if the experiment sets no parameter and has today's defaults."""
-        return setting.experiment.defaults != "0.3" and not self.params.model_dump(exclude_none=True)
+        return setting.experiment.switches.chooses_steps and not self.params.model_dump(exclude_none=True)
 
     @abstractmethod
     def automatic_head(self, gram: torch.Tensor, products: torch.Tensor, prior: torch.Tensor) -> torch.Tensor:
