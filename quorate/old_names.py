@@ -96,15 +96,16 @@ RENAMED = {
     "quorate.discovery.show.new_experiment": {
         "MOST_CLASSES_IN_FOLDS": "orchestrator.experiment.fold_rules.MOST_CLASSES_IN_FOLDS",
         "MOST_CROSS_VALIDATED": "orchestrator.experiment.fold_rules.MOST_CROSS_VALIDATED",
-        "MIXED": "orchestrator.experiment.best_settings.ZERO_SHOT_SHARES",
-        **_now_in("orchestrator.experiment.best_settings", "TOLERANCE MIN_UPDATES ONE_SHOT TUNING_IMAGES"),
+        "MIXED": "compat.init_texts.ZERO_SHOT_SHARES",
+        **_now_in("orchestrator.experiment.best_settings", "TUNING_IMAGES"),
+        **_now_in("compat.init_texts", "TOLERANCE MIN_UPDATES ONE_SHOT PER_IMAGE"),
         **_now_in("compat.init_texts", "OTHER_PARAMS AUTO_PRECISION UNTIL_SETTLED KEEPING_LATEST NARROW_GATE ENDINGS"),
         **_now_in("compat.init_texts", "PERSONAL THRESHOLDS TUNING EVALUATE labels_text training_texts"),
     },
     "quorate.discovery.show.joint_experiment": {
         **_now_in("orchestrator.experiment.best_settings", "MASKS_FROM"),
-        **_now_in("discovery.show.new_experiment", "PER_IMAGE PRIVACY"),
-        **_now_in("compat.init_texts", "VERSIONS VERSIONS_WITH_FOLDS OTHER_PARAMS EACH_COUNTS SHORT_GRACE"),
+        **_now_in("discovery.show.new_experiment", "PRIVACY"),
+        **_now_in("compat.init_texts", "VERSIONS VERSIONS_WITH_FOLDS OTHER_PARAMS EACH_COUNTS SHORT_GRACE PER_IMAGE"),
     },
     "quorate.orchestrator.experiment.following": {
         **_now_in("orchestrator.experiment.older_files", "with_protected_quorum"),

@@ -27,6 +27,7 @@ from pydantic import (
 from quorate.schemas.base import UNRESOLVED, Choice, Frozen, Label, TypedName, resumed_choice
 from quorate.schemas.bool_or_auto import BoolOrAuto
 from quorate.schemas.earlier_defaults import PLAIN_DEFAULTS, RELEASES, Release, Switches, as_stored
+from quorate.schemas.method_profile import MethodProfile, profile_of
 from quorate.schemas.names import alike, difference
 from quorate.schemas.objective import StoredObjective
 from quorate.schemas.policy import Policy
@@ -296,6 +297,11 @@ class Experiment(Frozen):
         return kept if ours == theirs and not any(rounds.conflicts()) else self
 
     @property
+    def method_profile(self) -> MethodProfile:
+        """The facts that its method states."""
+        return profile_of(self.method.name)
+
+    @property
     def switches(self) -> Switches:
         """What its value of `defaults` changes."""
         return Switches(self.defaults)
@@ -345,7 +351,7 @@ class Experiment(Frozen):
     @property
     def is_logistic_on_labels(self) -> bool:
         """Whether `logistic` learns several labels, for which it chooses thresholds by default."""
-        return self.objective == "multi_label" and self.method.name == "logistic"
+        return self.objective == "multi_label" and self.method_profile.tunes_by_validation
 
     @property
     def may_end_anywhere(self) -> bool:
@@ -355,7 +361,7 @@ class Experiment(Frozen):
     @property
     def may_lack_validation(self) -> bool:
         """Whether its split may have no validation images on purpose. A run can inherit one with `start_from`."""
-        may_inherit = self.start_from and (self.method.name == "lora" or self.model.standardise)
+        may_inherit = self.start_from and (self.method_profile.test_share or self.model.standardise)
         return bool(self.evaluate.test_share or may_inherit)
 
     @property
@@ -393,7 +399,7 @@ class Experiment(Frozen):
     def _keys_turned_on(self) -> Iterator[str]:
         switches = self.switches
         yield from _TURNED_ON_BY_METHODS
-        yield from ("augment", "rounds.task_s", "evaluate.test_share") if self.method.name == "lora" else ()
+        yield from (key for key in self.method_profile.settings if ".params." not in key)
         yield from ("evaluate.noisy_scores",) if self.privacy and switches.has_noisy_scores else ()
         yield from ("rounds.restart",) if switches.restarts_for_late_sites else ()
         yield from ("rounds.short_tasks",) if switches.has_short_tasks else ()
@@ -422,7 +428,7 @@ class Experiment(Frozen):
             yield "captions have no classes: leave out evaluate.score, thresholds and personal"
         if self.evaluate.thresholds == "auto" and self.objective != "multi_label":
             yield "evaluate.thresholds: auto is for several labels per image; write true, or leave it out"
-        is_refused_later = self.objective == "multi_label" and self.method.name == "logistic"  # with the real cause
+        is_refused_later = self.is_logistic_on_labels  # with the real cause
         if self.privacy and self.evaluate.thresholds and not (is_refused_later and self.privacy.unit != "client"):
             yield "the privacy budget does not cover evaluate.thresholds: leave it out"
         spec = self.evaluate
@@ -487,7 +493,7 @@ class Setting(Frozen):
         has_new_grace = experiment.switches.ends_solver_sooner and experiment.rounds.grace_factor
         experiment = experiment.with_plain_defaults().with_all_labels(bool(experiment.use_all_labels))
         rounds = experiment.rounds.for_workers().model_copy(update={"restart": experiment.may_restart})
-        if experiment.method.name == "logistic":  # releases before 0.16 refuse any other value with it
+        if experiment.method_profile.is_solver:  # releases before 0.16 refuse any other value with it
             grace_s = Rounds().grace_s if has_new_grace else rounds.grace_s  # a new default keeps a site's approval
             rounds = rounds.model_copy(update={"server_lr": 1.0, "grace_s": grace_s})
         values = serialise(experiment.model_copy(update={"rounds": rounds})).items()

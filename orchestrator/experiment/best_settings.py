@@ -1,6 +1,7 @@
 """The best settings of each method. Since `defaults: "0.29"`, they are the defaults of an experiment.
 
-They are for a run without protection. `resolution` then drops those that the rest of the experiment rules out.
+They follow from the method's profile, and are for a run without protection. `resolution` then drops those that the rest
+of the experiment rules out.
 docs/photos.md and docs/benchmarks.md have the measurements behind them. Never imports torch.
 """
 
@@ -10,14 +11,12 @@ from typing import Any
 from quorate.models._recommended import SIGLIP
 from quorate.orchestrator.experiment.fold_rules import too_large_for_folds
 from quorate.schemas.base import Choice
+from quorate.schemas.method_profile import MethodProfile, profile_of
 from quorate.schemas.presets import NARROW_PARAMS, has_narrow_preset
-from quorate.schemas.rounds import FLOOR, LONGEST_TASK_S, counts_for
-
-TOLERANCE, MIN_UPDATES = 0.05, 3
-"""When `logistic` has converged."""
+from quorate.schemas.rounds import FLOOR, counts_for
 
 FEWER_UPDATES = {"rounds.min_updates": 2}
-"""Since the defaults of 0.36. A set that needs more converges slowly, which the run notices (`rounds.contraction`)."""
+"""For a solver. A set that needs more converges slowly, which the run notices (`rounds.contraction`)."""
 
 PROPORTIONAL_GRACE = {"rounds.grace_s": 0.1, "rounds.grace_factor": 1.0}
 """For sites. With a fixed grace period, rounds of a second would always wait for a site that takes three."""
@@ -29,37 +28,8 @@ NARROW_ENDING = {"rounds.tolerance": 0.015, "rounds.min_updates": 6}
 TEST_SHARE = {"evaluate.test_share": 0.125}
 """For methods that choose nothing on validation images."""
 
-LORA: dict[str, Any] = {
-    "augment": ("crop",),
-    "rounds.versions": 15,
-    "rounds.task_s": LONGEST_TASK_S,
-    **TEST_SHARE,
-}
-"""See docs/lora.md."""
-
 STANDARDISED = {"model.standardise": True, "model.inner_blocks": True}
 """Since the defaults of 0.36, for the methods with that trait. See docs/photos.md."""
-
-STANDARDISED_PARAMS: dict[str, dict[str, Any]] = {
-    "fedins": {"slots": 6, "chosen": 3},
-    "fedlalr": {"lr": 3e-4, "auto_steps": True},
-    "perada": {"adapter": "gate", "penalty_unit": "step"},  # a mean of linear heads leaves nothing to distil
-    "pfedmac": {"penalty_unit": "weights"},
-    "tripleplay": {"lr": 1e-3, "epochs": 3, "rank": 16, "alpha": 32.0},
-    "zoopfl": {"lr": 1e-3, "epochs": 3, "estimator": "random"},
-}
-"""What these methods then take, unless the file writes one of these parameters."""
-
-GENTLE_TEACHING = {"steps": 20, "teach_lr": 1e-4}
-STANDARDISED_DISTILLATION = {"feddf": GENTLE_TEACHING, "perada": GENTLE_TEACHING, "fedmd": {"digest_lr": 1e-4}}
-"""Each holds unless it is written, or all adapters are linear. Longer steps undo what a gate has learned."""
-
-ONE_SHOT = ("gda", "ridge")
-VERSIONS = {"zero_shot": 0} | dict.fromkeys(ONE_SHOT, 2)
-"""A one-shot method needs one version. The second takes in late owners."""
-
-ZERO_SHOT_SHARES = {"fedclip": 0.75, "logistic": 0.5}
-"""Zero-shot's share in the model for visitors, for each method with which it was measured."""
 
 TUNING_IMAGES = 512
 
@@ -88,6 +58,11 @@ class Setup:
     has_sites: bool = False
 
     @property
+    def profile(self) -> MethodProfile:
+        """That of the method."""
+        return profile_of(self.method.name)
+
+    @property
     def is_published(self) -> bool:
         """Whether the backbone is a published CLIP, and neither bundled nor a plugin from outside."""
         return self.backbone.name == "open_clip"
@@ -95,15 +70,16 @@ class Setup:
 
 def best_settings(setup: Setup) -> dict[str, Any]:
     """Return the values by their dotted keys, apart from those of `best_counts`."""
-    settings = _backbone(setup) | _rounds(setup)
-    if setup.method.name == "logistic":
-        settings |= _logistic(setup)
-    if setup.method.name == "fedclip":
-        settings |= _fedclip(setup)
-    if setup.method.name == "lora":
-        settings |= LORA | {"model.inner_blocks": setup.is_published}
-    if setup.method.name in ZERO_SHOT_SHARES and setup.is_published and setup.objective == "single_label":
-        settings["model.zero_shot_for_visitors"] = ZERO_SHOT_SHARES[setup.method.name]
+    profile = setup.profile
+    settings = _backbone(setup) | _rounds(setup) | dict(profile.settings)
+    if profile.tunes_by_validation:
+        settings |= _validation(setup)
+    if profile.has_narrow_gate:
+        settings |= _narrow_gate(setup)
+    if profile.tunes_tower:
+        settings["model.inner_blocks"] = setup.is_published
+    if profile.zero_shot_share and setup.is_published and setup.objective == "single_label":
+        settings["model.zero_shot_for_visitors"] = profile.zero_shot_share
     return settings
 
 
@@ -115,12 +91,12 @@ def best_counts(
     Privacy divides each sum by the quorum, so a lower one would enlarge the steps and the noise. With masks the floor
     cannot change later, so it must also suit a run that gets more sites.
     """
-    spares_one = "rounds.min_updates" in _rounds(setup) and not has_privacy
+    spares_one = "rounds.min_updates" in best_settings(setup) and not has_privacy
     counts = counts_for(asked, MASKS_FROM if has_masks else 1, spares_one=spares_one)
     if has_masks and setup.averages_models and not has_running_sum:
         counts["floor"] = min(asked, FLOOR)
         counts["quorum"] = max(counts["floor"], counts["quorum"])
-    if setup.method.name in ONE_SHOT and not setup.has_sites:
+    if setup.profile.is_one_shot and not setup.has_sites:
         counts["quorum"] = asked
     return counts
 
@@ -147,10 +123,9 @@ def _backbone(setup: Setup) -> dict[str, Any]:
 
 
 def _rounds(setup: Setup) -> dict[str, Any]:
-    rounds: dict[str, Any] = {"versions": VERSIONS.get(setup.method.name, 20)}
-    if setup.method.name == "logistic":
-        rounds |= {"tolerance": TOLERANCE, "min_updates": MIN_UPDATES}
-    elif setup.averages_models:
+    """A one-shot method needs one version. The second takes in late owners."""
+    rounds: dict[str, Any] = {"versions": 2 if setup.profile.is_one_shot else 20}
+    if setup.averages_models:
         rounds |= {"min_updates": 10, "keep_latest": True}
     elif setup.has_sites:
         rounds["min_updates"] = 1
@@ -158,7 +133,7 @@ def _rounds(setup: Setup) -> dict[str, Any]:
     return {f"rounds.{key}": value for key, value in rounds.items()} | grace
 
 
-def _logistic(setup: Setup) -> dict[str, Any]:
+def _validation(setup: Setup) -> dict[str, Any]:
     settings: dict[str, Any] = {"use_all_labels": _folds(setup.size, has_inner_blocks=setup.is_published)}
     if setup.is_published:
         settings["model.inner_blocks"] = True
@@ -169,7 +144,7 @@ def _logistic(setup: Setup) -> dict[str, Any]:
     return settings
 
 
-def _fedclip(setup: Setup) -> dict[str, Any]:
+def _narrow_gate(setup: Setup) -> dict[str, Any]:
     suits_narrow = setup.is_published and setup.objective == "single_label"
     if not (suits_narrow or has_narrow_preset(setup.method.params)):
         return {}

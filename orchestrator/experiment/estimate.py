@@ -32,7 +32,6 @@ from quorate.learning.inference._familiar import BLANK, MOST_DIRECTIONS
 from quorate.learning.linear.admm import PRODUCTS
 from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.learning.method import ONCE, Method, State
-from quorate.learning.methods.lora import FederatedLora
 from quorate.learning.setting import Setting
 from quorate.models._clip import Clip
 from quorate.models._inner_blocks import inner_blocks
@@ -193,7 +192,7 @@ class Estimate:
 def tower_at_sites(plan: Plan, state: State) -> Tower:
     """The backbone of a run with sites, as far as version 0 shows it."""
     tower = SIGLIP_TOWER if plan.backbone.is_slow else Tower(SIGLIP_TOWER.dim)
-    if plan.experiment.method.name != "logistic":
+    if not plan.experiment.method_profile.is_solver:
         return tower
     dim, *statistics = ModelTensors(max(state.tensors.values(), key=size)).widths
     return replace(tower, dim=dim, statistics=tuple(statistics))
@@ -258,7 +257,7 @@ def _step(plan: Plan, shapes: Shapes, width: int, owners: Sequence[Split]) -> fl
 
 def _inside_tower(plan: Plan, tower: Tower, owners: Sequence[Split]) -> tuple[float, float]:
     """With the method `lora`, the memory for a step, and the disk space for decoded images."""
-    if not isinstance(plan.method, FederatedLora):
+    if not (plan.method.traits.probes and hasattr(plan.method, "recipe_of")):
         return 0, 0
     batch = plan.method.recipe_of(max((split.train for split in owners), default=0)).batch
     side = tower.clip.transform.size if tower.clip and tower.clip.transform else 224

@@ -32,6 +32,7 @@ from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Model, with_default, with_fit
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.privacy import MAX_PARTICIPATIONS
 from quorate.schemas.rounds import COUNTS, MAX_CLIENTS_PER_TASK
 from quorate.schemas.staleness import Constant
@@ -112,7 +113,7 @@ def following_unit(experiment: Experiment) -> Experiment:
         method = Choice(name=other, params=method.params)
     privacy = with_default(privacy, "participations", min(max(1, experiment.rounds.versions), MAX_PARTICIPATIONS))
     has_time = min(experiment.rounds.versions, privacy.participations) >= FEWEST_ROUNDS
-    if method.name == "clipped_logistic" and experiment.switches.has_adaptive_head and has_time:
+    if profile_of(method.name).has_adaptive_head and experiment.switches.has_adaptive_head and has_time:
         method = Choice(name=method.name, params={"adaptive": True} | method.params)
     return experiment.model_copy(update={"method": method, "privacy": privacy})
 
@@ -158,7 +159,7 @@ def keep_validation_images(draft: Draft) -> Iterator[Change]:
         "evaluate.all_images trains nothing": spec.all_images,
         "privacy per image or group has its own split": e.privacy and e.privacy.is_per_unit,
         "data.split: permutation keeps the split of FedCLIP's code": e.data and e.data.split == "permutation",
-        "method logistic chooses its penalty on validation images": e.method.name == "logistic",
+        f"method {e.method.name} chooses its penalty on validation images": e.method_profile.tunes_by_validation,
         **{f"{key} needs validation images": value for key, value in needs_val.items()},
     }
     if spec.test_share and (reason := next((reason for reason, holds in reasons.items() if holds), "")):

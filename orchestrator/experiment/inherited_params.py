@@ -5,9 +5,10 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from quorate.learning.model_design import OWN_MODELS, designs, of_adapter, params_of
+from quorate.learning.model_design import designs, of_adapter, params_of
 from quorate.schemas.base import Choice, CompletedChoice, Frozen
 from quorate.schemas.errors import PluginError
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.presets import has_narrow_preset
 
 NOT_INHERITED = ("precision", "black_box")
@@ -32,7 +33,7 @@ def _inherited(method: Choice, earlier: Choice) -> dict[str, Any]:
     found = _adapter(now, before)
     if method.name != earlier.name:
         return found
-    keys = ("preset", "hidden") if has_narrow_preset(earlier.params) else OWN_MODELS.get(method.name, ())
+    keys = ("preset", "hidden") if has_narrow_preset(earlier.params) else profile_of(method.name).model_params or ()
     found |= _unset(keys, method.params, dict(now), earlier.params)
     if "adapters" in method.params and ":" not in method.name:
         ours, theirs = dict(now)["adapters"], dict(before)["adapters"]

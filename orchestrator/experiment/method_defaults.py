@@ -1,6 +1,6 @@
 """The step that gives each unset key the best value for the method, with the defaults of 0.29 or later."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -19,8 +19,6 @@ from quorate.orchestrator.experiment.best_settings import (
     NARROW_GATE,
     PROPORTIONAL_GRACE,
     STANDARDISED,
-    STANDARDISED_DISTILLATION,
-    STANDARDISED_PARAMS,
     TEST_SHARE,
     Setup,
     Size,
@@ -36,6 +34,7 @@ from quorate.schemas.base import Choice
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.rounds import COUNTS, Rounds
 
 
@@ -43,12 +42,12 @@ def fill_in(draft: Draft) -> Iterator[Change | Conflict | Note]:
     """Take the values of `best_settings`. For a simulation, this lists the images and counts their owners."""
     e = draft.experiment
     if not e.has_method_defaults:
-        if e.method.name == "lora" and not e.rounds.task_s:
-            lacks = "method lora lacks its augmentation, its split and its long deadlines"
+        if e.method_profile.tunes_tower and not e.rounds.task_s:
+            lacks = f"method {e.method.name} lacks its augmentation, its split and its long deadlines"
             yield Note(f'{lacks} (add `defaults: "{NEWEST_DEFAULTS}"`)')
         return
-    is_private_logistic = e.method.name == "clipped_logistic" and e.privacy  # either name gives the same run
-    method = Choice(name="logistic") if is_private_logistic else e.method
+    plain_form = e.method_profile.private_form_of
+    method = Choice(name=plain_form) if plain_form and e.privacy else e.method  # either name gives the same run
     averages = draft.method.averages_models
     setup = Setup(method, averages, e.model.backbone, e.objective, _size(e), bool(e.sites))
     if e.secure_aggregation and averages and not e.privacy and e.switches.has_running_sum:
@@ -63,7 +62,9 @@ def fill_in(draft: Draft) -> Iterator[Change | Conflict | Note]:
 def fit_narrow_gate(draft: Draft) -> Iterator[Change]:
     """Add the settings of FedCLIP's preset `narrow`, once it is certain that the run has it."""
     e = draft.experiment
-    if not (e.switches.fits_narrow_gate and e.method.name == "fedclip" and is_narrow(e.method) and e.rounds.versions):
+    if not (
+        e.switches.fits_narrow_gate and e.method_profile.has_narrow_gate and is_narrow(e.method) and e.rounds.versions
+    ):
         return
     e = with_unset(e, NARROW_GATE)
     if e.method.params["track_error"]:
@@ -76,21 +77,21 @@ def fit_to_standardised(draft: Draft) -> Iterator[Change]:
     e = draft.experiment
     if not (e.model.standardise and e.switches.standardises):
         return
-    best = STANDARDISED_PARAMS.get(e.method.name, {})
+    best = e.method_profile.standardised_params
     if e.start_from:  # the form of the model follows the earlier run
-        form = ("adapter", "slots", "chosen", "rank", "alpha")
+        form = ("adapter", *(e.method_profile.model_params or ()))
         best = {name: value for name, value in best.items() if name not in form}
     if not best.keys().isdisjoint(e.method.params):
         best = {}
     e = _with_params(e, best)
     distils = draft.method.traits.needs_public and e.method.params.get("digest_epochs") != 0
-    gentle = STANDARDISED_DISTILLATION.get(e.method.name)
+    gentle = e.method_profile.distilling_params
     if distils and gentle and any(design.kind != LINEAR for design in designs(e.method).values()):
         e = _with_params(e, gentle)
     yield Change(e, "these are the best settings for standardised features")
 
 
-def _with_params(experiment: Experiment, params: dict[str, Any]) -> Experiment:
+def _with_params(experiment: Experiment, params: Mapping[str, Any]) -> Experiment:
     return with_unset(experiment, {f"method.params.{name}": value for name, value in params.items()})
 
 
@@ -127,7 +128,7 @@ def _settings(draft: Draft, setup: Setup) -> dict[str, Any]:
 def _of_switches(draft: Draft, setup: Setup) -> dict[str, Any]:
     e, switches = draft.experiment, draft.experiment.switches
     best: dict[str, Any] = {}
-    if switches.has_fast_attention and e.method.name == "lora":
+    if switches.has_fast_attention and e.method_profile.has_fast_attention:
         best["method.params.fast_attention"] = True
     if switches.has_noisy_scores and e.privacy:
         best["evaluate.noisy_scores"] = True
@@ -138,7 +139,7 @@ def _of_switches(draft: Draft, setup: Setup) -> dict[str, Any]:
     suits_opening = setup.is_published and e.objective == "single_label"
     if switches.standardises and suits_opening and _asks_for_opening(draft.method.unwrapped):
         best |= STANDARDISED | ({} if e.privacy else TEST_SHARE)
-    if switches.ends_solver_sooner and e.method.name == "logistic" and not e.privacy:
+    if switches.ends_solver_sooner and e.method_profile.is_solver and not e.privacy:
         best |= FEWER_UPDATES | (PROPORTIONAL_GRACE if e.sites else {})
     return best
 
@@ -153,7 +154,7 @@ def _after_earlier_model(best: dict[str, Any], file: str) -> dict[str, Any]:
     facts, prefix = starting_model.read(file).facts, "model.backbone.params."
     earlier = {prefix + key: value for key, value in facts.backbone.params.items() if prefix + key in best}
     others = {key: value for key, value in best.items() if not key.startswith(prefix)}
-    if facts.method.name == "logistic" or is_narrow(facts.method) or facts.standardised:  # others had no choice
+    if profile_of(facts.method.name).is_solver or is_narrow(facts.method) or facts.standardised:  # others had no choice
         earlier["model.inner_blocks"] = facts.inner_blocks
     return others | earlier | {"model.standardise": facts.standardised}
 

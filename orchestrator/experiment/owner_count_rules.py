@@ -4,8 +4,6 @@ from collections.abc import Iterator
 
 from quorate.orchestrator.experiment.plan import Plan
 
-MODEL_COUNTS = {"licfl": "cohorts", "user_centric": "streams"}
-
 
 def owner_count_warnings(plan: Plan, owners: int) -> Iterator[str]:
     """owners: how many train. A site that has not joined yet counts as one."""
@@ -15,6 +13,6 @@ def owner_count_warnings(plan: Plan, owners: int) -> Iterator[str]:
         return
     if ":" not in experiment.selector.name:
         yield from plan.selector.owner_count_warnings(owners, experiment.rounds.in_flight)
-    key = MODEL_COUNTS.get(experiment.method.name, "")
+    key = experiment.method_profile.variants_param
     if isinstance(count := experiment.method.params.get(key), int) and count > owners:
         yield f"method.params.{key} is {count}, but there cannot be more {key} than owners (set {owners} or fewer)"

@@ -116,8 +116,7 @@ class Plan:
     def _unused_plugin_warnings(self) -> Iterator[str]:
         """Of the plugins that a method without updates does not use."""
         experiment, method = self.experiment, self.experiment.method.name
-        keys = {"local_only": ("aggregator", "codec"), "zero_shot": ("aggregator", "codec", "selector")}
-        for key in keys.get(method, ()):
+        for key in experiment.method_profile.unused_plugins:
             if (name := getattr(experiment, key).name) != Experiment.model_fields[key].default.name:
                 yield NoEffect(f"{key} {name} has no effect, because method {method} sends no updates")
 

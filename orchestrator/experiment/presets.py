@@ -18,7 +18,7 @@ def match_method(draft: Draft) -> Iterator[Change]:
     e, name = draft.experiment, draft.experiment.method.name
     if is_narrow(e.method) and "preset" not in plugins.plugin_class(FAMILIES["method"], name).Params.model_fields:
         yield Change(without_preset(e), f"method {name} has no preset narrow")
-    elif e.has_method_defaults and name == "fedclip" and any(map(e.method.params.get, NARROW_PARAMS)):
+    elif e.has_method_defaults and e.method_profile.has_narrow_gate and any(map(e.method.params.get, NARROW_PARAMS)):
         yield Change(with_unset(e, {"method.params.preset": "narrow"}), "only that preset has these parameters")
 
 
@@ -41,7 +41,7 @@ def fall_back(draft: Draft) -> Iterator[Change | Conflict | Note]:
 def lacking(experiment: Experiment, lack: str) -> tuple[str, str]:
     """Return the reason and the cure for a key that the method cannot use. lack: such as `cannot cross-validate`."""
     method = experiment.method
-    if method.name != "fedclip":
+    if not experiment.method_profile.has_narrow_gate:
         return f"method {method.name} {lack}", LEAVE_OUT
     reason = f"FedCLIP's preset {method.params.get('preset', 'default')} {lack}"
     if obstacle := _against_narrow(experiment):

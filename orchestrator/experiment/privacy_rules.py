@@ -107,7 +107,7 @@ def _budget(plan: Plan) -> Iterator[str]:
     except ConfigError as error:
         yield str(error)
         return
-    is_adaptive = plan.experiment.method.name == "clipped_logistic" and plan.method.traits.inner_blocks
+    is_adaptive = plan.experiment.method_profile.has_adaptive_head and plan.method.traits.inner_blocks
     if budget and is_adaptive and 0 < min(plan.versions, budget.participations) < FEWEST_ROUNDS:
         yield f"the adaptive head learns only from round {FEWEST_ROUNDS} on; allow more versions and participations"
 

@@ -45,8 +45,9 @@ def changed_keys(known: Experiment, asked: Experiment) -> list[str]:
     keys = more_versions.conflicts(normalised(known), normalised(asked))
     leading = [key for key in SWITCHES if bool(getattr(known, key)) != bool(getattr(asked, key))]
     leading += [key for key in keys if key in LEADING and not is_within(key, leading)]
-    if {known.method.name, asked.method.name} == {"logistic", "clipped_logistic"} and leading != ["method.name"]:
-        leading.remove("method.name")  # the first stands for the second in a private run
+    is_other_form = any(a.method_profile.private_form == b.method.name for a, b in ((known, asked), (asked, known)))
+    if is_other_form and leading != ["method.name"]:
+        leading.remove("method.name")  # in a private run, a method's name stands for its private form
     if leading:
         return leading
     if "sites" in keys:  # with older defaults, the counts that follow from them look as if they were written

@@ -24,6 +24,7 @@ from quorate.orchestrator.storage.model_lookup import Wanted, find_model
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, VISITORS
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.names import reading, unknown_names
 from quorate.schemas.scores.class_changes import EarlierClasses
 from quorate.schemas.splits import FOLDS, EarlierRun, SplitChanges, SplitRecord
@@ -250,7 +251,7 @@ def lost_inner_blocks(adapter: Adapter, experiment: Experiment, method: Method) 
 def lost_validation(adapter: Adapter, experiment: Experiment) -> Iterator[str]:
     """A warning if the run needs validation images, and follows one that usually has none."""
     spec = experiment.evaluate
-    had_test_share = adapter.facts.method.name == "lora" or adapter.facts.standardised
+    had_test_share = profile_of(adapter.facts.method.name).test_share or adapter.facts.standardised
     if had_test_share and (spec.patience or spec.thresholds or spec.personal):
         yield (
             f"if run {adapter.facts.run} had evaluate.test_share, only new images can validate: without them, "
@@ -286,7 +287,7 @@ def _mismatch(adapter: Adapter, agreed: Setting, method: Method) -> str:
         fits = [b.params.get("fit") or "unset" for b in (facts.backbone, agreed.experiment.model.backbone)]
         cause = " (its model.fit is {}, and this run's is {})".format(*fits) if fits[0] != fits[1] else ""
         return f"belongs to another backbone: {facts.backbone.name} {there}, but this run has {here}{cause}"
-    if (facts.method.name == "lora") != (agreed.experiment.method.name == "lora"):
+    if profile_of(facts.method.name).tunes_tower != agreed.experiment.method_profile.tunes_tower:
         return f"has method {facts.method.name}, and lora shares no model with other methods; leave out start_from"
     if facts.objective != agreed.experiment.objective:
         return f"has the objective {facts.objective}, but this run has {agreed.experiment.objective}"

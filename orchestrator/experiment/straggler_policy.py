@@ -127,7 +127,7 @@ def _opening(experiment: Experiment, method: Method) -> Reason | None:
 
 def gains_by_restart(experiment: Experiment, policy: StragglerPolicy) -> bool:
     """Whether `rounds.restart` is for this method. FedCLIP lost about a point if it went on from its early model."""
-    return bool(policy.opening) or experiment.method.name == "fedclip"
+    return bool(policy.opening) or experiment.method_profile.gains_by_restart
 
 
 def _why_start_waits(experiment: Experiment, method: Method) -> Reason | None:

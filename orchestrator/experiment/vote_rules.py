@@ -108,7 +108,7 @@ def submission_warnings(plan: Plan, environment: Settings) -> Iterator[str]:
 
 
 def _combines_updates(plan: Plan) -> bool:
-    traits, is_alone = plan.method.traits, plan.experiment.method.name == "local_only"
+    traits, is_alone = plan.method.traits, plan.experiment.method_profile.baseline == "alone"
     return bool(plan.versions) and traits.aggregates and not (traits.pools or is_alone)
 
 

@@ -13,6 +13,7 @@ from quorate.infra.terminal.formatting import listed, percent
 from quorate.schemas import events as kinds
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.short_names import owner_id
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.names import reading
 from quorate.schemas.report import Departure, RecallChange
 from quorate.schemas.run_records import Event
@@ -62,7 +63,7 @@ class Departures:
         left = {name for name in gone if self.counted.get(name, self.version) < self.version}
         classes, found = _Classes(self.known, self.version, left), {}
         for name in left:
-            kept = self.known.method == "logistic" or self.included[name] == self.version
+            kept = profile_of(self.known.method).is_solver or self.included[name] == self.version
             fell, at_risk = ((), ()) if kept else classes.harmed(name, self.included[name])
             found[name] = Departure(version=self.counted[name], kept=kept, fell=fell, at_risk=at_risk)
         return found

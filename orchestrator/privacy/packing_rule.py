@@ -21,7 +21,7 @@ FIRST_RELEASE = 37
 def for_first_round(experiment: Experiment, descriptions: Collection[Description]) -> Tensors:
     """Return the server tensors of a run that can pack. A site that has not described its data may be huge or older."""
     masks = experiment.secure_aggregation
-    if not masks or experiment.method.name != "logistic":
+    if not (masks and experiment.method_profile.sends_sums):
         return {}
     if len(descriptions) < len(experiment.sites or ()) or any(d.release < FIRST_RELEASE for d in descriptions):
         return {}

@@ -19,6 +19,7 @@ from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConfigError, ListingIncomplete
 from quorate.schemas.events import ClosedEvent, Owners, StartedEvent, first, of_type
 from quorate.schemas.messages import Split
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.run_records import Event
 from quorate.schemas.run_sums import Member, RunSums
@@ -28,7 +29,7 @@ log = structlog.get_logger()
 
 def is_kept(experiment: Mapping[str, Any]) -> bool:
     """Whether the run of this experiment, as a journal has it, gets a record."""
-    sends_updates = experiment.get("method", {}).get("name") != "local_only"
+    sends_updates = profile_of(experiment.get("method", {}).get("name", "")).baseline != "alone"
     return bool(experiment.get("sites")) and sends_updates and not experiment.get("privacy")
 
 

@@ -5,15 +5,13 @@ import re
 
 from quorate.discovery.show.new_experiment import BUNDLED, PARAMS, PHOTOS, _is_siglip, _tag, averages_models
 from quorate.models._recommended import pinned
-from quorate.orchestrator.experiment.best_settings import (
-    MIN_UPDATES,
-    ONE_SHOT,
-    TOLERANCE,
-    TUNING_IMAGES,
-    ZERO_SHOT_SHARES,
-)
+from quorate.orchestrator.experiment.best_settings import TUNING_IMAGES
 from quorate.orchestrator.experiment.fold_rules import too_large_for_folds
 
+TOLERANCE, MIN_UPDATES = 0.05, 3
+ONE_SHOT = ("gda", "ridge")
+PER_IMAGE = ("logistic", "clipped_logistic")
+ZERO_SHOT_SHARES = {"fedclip": 0.75, "logistic": 0.5}
 OTHER_PARAMS = "{precision: auto, reduced_decoding: true}"
 """Those of another backbone, whose accuracy in int8 is not known."""
 AUTO_PRECISION = f"{{name: {PHOTOS}, params: {PARAMS}}}"

@@ -16,9 +16,7 @@ from quorate.infra.terminal.formatting import counted
 from quorate.schemas.base import Choice
 from quorate.schemas.collected_errors import collect_errors
 from quorate.schemas.errors import DataError
-
-FEWEST = {"feddf": 5, "perada": 5}
-"""These methods hold back a fifth of the images. Without any, they keep the merged model."""
+from quorate.schemas.method_profile import profile_of
 
 FEW = 50
 """Fewer images get a warning."""
@@ -44,7 +42,7 @@ def about_public(error: DataError) -> DataError:
 
 def require_enough(count: int, method: str) -> None:
     """Raise DataError if the method can do nothing with so many public images."""
-    if count < (fewest := FEWEST.get(method, 1)):
+    if count < (fewest := profile_of(method).fewest_public_images):
         message = f"method {method} needs at least {counted(fewest, 'public image')}, but has {count}"
         raise DataError(message, hint="add images that are like those of the owners")
 

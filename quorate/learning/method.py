@@ -262,6 +262,7 @@ class Method(Plugin, ABC):
     paper: the source. deviations: what differs from it. when, costs, sends: advice for users: when to choose the
     method, what it costs, what travels. All are literals, and plugins of other families may have them too.
     traits: see Traits. Params: the parameters, which an experiment sets under `method.params`.
+    profile: a `MethodProfile`, if it has best values or other facts that commands read without loading it.
     needs_consent: the URLs and the code from outside of Quorate that its parameters name; a site must list them.
     other_backbone: of a method from `variant()` that does not work on the run's backbone.
     per_unit: the name of the method that takes its place in a run with privacy per image or group.

@@ -10,22 +10,11 @@ from quorate.infra.plugins import load, plugin_class
 from quorate.learning.training import Recipe
 from quorate.schemas.base import Choice, Frozen
 from quorate.schemas.messages import ALL
+from quorate.schemas.method_profile import profile_of
 
 METHODS, ADAPTERS = "quorate.learning.methods", "quorate.learning.adapters"
 
 LINEAR = "adapter linear"
-
-BUILT_IN = {"logistic": LINEAR, "clipped_logistic": LINEAR, "ridge": LINEAR, "fedclip": "adapter gate"}
-"""Methods that always have the same adapter."""
-
-OWN_MODELS = {
-    "fedins": ("slots", "chosen", "inside"),
-    "gda": (),
-    "lora": ("rank", "alpha", "targets", "blocks"),
-    "tripleplay": ("adapter", "rank", "alpha"),
-    "zoopfl": ("latent", "embedding", "keep_detail", "black_box"),
-}
-"""The parameters of models that are no adapter. Of an unknown method, all count but those of the recipe."""
 
 
 @dataclass(frozen=True)
@@ -63,14 +52,16 @@ def of_adapter(adapter: Choice) -> Design:
 
 
 def _of_method(name: str, params: Frozen) -> Design:
-    values = _values(params)
-    if name == "fedclip" and values["preset"] == "narrow":
+    """Unless the method names the parameters of its model, all count but those of the recipe."""
+    values, profile = _values(params), profile_of(name)
+    if profile.has_narrow_gate and values["preset"] == "narrow":
         return Design("the narrow gate")
-    if name in BUILT_IN:
-        return Design(BUILT_IN[name])
+    if profile.adapter:
+        return Design(f"adapter {profile.adapter}")
     if ":" not in name and isinstance(adapter := getattr(params, "adapter", None), Choice):
         return of_adapter(adapter)
-    keys = OWN_MODELS.get(name, [key for key in values if key not in Recipe.model_fields])
+    others = [key for key in values if key not in Recipe.model_fields]
+    keys = others if profile.model_params is None else profile.model_params
     return Design(f"method {name}", {key: values[key] for key in keys})
 
 

@@ -7,6 +7,7 @@ run's version 1. A model of `start_from` brings its own moments, and the owners 
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
+from operator import attrgetter
 
 import torch
 from torch import nn
@@ -24,8 +25,10 @@ from quorate.learning.standardised import (
     moments_of,
     standardised_setting,
 )
-from quorate.learning.unused_params import own_warnings
+from quorate.learning.unused_params import is_bundled, own_warnings
+from quorate.schemas.errors import PluginError
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.method_profile import MethodProfile, profile_of
 
 SUMMED = ONCE + MOMENTS
 """The prefix of the moments in the updates of round 1. Only version 0 has such tensors."""
@@ -34,7 +37,15 @@ SUMMED = ONCE + MOMENTS
 def load_method(experiment: Experiment, allowed: Collection[str] | None = None) -> Method:
     """Return the method of an experiment, with its opening round if it has one. Raises PluginError."""
     method: Method = load("quorate.learning.methods", experiment.method, allowed=allowed)
+    _check_profile(method, experiment.method.name)
     return with_opening(method) if experiment.model.standardise else method
+
+
+def _check_profile(method: Method, name: str) -> None:
+    stated = vars(type(method)).get("profile")
+    if isinstance(stated, MethodProfile) and not is_bundled(method) and stated != profile_of(name):
+        hint = "write `profile = MethodProfile(...)` with literal values, and name the module that defines the class"
+        raise PluginError(f"the profile of {name} cannot be read from its source", hint=hint)
 
 
 def with_opening(method: Method) -> Method:
@@ -49,49 +60,33 @@ def can_open(method: Method) -> bool:
     return traits.standardised and traits.trains and traits.cached and not is_special
 
 
+def _forwarding(wrapper: type["Opening"]) -> type["Opening"]:
+    """Let the wrapped method answer for each member of `Method` that the wrapper does not define."""
+    for name in vars(Method).keys() - vars(wrapper).keys():
+        if not name.startswith("__"):
+            setattr(wrapper, name, property(attrgetter(f"method.{name}")))
+    return wrapper
+
+
+@_forwarding
 class Opening(Method):
-    """Runs the opening round, and then passes everything on to the method."""
+    """Runs the opening round. It defines the hooks that see features, tensors or versions, and forwards the rest."""
+
+    traits = Method.traits
+    variant = Method.variant  # the method's own would lack the standardiser
+    _has_outline = _gets_chunks = False  # both need the backbone's own features
 
     def __init__(self, method: Method) -> None:
         super().__init__(method.params)
-        self.method, self.named, self.needs_consent = method, method.named, method.needs_consent
+        self.method = method
         self.traits = replace(method.traits, inner_blocks=True, has_constants=True)
 
     # --- what the method is like
 
     @property
-    def unwrapped(self) -> Method:
-        """The method itself."""
-        return self.method
-
-    @property
     def begins_with_moments(self) -> bool:
         """Yes."""
         return True
-
-    @property
-    def trains_together(self) -> bool:
-        """As the method."""
-        return self.method.trains_together
-
-    @property
-    def averages_models(self) -> bool:
-        """As the method."""
-        return self.method.averages_models
-
-    @property
-    def sends_plain_updates(self) -> bool:
-        """As the method."""
-        return self.method.sends_plain_updates
-
-    @property
-    def settles(self) -> bool:
-        """As the method."""
-        return self.method.settles
-
-    def adapter_of(self, client: str) -> str:
-        """As the method."""
-        return self.method.adapter_of(client)
 
     def param_warnings(self, experiment: Experiment) -> Iterator[str]:
         """Those of the method, which has one version fewer."""

@@ -19,8 +19,8 @@ from quorate.reports.screen import Step
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.exposure import FEW
 from quorate.schemas.from_events.timeline import RunTimeline
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.report import Report
-from quorate.schemas.scores.benefit import PERSONAL_METHODS, UNTRAINED_SHARED
 
 _SUBMITTED = Path(".quorate/service/runs")
 """The service has a folder here for each submitted run."""
@@ -65,7 +65,7 @@ def method_name(experiment: Mapping[str, Any]) -> str:
 
 def has_untrained_shared(report: Report, method: str) -> bool:
     """Whether the run's shared model has learned nothing. Without that fact, the name of a bundled method tells."""
-    return report.untrained_shared or method in UNTRAINED_SHARED
+    return report.untrained_shared or not profile_of(method).trains_shared
 
 
 def owner_option(report: Report, variants: Mapping[str, str]) -> str:
@@ -100,7 +100,7 @@ def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sam
     plugins = "".join(f" --plugin {name}" for name in (method, backbone) if ":" in name)
     variants, has_sites = _variants(facts), bool(experiment.get("sites"))
     owner = owner_option(report, variants if has_sites else {})
-    is_personal = owner and (method in PERSONAL_METHODS or report.scored_with == "personal")
+    is_personal = owner and (profile_of(method).has_personal_models or report.scored_with == "personal")
     if is_personal and has_sites:  # a site's personal model never leaves it
         yield Step("at a site, use its model", f"quorate predict {run} NEW_IMAGES{plugins} --owner OWNER")
         if has_untrained_shared(report, method):
@@ -115,7 +115,7 @@ def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sam
     yield Step("try it in a browser", f"quorate serve {run}{scored}")
     if ":" not in backbone and not is_doubtful(report):  # only open_clip's models can be exported
         yield Step("export the model", f"quorate export {run} --to {_free(f'{run}-model')}{options}")
-        if report.objective == "single_label" and not is_sample and method != "lora":
+        if report.objective == "single_label" and not is_sample and not profile_of(method).tunes_tower:
             yield Step("adapt to a new owner", f"quorate adapt {run} NEW_IMAGES --to {_free('adapted')}{options}")
     if report.objective != "captions":
         yield Step("classify images", f"quorate predict {run} NEW_IMAGES{scored}")

@@ -26,10 +26,11 @@ from quorate.schemas.events import WaitingEvent, exposures_in
 from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
 from quorate.schemas.from_events.timeline import RunTimeline
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Accuracies, Report
 from quorate.schemas.run_records import Event
-from quorate.schemas.scores.benefit import AVERAGE_FOR_VISITORS, PERSONAL_METHODS, Question
+from quorate.schemas.scores.benefit import Question
 from quorate.schemas.scores.class_scores import ranking_scores
 
 _UNCLEAR = "unclear"
@@ -84,14 +85,15 @@ def result(report: Report, method: str = "") -> Iterator[str]:
 
 def _scored_with(report: Report, method: str) -> str:
     """A report of an earlier release does not say it."""
-    return "personal" if method in PERSONAL_METHODS else report.scored_with
+    return "personal" if profile_of(method).has_personal_models else report.scored_with
 
 
 def _model_of_held_out(report: Report, method: str) -> str:
     """Its name in brackets, if the owners that trained were scored with other models."""
     if _scored_with(report, method) == "personal":
         return " (shared model)"
-    return " (model for visitors)" if report.scored_with == "variants" and method in AVERAGE_FOR_VISITORS else ""
+    is_average = report.scored_with == "variants" and profile_of(method).averages_for_visitors
+    return " (model for visitors)" if is_average else ""
 
 
 def opening(report: Report, method: str = "") -> list[str]:

@@ -16,7 +16,6 @@ from quorate.orchestrator.storage.kept_versions import (  # noqa: F401 - earlier
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ClientResult
-from quorate.schemas.scores.benefit import PERSONAL_METHODS
 from quorate.schemas.scores.ranking import AUC, ZERO_SHOT_AUC
 from quorate.schemas.scores.review import Review, ReviewCounts
 from quorate.workers.governance.kept_results import KeptResults
@@ -59,7 +58,7 @@ def own_scores(results: KeptResults) -> Iterator[dict[str, Any]]:
 def _is_personal(experiment: Experiment, result: ClientResult) -> bool:
     """Whether the score `joint` is that of a personal model, which the method itself has trained."""
     name = experiment.method.name
-    return name in PERSONAL_METHODS or (":" in name and "no_shared_model" in result.metrics)
+    return experiment.method_profile.has_personal_models or (":" in name and "no_shared_model" in result.metrics)
 
 
 def _review(counts: ReviewCounts | None) -> dict[str, Any]:

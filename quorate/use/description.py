@@ -26,8 +26,8 @@ from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.from_events.measure import owner_scores
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.messages import ALL, VISITORS
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.report import Report
-from quorate.schemas.scores.benefit import AVERAGE_FOR_VISITORS
 from quorate.use.client_model import CLIENTS, has_personal_models
 
 CONFIG, KEY = "config.json", "description"
@@ -129,7 +129,7 @@ def _of_variant(facts: AdapterFacts, source: Source) -> Description:
     """Variants count as one if their tensors are equal, as that for visitors and the only cohort are."""
     whole, report = read_adapter(source.file), source.report
     equal = {name for name, tensors in by_group(whole).items() if fingerprint(tensors) == facts.sha256}
-    is_first = ALL in equal and not whole.facts.group and facts.method.name in AVERAGE_FOR_VISITORS
+    is_first = ALL in equal and not whole.facts.group and profile_of(facts.method.name).averages_for_visitors
     name = "the model for visitors" if facts.group == VISITORS else f"the variant {facts.group}"
     model = _named(name, is_untrained=is_first and not source.started.experiment.get("start_from"))
     if owners := [owner for owner, variant in whole.facts.groups.items() if variant in equal]:

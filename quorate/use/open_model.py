@@ -21,6 +21,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import ALL, VISITORS
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.scores._doubt import FEWEST_DISTANCES
 from quorate.use import backbone_copy
 from quorate.use.client_model import adapter_for
@@ -213,9 +214,10 @@ def _notes(model: Classifier, wanted: Wanted, file: Path) -> Iterator[str]:
 
 def _may_get_flag(facts: AdapterFacts, file: Path) -> bool:
     """Whether this is a version of a run that goes on, and whose last evaluation is still to come."""
-    if facts.method.name == "logistic" and facts.early:
+    is_solver = profile_of(facts.method.name).is_solver
+    if is_solver and facts.early:
         return facts.early.run_goes_on
-    if facts.method.name != "logistic" or facts.doubt or not run_folder.is_of_run_folder(file):
+    if not is_solver or facts.doubt or not run_folder.is_of_run_folder(file):
         return False
     report = run_folder.read_report(file.parent / run_folder.REPORT)
     return report.status == "unfinished" and not report.privacy

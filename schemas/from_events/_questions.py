@@ -6,6 +6,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from quorate.schemas.events import EARLY
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.scores._paired import (
     BY_AUC,
     RISK_OF_DETAILS,
@@ -16,7 +17,7 @@ from quorate.schemas.scores._paired import (
     quantile,
     shared,
 )
-from quorate.schemas.scores.benefit import BASELINES, Baselines, Benefit, Change, Gain, Question, gains
+from quorate.schemas.scores.benefit import Baselines, Benefit, Change, Gain, Question, gains
 from quorate.schemas.scores.class_scores import Predictions, _units, class_scores, class_totals
 from quorate.schemas.scores.overall import has_lost
 
@@ -62,7 +63,7 @@ class Answers:
         predictions = {o: Predictions.model_validate(p) for o, p in self._reported("personal_predictions").items()}
         together = class_scores(evaluations.classes, list(predictions.values()))
         return Benefit(
-            baseline=evaluations.method if evaluations.method in BASELINES else "",
+            baseline=evaluations.method if profile_of(evaluations.method).baseline else "",
             balanced=self.is_balanced,
             mean=_with_margin(overall, gained.mean.margin if gained.mean else None),
             clients={

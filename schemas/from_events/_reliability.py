@@ -5,6 +5,7 @@ from functools import cached_property
 
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import _is_since
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.scores import _doubt
 from quorate.schemas.scores._doubt import Answered, Confidence, Doubt, Margins, PooledDoubt, Reliability
 
@@ -62,7 +63,7 @@ class ReportedDoubt:
     def _prior_temperature(self) -> float:
         """A run keeps that of the release that began it. A site's own copy follows the site's release."""
         run = self.evaluations
-        is_too_sure = run.method == "lora" and len(run.classes) == 2 and _is_since(run.code_version, 37)
+        is_too_sure = profile_of(run.method).tunes_tower and len(run.classes) == 2 and _is_since(run.code_version, 37)
         return TUNED_FOR_TWO_CLASSES if is_too_sure else 1.0
 
     def _calibrating(self, sums: PooledDoubt) -> Confidence:

@@ -10,11 +10,12 @@ from quorate.schemas.events import EARLY, DeferredEvent, first
 from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events.visitors import VisitorsChoice
 from quorate.schemas.messages import ALL, VISITORS
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.names import reading
 from quorate.schemas.privacy import keeps_scores
 from quorate.schemas.report import Accuracies, HeldOut, ScoredWith
 from quorate.schemas.run_records import Event
-from quorate.schemas.scores.benefit import PERSONAL_METHODS, Benefit
+from quorate.schemas.scores.benefit import Benefit
 from quorate.schemas.scores.class_changes import ClassChanges
 from quorate.schemas.scores.class_scores import (
     Cell,
@@ -165,7 +166,7 @@ class Evaluations:
             self.experiment = experiment = facts.get("experiment", {})
             self.spec, self.method = experiment.get("evaluate", {}), experiment.get("method", {}).get("name", "")
             self.code_version = facts.get("code_version", "")
-            self.personal_models = bool(facts.get("personal_models")) or self.method in PERSONAL_METHODS
+            self.personal_models = bool(facts.get("personal_models")) or profile_of(self.method).has_personal_models
             self.untrained_shared = bool(facts.get("untrained_shared"))
             self.keeps_scores = bool(experiment.get("sites")) and keeps_scores(experiment)
             self.sites = set() if facts.get("site") else set(experiment.get("sites") or ())

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.privacy import unit_word
 
 
@@ -32,7 +33,8 @@ def why_all_wait(experiment: Mapping[str, Any], known: Evaluations | None = None
     reason = (
         "all three sites wait for the slowest, because in a masked sum of two each could work out the other's update"
     )
-    needs_all = experiment.get("method", {}).get("name") == "logistic" or experiment.get("model", {}).get("standardise")
+    profile = profile_of(experiment.get("method", {}).get("name", ""))
+    needs_all = profile.sends_sums or experiment.get("model", {}).get("standardise")
     if needs_all or experiment.get("privacy") or (rounds.get("min_updates") and not rounds.get("max_staleness")):
         return reason  # four sites would wait too
     return f"{reason}; a fourth site lifts this, but the sums single out a newcomer"

@@ -16,18 +16,7 @@ Z = 1.96
 """The normal quantile of a 95 % interval."""
 
 BASELINES = ("zero_shot", "local_only", "centralised")
-"""Methods whose results say nothing about joining a federation."""
-
-PERSONAL_METHODS = ("fedmd", "local_only", "perada", "pfedmac", "zoopfl")
-"""Methods whose scores are those of each owner's personal model, for records that do not say it.
-
-Reports cannot ask a method: that imports torch."""
-
-UNTRAINED_SHARED = ("fedmd", "local_only")
-"""Those of them whose shared model learns nothing."""
-
-AVERAGE_FOR_VISITORS = ("licfl", "user_centric")
-"""Methods whose variant `visitors` is a mean of the owners' models, and whose variant `all` stays the first model."""
+"""A released name. Quorate itself asks `MethodProfile.baseline`."""
 
 
 class _Accuracies(Frozen):

@@ -20,7 +20,7 @@ from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports import next_steps
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import StartedEvent, first
-from quorate.schemas.scores.benefit import UNTRAINED_SHARED
+from quorate.schemas.method_profile import profile_of
 from quorate.use.client_model import has_personal_models
 from quorate.use.export import _self_check
 from tests.support.site_federation import command
@@ -120,7 +120,7 @@ def test_every_method_with_several_models_is_tried():
     }
     assert several | {"logistic"} == METHODS.keys()
     untrained = {name for name in several if not plugin_class(package, name).traits.trains_shared}
-    assert untrained == set(UNTRAINED) == set(UNTRAINED_SHARED)
+    assert untrained == set(UNTRAINED) == {name for name in names(package) if not profile_of(name).trains_shared}
 
 
 class Mine(LocalOnly):

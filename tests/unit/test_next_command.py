@@ -9,9 +9,10 @@ from quorate.cli.run import print_result
 from quorate.learning import methods
 from quorate.reports import next_steps, short_report
 from quorate.reports.verdict import verdicts
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.report import Accuracies, Report
 from quorate.schemas.scores._trust import Contradiction, CopyCounts, NearCopies, Trust
-from quorate.schemas.scores.benefit import PERSONAL_METHODS, Benefit, Gain
+from quorate.schemas.scores.benefit import Benefit, Gain
 from quorate.use.client_model import has_personal_models
 
 
@@ -88,7 +89,7 @@ def test_scores_of_personal_models_are_named_so_and_the_steps_take_such_a_model(
 
 def test_reports_know_all_methods_that_train_personal_models() -> None:
     names = [file.stem for file in Path(methods.__path__[0]).glob("[a-z]*.py")]
-    assert set(filter(has_personal_models, names)) == set(PERSONAL_METHODS)
+    assert set(filter(has_personal_models, names)) == {name for name in names if profile_of(name).has_personal_models}
 
 
 def test_a_finding_is_one_worry_and_contradictions_come_first() -> None:

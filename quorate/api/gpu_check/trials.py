@@ -21,6 +21,7 @@ from quorate.models._inner_blocks import WithStatistics, inner_blocks
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.splits import FOLDS
 
 CLASSES = ("bird", "boat", "car", "dog", "house", "tree")
@@ -143,7 +144,7 @@ def clients_of(choice: Choice, side: Side, count: int, owners: int = 1) -> tuple
 def lora_choice(side: Side) -> Choice:
     """The experiment's `lora`, or else that of `quorate init`."""
     own = side.experiment.method
-    return own if own.name == "lora" else Choice(name="lora", params={"fast_attention": True})
+    return own if profile_of(own.name).tunes_tower else Choice(name="lora", params={"fast_attention": True})
 
 
 def _tuning(side: Side, count: int) -> Work:

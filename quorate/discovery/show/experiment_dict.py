@@ -42,8 +42,8 @@ def _spelled_out(proposal: Proposal) -> dict[str, Any]:
     setup = Setup(method, averages_models(method.name), backbone, owners.objective, size)
     for key, value in best_settings(setup).items():
         _put(values, key, value)
-    values["rounds"] |= best_counts(setup, 1 if method.name == "centralised" else size.owners)
-    if (method.name, owners.objective) == ("logistic", "multi_label"):
+    values["rounds"] |= best_counts(setup, 1 if setup.profile.baseline == "pooled" else size.owners)
+    if setup.profile.tunes_by_validation and owners.objective == "multi_label":
         _put(values, "evaluate.thresholds", "auto")
     return values
 

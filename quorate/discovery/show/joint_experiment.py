@@ -75,7 +75,7 @@ def joint_experiment(
         parts["method"] += "".join(f"\n# {line}" for line in WHY_FEDCLIP)
     for text in _ever_smaller(parts, classes):
         experiment = parse_experiment(Document(yaml.safe_load(text), name), Path())
-        if private or not (masks and method == "logistic") or _fits_key_holder(experiment, classes):
+        if private or not (masks and experiment.method_profile.sends_sums) or _fits_key_holder(experiment, classes):
             return text, experiment
     raise ConfigError(TOO_LARGE.format(f"{classes:,}"), hint="let it serve a port with `quorate key-holder serve`")
 

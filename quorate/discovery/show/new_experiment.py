@@ -37,7 +37,7 @@ from quorate.discovery.decision import Decision, DoubtfulReading, decide
 from quorate.discovery.options import Option
 from quorate.discovery.reading import Choices
 from quorate.discovery.show.confirmation import Confirmation
-from quorate.discovery.show.private_run import PER_IMAGE, PrivateRun, training_owners
+from quorate.discovery.show.private_run import PrivateRun, training_owners
 from quorate.discovery.show.public_folder import public_lines, public_text, without_public
 from quorate.infra import settings
 from quorate.infra.disk.file_status import is_dir, resolve
@@ -46,11 +46,12 @@ from quorate.infra.plugins import load
 from quorate.infra.terminal.formatting import MOST_NAMES, counted, listed
 from quorate.models._recommended import pinned
 from quorate.old_paths import keep_released_names
-from quorate.orchestrator.experiment.best_settings import LORA, MASKS_FROM, Setup, Size, best_settings
+from quorate.orchestrator.experiment.best_settings import MASKS_FROM, Setup, Size, best_settings
 from quorate.schemas.base import Choice
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import HUB_NAME, Data, Model
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import Objective
 from quorate.schemas.validation_errors import shorten
 
@@ -134,8 +135,8 @@ class Training:
         method = Choice(name=self.method_for(owners.objective))
         if self.epsilon:
             return Splitter(data, 0, independent=True, uses_all_labels=True).owners(images, None)
-        if method.name == "lora":
-            return Splitter(data, 0, test_share=LORA["evaluate.test_share"]).owners(images, None)
+        if test_share := profile_of(method.name).test_share:
+            return Splitter(data, 0, test_share=test_share).owners(images, None)
         if all(len(owner.parts.test) for owner in owners.clients.values()):
             return owners
         backbone = _choice(self.backbone or _backbone(owners)[0])
@@ -345,8 +346,10 @@ def _hold_out_text(data: Data) -> str:
 def common_texts(method: str, backbone: str, objective: Objective, private: PrivateRun | None = None) -> dict[str, str]:
     """Return the parts that the files for images and for sites share, by their names in the templates."""
     objective_line = "" if objective == "single_label" else f"objective: {objective}\n"
-    privacy = PRIVACY if method in PER_IMAGE and objective == "single_label" else ""
-    options = (AUGMENT if method == "lora" else "") + privacy + ROUNDS + SCORES.get(objective, "")
+    privacy = PRIVACY if profile_of(method).allows_privacy_per_image and objective == "single_label" else ""
+    options = (
+        (AUGMENT if "augment" in profile_of(method).settings else "") + privacy + ROUNDS + SCORES.get(objective, "")
+    )
     if private:
         method, options = "logistic", private.text(objective)
     return {
@@ -358,8 +361,10 @@ def common_texts(method: str, backbone: str, objective: Objective, private: Priv
 
 
 def averages_models(method: str) -> bool:
-    """Whether `rounds.keep_latest` suits the method. Loads torch, unless it is the default."""
-    return method != "logistic" and bool(load("quorate.learning.methods", Choice(name=method)).averages_models)
+    """Whether `rounds.keep_latest` suits the method. Loads torch, unless it is a solver, as the default is."""
+    if profile_of(method).is_solver:
+        return False
+    return bool(load("quorate.learning.methods", Choice(name=method)).averages_models)
 
 
 def _choice(backbone: str) -> Choice:

@@ -9,12 +9,11 @@ from quorate.data.splitting.owners import Owners
 from quorate.discovery.twins import file_size
 from quorate.infra.terminal.formatting import listed
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import IN_WORDS, Objective
 from quorate.schemas.policy import DELTA
 from quorate.schemas.site_terms import SiteTerms
 
-PER_IMAGE = ("logistic", "clipped_logistic")
-"""The methods that allow privacy per image."""
 MOST_DECODED, MOST_BYTES_DECODED = 3000, 200_000_000
 """Up to so many images and bytes, `init` also searches for copies that were saved again."""
 BALANCED = "# If rare classes matter, write `method: {name: logistic, params: {class_weight: balanced}}` above.\n"
@@ -64,7 +63,7 @@ class PrivateRun:
         unit = f"image file, because {self.why_images}" if self.why_images else "patient or other group at each owner"
         yield f"epsilon {self.epsilon:g} protects each {unit}"
         yield "with masks, each owner adds a share of the noise" if has_masks else "each owner adds the full noise"
-        if asked and asked not in PER_IMAGE:
+        if asked and not profile_of(asked).allows_privacy_per_image:
             yield f"the method is logistic, not {asked}: every weight gets noise, so only a linear head is offered"
 
     def warnings(self, owners: Owners, cache: Path, *, has_masks: bool) -> Iterator[str]:

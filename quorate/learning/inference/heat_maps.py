@@ -22,6 +22,7 @@ from quorate.models._clip import Clip
 from quorate.models._module_copies import replaced
 from quorate.models._patch_weights import has_patches, weighted_features
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.method_profile import profile_of
 
 STEPS = 16
 """Points on the line between the two features."""
@@ -53,7 +54,7 @@ class Mapper:
         self.model = model
         if not has_patches(model.features.backbone):
             raise _no_maps("the patches of its backbone are unknown")
-        if model.facts.method.name == "zoopfl":  # an adapted one has a gradient, but only beside the black box
+        if profile_of(model.facts.method.name).asks_black_box:  # an adapted one has a gradient only beside the box
             raise _no_maps("it asks a black box")
         self.clip, self.head = _tower_and_head(model)
         grey = self.clip.preprocess(Image.new("RGB", (64, 64), "grey"))

@@ -6,6 +6,7 @@ from quorate.learning.method import Traits
 from quorate.learning.methods._local import LocalTraining, Training
 from quorate.learning.unused_params import unused
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.method_profile import MethodProfile
 from quorate.schemas.objective import OBJECTIVES
 
 
@@ -24,6 +25,7 @@ class Centralised(LocalTraining):
     sends = "Up and down: the adapter. The worker reads the images of all owners."
     paper = "none: the baseline without privacy"
     deviations = ("the optimiser's state is reset in every version",)
+    profile = MethodProfile(baseline="pooled")
     traits = Traits(pools=True, objectives=OBJECTIVES, standardised=True)
 
     class Params(Training):

@@ -27,6 +27,7 @@ from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import Refused
 from quorate.schemas.messages import ALL
+from quorate.schemas.method_profile import MethodProfile
 from quorate.schemas.privacy import UNIT_CLIP
 
 OFFSETS, GRADIENT = "offsets", "gradient"
@@ -75,6 +76,7 @@ class ClippedLogistic(Method):
     sends = "Up: a clipped sum of counts or features, later of the gradients. Down: the head and the mean feature."
     paper = "Abadi et al., Deep Learning with Differential Privacy, arXiv 1607.00133"
     deviations = ("every step uses all images", "the first rounds centre the features")
+    profile = MethodProfile(adapter="linear", private_form_of="logistic", has_adaptive_head=True)
     traits = Traits(lossy=False, discounted=False, aggregates=False, clips=True)
 
     class Params(Frozen):

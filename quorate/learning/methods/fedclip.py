@@ -18,6 +18,7 @@ from quorate.learning.setting import Setting
 from quorate.learning.training import AutoSteps, Recipe, accuracy, make_update
 from quorate.learning.unused_params import unused_auto_steps
 from quorate.schemas.messages import ALL
+from quorate.schemas.method_profile import MethodProfile
 from quorate.schemas.objective import OBJECTIVES
 from quorate.schemas.presets import HIDDEN_UNITS, NARROW_PARAMS
 
@@ -87,6 +88,7 @@ class FedClip(LocalMethod):
         "with `track_error`, its learning rate falls with the training error, and the run ends when that is low",
         "it trains one more gate on the embedding alone, for owners that took no part",
     )
+    profile = MethodProfile(adapter="gate", has_narrow_gate=True, zero_shot_share=0.75, gains_by_restart=True)
     traits = Traits(objectives=OBJECTIVES)
 
     class Params(AutoSteps):

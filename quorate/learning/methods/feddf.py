@@ -16,6 +16,7 @@ from quorate.learning.methods._adapters_of_clients import AdaptersOfClients, Sev
 from quorate.learning.methods._distillation import Teaching, best_student
 from quorate.learning.setting import Setting
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.method_profile import MethodProfile
 
 
 class FedDF(SeveralAdapters, LocalMethod):
@@ -48,6 +49,10 @@ class FedDF(SeveralAdapters, LocalMethod):
         "the best student is the one that agrees best with the ensemble on held-back public images; the released code "
         "uses labelled validation images at the server",
         "only the linear head and the gate on standardised features train with SGD; other adapters take AdamW",
+    )
+    profile = MethodProfile(
+        distilling_params={"steps": 20, "teach_lr": 1e-4},  # longer steps undo what a gate has learned
+        fewest_public_images=5,  # it holds back a fifth
     )
     traits = Traits(needs_public=True, sees_each=True, groups=True, ensembles=True, standardised=True)
 

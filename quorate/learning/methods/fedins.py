@@ -22,6 +22,7 @@ from quorate.learning.recipe_warnings import recipe_warnings
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe
 from quorate.learning.unused_params import unused, unused_auto_steps
+from quorate.schemas.method_profile import MethodProfile
 
 SPREAD = 0.02
 """The standard deviation of the initial scales and shifts."""
@@ -51,6 +52,7 @@ class FedIns(LocalMethod):
         "the heads start from the class texts, so that version 0 is close to zero-shot",
         "owners train on batches with AdamW, not image by image with SGD",
     )
+    profile = MethodProfile(standardised_params={"slots": 6, "chosen": 3}, model_params=("slots", "chosen", "inside"))
     traits = Traits(standardised=True)
 
     class Params(Recipe):

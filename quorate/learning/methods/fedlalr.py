@@ -18,6 +18,7 @@ from quorate.learning.training import AutoSteps, Decay, accuracy, fit, kept_shar
 from quorate.learning.unused_params import unused_auto_steps
 from quorate.schemas.base import Choice
 from quorate.schemas.messages import ALL
+from quorate.schemas.method_profile import MethodProfile
 from quorate.schemas.objective import OBJECTIVES
 
 FIRST, SECOND = "first_moment.", "second_moment."
@@ -82,6 +83,7 @@ class FedLalr(LocalTraining):
         "nothing unless a codec or a transform has changed the moments",
         "the form that merges v^ by its maximum (corollary 3) is missing",
     )
+    profile = MethodProfile(standardised_params={"lr": 3e-4, "auto_steps": True})
     traits = Traits(means=(FIRST, SECOND), objectives=OBJECTIVES, standardised=True)
 
     class Params(AutoSteps):

@@ -23,6 +23,7 @@ from quorate.learning.training import TargetLoss, accuracy, fit, make_update
 from quorate.learning.unused_params import under, unused
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
+from quorate.schemas.method_profile import MethodProfile
 from quorate.schemas.no_effect import NoEffect
 
 KIND = "kind"
@@ -58,7 +59,10 @@ class FedMD(SeveralAdapters):
         "scores that arrive after their round has closed are not aggregated",
         "the shared model, with which held-out owners are evaluated, stays zero-shot",
     )
-    traits = Traits(needs_public=True, lossy=False, aggregates=False, standardised=True, trains_shared=False)
+    profile = MethodProfile(distilling_params={"digest_lr": 1e-4}, has_personal_models=True, trains_shared=False)
+    traits = Traits(
+        needs_public=True, lossy=False, aggregates=False, standardised=True, trains_shared=profile.trains_shared
+    )
 
     class Params(AdaptersOfClients):
         """The adapters, each with the parameters of `fedavg` and its `clients`, and what is exchanged.

@@ -9,6 +9,7 @@ from quorate.learning.methods._moments import SumOfMoments, trust
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen
+from quorate.schemas.method_profile import MethodProfile
 
 STRENGTH = 0.5
 """The weight of the log-odds that still lets zero-shot find classes without images."""
@@ -58,6 +59,7 @@ class Gda(SumOfMoments):
         "a class without images gets the same log-odds for every image: those to expect if its mean is drawn like the "
         "other classes' means; the paper makes up features from similar classes",
     )
+    profile = MethodProfile(is_one_shot=True, model_params=())
 
     class Params(Frozen):
         """strength: the weight of the log-odds beside zero-shot. Null lets the moments weigh both.

@@ -21,6 +21,7 @@ from quorate.learning.training import Conditioned, Recipe
 from quorate.learning.unused_params import unused
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL, VISITORS
+from quorate.schemas.method_profile import MethodProfile
 from quorate.schemas.objective import OBJECTIVES
 
 log = structlog.get_logger()
@@ -74,6 +75,7 @@ class Licfl(LocalTraining):
         "rule in every round of Quorate's runs; `loss` is Quorate's own, and rates a rule by the training losses of "
         "the next round relative to those of the round before",
     )
+    profile = MethodProfile(variants_param="cohorts", averages_for_visitors=True)
     traits = Traits(sees_each=True, groups=True, objectives=OBJECTIVES, standardised=True)
 
     class Params(Training):

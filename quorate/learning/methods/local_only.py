@@ -12,6 +12,7 @@ from quorate.learning.training import local_update
 from quorate.learning.unused_params import unused
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
+from quorate.schemas.method_profile import MethodProfile
 from quorate.schemas.objective import OBJECTIVES
 
 
@@ -30,7 +31,10 @@ class LocalOnly(LocalTraining):
     sends = "Only messages, in both directions."
     paper = "none: the baseline without federation"
     deviations = ()
-    traits = Traits(objectives=OBJECTIVES, trains_shared=False)
+    profile = MethodProfile(
+        baseline="alone", unused_plugins=("aggregator", "codec"), has_personal_models=True, trains_shared=False
+    )
+    traits = Traits(objectives=OBJECTIVES, trains_shared=profile.trains_shared)
     is_cautious = True
 
     class Params(Training):

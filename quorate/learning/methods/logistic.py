@@ -59,6 +59,7 @@ from quorate.learning.unused_params import unused
 from quorate.schemas.base import Frozen
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
+from quorate.schemas.method_profile import MethodProfile
 
 START = "start"
 """The server tensor of each part with its head of version 0, which is the prior."""
@@ -113,12 +114,21 @@ class Logistic(Method):
         "owners may be late or absent",
         "the penalty pulls the head towards a multiple of zero-shot, and validation chooses both",
     )
+    profile = MethodProfile(
+        settings={"rounds.tolerance": 0.05, "rounds.min_updates": 3},
+        zero_shot_share=0.5,
+        is_solver=True,
+        sends_sums=True,
+        tunes_by_validation=True,
+        private_form="clipped_logistic",
+        adapter="linear",
+    )
     traits = Traits(
         lossy=False, discounted=False, aggregates=False, incremental=True, inner_blocks=True, cross_validates=True,
         once=moments.NAMES,
         fast_server_lr=3.0, objectives=("single_label", "multi_label"),
     )  # fmt: skip
-    per_unit = "clipped_logistic"
+    per_unit = profile.private_form
     _has_outline = True
     _takes_chunks = True
 

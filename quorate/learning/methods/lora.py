@@ -26,6 +26,7 @@ from quorate.learning.method import ONCE, SOLVER, Client, Method, State, Traits,
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe, TargetLoss, epochs, logits_of, one_thread
 from quorate.schemas.messages import ALL
+from quorate.schemas.method_profile import MethodProfile
 
 WEIGHT, BIAS = "readout.weight", "readout.bias"
 FOR_HEAD, FOR_PROBE, PENALTIES = ONCE + "head.", ONCE + "probe.", ONCE + "penalties"
@@ -63,6 +64,12 @@ class FederatedLora(Method):
         "it changes the MLPs of a vision transformer, and all matrices of other towers; the paper changes attention",
         "the server averages the two factors of each matrix separately",
         "the head is fitted first, as in LP-FT (Kumar et al., arXiv 2202.10054), but it then stays fixed",
+    )
+    profile = MethodProfile(
+        settings={"augment": ("crop",), "rounds.versions": 15, "rounds.task_s": 21_000.0, "evaluate.test_share": 0.125},
+        has_fast_attention=True,
+        model_params=("rank", "alpha", "targets", "blocks"),
+        tunes_tower=True,
     )
     traits = Traits(cached=False, lossy=False, inner_blocks=True, has_constants=True, probes=True)
 

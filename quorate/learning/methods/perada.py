@@ -16,6 +16,7 @@ from quorate.learning.penalties import Proximal
 from quorate.learning.setting import Setting
 from quorate.learning.training import fit, local_update
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.method_profile import MethodProfile
 
 PULL_RATE = 0.1
 """In the unit `step`, the pull works as at this learning rate. The default then equals the authors' for CIFAR-10."""
@@ -55,6 +56,12 @@ class PerAda(PenalisedTraining):
         "the pull has no factor 1/2, like the released code",
         "in the unit `step`, the pull has the weight 0.1 pull / lr, and is applied after each step",
         "late updates are discounted, but all teachers have equal weight, whichever version they started from",
+    )
+    profile = MethodProfile(
+        standardised_params={"adapter": "gate", "penalty_unit": "step"},  # linear heads leave nothing to distil
+        distilling_params={"steps": 20, "teach_lr": 1e-4},  # longer steps undo what a gate has learned
+        fewest_public_images=5,  # it holds back a fifth
+        has_personal_models=True,
     )
     traits = Traits(needs_public=True, sees_each=True, standardised=True)
     strengths = ("pull",)

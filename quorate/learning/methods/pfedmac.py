@@ -20,6 +20,7 @@ from quorate.learning.training import Recipe, accuracy, epoch, kept_share, loss_
 from quorate.learning.unused_params import is_changed, unused
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.method_profile import MethodProfile
 
 GROWTH = 10.0
 """How many times as far from version 0 a task may end as the client's models were before."""
@@ -57,6 +58,7 @@ class PFedMac(PenalisedTraining):
         "save no uploads",
     )
 
+    profile = MethodProfile(standardised_params={"penalty_unit": "weights"}, has_personal_models=True)
     traits = Traits(seeded=True, standardised=True)
     strengths = ("lam", "gamma", "shrink")
 

@@ -6,6 +6,7 @@ from pydantic import PositiveFloat
 from quorate.learning.methods._moments import SumOfMoments, trust
 from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen
+from quorate.schemas.method_profile import MethodProfile
 
 PENALTY, LEAST_PENALTY = 0.5, 1e-3
 """The automatic penalty as a share of the features' total variance, and its lower limit."""
@@ -47,6 +48,7 @@ class Ridge(SumOfMoments):
         "zero-shot is added to the head; a given `penalty` pulls the head towards the class texts instead",
         "features are normalised, and there is an intercept",
     )
+    profile = MethodProfile(is_one_shot=True, adapter="linear")
 
     class Params(Frozen):
         """penalty: lambda, how strongly the head is pulled towards the class texts.

@@ -21,6 +21,7 @@ from quorate.learning.recipe_warnings import recipe_warnings
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe, one_thread
 from quorate.learning.unused_params import unused, unused_auto_steps
+from quorate.schemas.method_profile import MethodProfile
 
 TOKENS = 8
 MEANS = "means"
@@ -110,6 +111,10 @@ class TriplePlay(LocalMethod):
         "contrastive`, `optimiser: adam`, `lr: 5e-5`, `weight_decay: 0.2`, `smallest: 2`, `weight: uniform`",
     )
 
+    profile = MethodProfile(
+        standardised_params={"lr": 1e-3, "epochs": 3, "rank": 16, "alpha": 32.0},
+        model_params=("adapter", "rank", "alpha"),
+    )
     traits = Traits(seeded=True, standardised=True)
 
     class Params(Recipe):

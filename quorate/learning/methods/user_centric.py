@@ -17,6 +17,7 @@ from quorate.learning.methods._local import LocalTraining, Training
 from quorate.learning.orchestrator_plugins import Aggregator, Fold
 from quorate.learning.training import BatchLoss, batches, make_update, one_thread
 from quorate.schemas.messages import ALL, VISITORS
+from quorate.schemas.method_profile import MethodProfile
 
 log = structlog.get_logger()
 
@@ -58,6 +59,7 @@ class UserCentric(LocalTraining):
         "an owner that joins later gets the stream whose weights are most similar to its own",
         "owners do not share streams by default; at most 20 are tried, and owners with equal weights share one",
     )
+    profile = MethodProfile(variants_param="streams", averages_for_visitors=True)
     traits = Traits(aggregates=False, sees_each=True, groups=True, means=("",), standardised=True)
 
     class Params(Training):

@@ -7,6 +7,7 @@ from quorate.learning.method import Client, Method, Traits, Update
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen
+from quorate.schemas.method_profile import MethodProfile
 from quorate.schemas.objective import OBJECTIVES
 
 
@@ -21,6 +22,9 @@ class ZeroShot(Method):
     sends = "Only accuracies."
     paper = "Radford et al., Learning Transferable Visual Models From Natural Language Supervision, arXiv 2103.00020"
     deviations = ("one prompt by default; the paper averages 80 for ImageNet. `model.prompts` takes any number",)
+    profile = MethodProfile(
+        settings={"rounds.versions": 0}, baseline="untrained", unused_plugins=("aggregator", "codec", "selector")
+    )
     traits = Traits(trains=False, objectives=OBJECTIVES)
 
     class Params(Frozen):

@@ -20,6 +20,7 @@ from quorate.learning.training import AutoSteps, Recipe, accuracy, batches, fit,
 from quorate.learning.unused_params import is_changed, unused
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
+from quorate.schemas.method_profile import MethodProfile
 
 SIDE = 16
 """The auto-encoder sees images with so many pixels a side."""
@@ -63,6 +64,12 @@ class ZooPFL(Method):
         "by default the black box is only CLIP's last step, on cached features; `black_box: clip` is the whole model",
         "while the auto-encoder is trained, the embedding is the mean code of a batch; afterwards it starts from 0",
         "a late update from that stage still changes the encoder, but never the frozen decoder",
+    )
+    profile = MethodProfile(
+        standardised_params={"lr": 1e-3, "epochs": 3, "estimator": "random"},
+        model_params=("latent", "embedding", "keep_detail", "black_box"),
+        asks_black_box=True,
+        has_personal_models=True,
     )
     traits = Traits(standardised=True)
 

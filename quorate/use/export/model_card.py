@@ -20,6 +20,7 @@ from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.experiment import Fit
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.short_names import short_names_in, shortened
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
@@ -174,7 +175,7 @@ def write(card: CardData) -> str:
 
 
 def _calibrates_by_test(evaluations: Evaluations) -> bool:
-    may_lack_validation = evaluations.spec.get("test_share") or evaluations.method == "lora"
+    may_lack_validation = evaluations.spec.get("test_share") or profile_of(evaluations.method).test_share
     return bool(may_lack_validation) and not any(split.get("val") for split in evaluations.clients.values())
 
 

@@ -1,0 +1,114 @@
+"""The facts about a method that other code needs without loading it.
+
+A method's class states them as `profile = MethodProfile(...)`, with literal values. `profile_of` reads that statement
+from the source: an import would load torch, and code from outside may only run with consent.
+"""
+
+import ast
+import functools
+import os
+import re
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Literal
+
+PACKAGES = ("quorate.learning.methods", "quorate.workers.methods")
+"""Where a method with a plain name is. Users may still have their own in the second."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class MethodProfile:
+    """What holds for a method with any parameters. A subclass inherits none of it, because it may train differently."""
+
+    # Its best values.
+    settings: Mapping[str, Any] = field(default_factory=dict)  # by the dotted keys of an experiment
+    standardised_params: Mapping[str, Any] = field(default_factory=dict)  # for such features, if none is written
+    distilling_params: Mapping[str, Any] = field(default_factory=dict)  # for them too, unless all adapters are linear
+    zero_shot_share: float = 0.0  # in the model for visitors, if it was measured
+    has_fast_attention: bool = False  # it has that parameter
+    has_adaptive_head: bool = False  # it has the parameter `adaptive`
+    has_narrow_gate: bool = False  # it has FedCLIP's preset `narrow`
+
+    # Its training.
+    is_one_shot: bool = False  # one update of each owner is enough
+    is_solver: bool = False  # it converges to the head of `learning.linear`, and keeps each owner's share
+    sends_sums: bool = False  # its first update has the exact sums of `learning.linear.moments`
+    tunes_by_validation: bool = False  # it chooses its penalty and its thresholds on validation images or folds
+    gains_by_restart: bool = False  # going on from an early model would cost accuracy
+    private_form: str = ""  # see `Method.per_unit`
+    private_form_of: str = ""  # the method whose place and best values it takes in a private run
+    fewest_public_images: int = 1
+    unused_plugins: tuple[str, ...] = ()  # the keys that have no effect, because it sends no updates
+    baseline: Literal["untrained", "alone", "pooled"] | None = None  # its results say nothing about joining
+
+    # Its model.
+    adapter: str = ""  # if it always has the same
+    model_params: tuple[str, ...] | None = None  # those that give its tensors their meaning, if it is no adapter
+    variants_param: str = ""  # the parameter that says how many variants it keeps
+    tunes_tower: bool = False  # its only model is a changed image tower under a fixed head
+    asks_black_box: bool = False
+    has_personal_models: bool = False  # its scores are those of each owner's own model
+    trains_shared: bool = True  # see `Traits`
+    averages_for_visitors: bool = False  # `visitors` is a mean of the owners' models, and `all` stays the first model
+
+    @property
+    def test_share(self) -> float | None:
+        """The share of test images, if its best split has no validation images."""
+        return self.settings.get("evaluate.test_share")
+
+    @property
+    def allows_privacy_per_image(self) -> bool:
+        """Whether it has a private form, or is one."""
+        return bool(self.private_form or self.private_form_of)
+
+
+def profile_of(method: str) -> MethodProfile:
+    """Return the profile of the method with this name; an empty one if it states none, or its file is not here."""
+    if not re.fullmatch(r"([\w.]{1,200}:)?\w{1,200}", method):
+        return MethodProfile()
+    module, _, name = method.rpartition(":")
+    if not module:
+        return _of_plain_name(name)
+    file = _file(module)
+    is_bundled = os.path.dirname(file) in _folders(PACKAGES[0])  # stored runs that name its class have no profile
+    return MethodProfile() if is_bundled else _read(file, name)
+
+
+@functools.lru_cache
+def _of_plain_name(name: str) -> MethodProfile:
+    files = (_file(f"{package}.{name}") for package in PACKAGES)
+    return _read(next(filter(None, files), ""))
+
+
+def _file(module: str) -> str:
+    """Unlike `importlib.util.find_spec`, this imports no package."""
+    loaded = getattr(sys.modules.get(module), "__file__", "")
+    files = (stem + ending for stem in _folders(module) for ending in (f"{os.sep}__init__.py", ".py"))
+    return loaded or next(filter(os.path.isfile, files), "")
+
+
+def _folders(package: str) -> list[str]:
+    if loaded := getattr(sys.modules.get(package), "__path__", ()):
+        return list(loaded)
+    parent, _, name = package.rpartition(".")
+    return [os.path.join(folder, name) for folder in (_folders(parent) if parent else sys.path)]
+
+
+@functools.lru_cache
+def _read(file: str, class_name: str = "") -> MethodProfile:
+    """Whoever loads the method reports a statement that cannot be read."""
+    try:
+        with open(file, "rb") as source:
+            return _stated(ast.parse(source.read()), class_name)
+    except (OSError, SyntaxError, TypeError, ValueError):
+        return MethodProfile()
+
+
+def _stated(module: ast.Module, class_name: str) -> MethodProfile:
+    classes = (node for node in module.body if isinstance(node, ast.ClassDef) and class_name in ("", node.name))
+    for statement in (statement for node in classes for statement in node.body):
+        match statement:
+            case ast.Assign([ast.Name("profile")], ast.Call(ast.Name("MethodProfile"), keywords=facts)):
+                return MethodProfile(**{str(fact.arg): ast.literal_eval(fact.value) for fact in facts})
+    return MethodProfile()

@@ -1,0 +1,115 @@
+"""A method states its facts in its own file, and other code reads them instead of its name."""
+
+import ast
+import inspect
+import re
+import sys
+
+import pytest
+
+from quorate.infra.plugins import names, plugin_class
+from quorate.learning.method import Method
+from quorate.learning.methods.fedavg import FedAvg
+from quorate.learning.opening import Opening, load_method
+from quorate.schemas.errors import PluginError
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.method_profile import MethodProfile, profile_of
+from quorate.schemas.rounds import LONGEST_TASK_S
+from tests.support.sources import product_files
+
+PACKAGE = "quorate.learning.methods"
+METHODS = names(PACKAGE)
+OUTSIDE = """
+from quorate.learning.methods.lora import FederatedLora, MethodProfile
+class Stating(FederatedLora):
+    profile = MethodProfile(fewest_public_images=7)
+class Silent(Stating):
+    pass
+class Computing(FederatedLora):
+    profile = MethodProfile(fewest_public_images=int("7"))
+"""
+BY_NAME = {
+    "api.functions": "programs for release 0.3",
+    "cli._init_for_sites": "the method that `init` itself has chosen",
+    "cli.site_checks": "what older workers know",
+    "orchestrator.experiment.plugin_list": "the page that explains the shared parameters",
+    "orchestrator.storage.sum_members": "what earlier releases stored",
+    "schemas.events": "what earlier releases stored",
+    "workers.governance._exposure": "a policy lists names",
+}
+"""The modules that may compare a method's name, and why."""
+
+
+@pytest.fixture
+def outside(tmp_path, monkeypatch):
+    (tmp_path / "profiled").mkdir()
+    (tmp_path / "profiled/__init__.py").touch()
+    (tmp_path / "profiled/own.py").write_text(OUTSIDE)
+    (tmp_path / "profiled/cut.py").write_text(OUTSIDE[:-5])
+    monkeypatch.syspath_prepend(tmp_path)
+    yield
+    for module in ("profiled", "profiled.own"):
+        sys.modules.pop(module, None)
+
+
+@pytest.mark.parametrize("name", METHODS)
+def test_the_source_gives_the_profile_of_the_class(name):
+    assert profile_of(name) == getattr(plugin_class(PACKAGE, name), "profile", MethodProfile())
+
+
+def test_lora_gets_the_longest_tasks():
+    assert profile_of("lora").settings["rounds.task_s"] == LONGEST_TASK_S
+
+
+def test_a_profile_from_outside_is_read_without_an_import_and_is_not_inherited(outside):
+    assert profile_of("profiled.own:Stating") == MethodProfile(fewest_public_images=7)
+    assert profile_of("profiled.own:Silent") == profile_of("profiled.own:FederatedLora") == MethodProfile()
+    assert "profiled" not in sys.modules
+
+
+def test_a_profile_that_is_not_literal_is_refused(outside):
+    with pytest.raises(PluginError, match=r"Computing.*literal"):
+        load_method(Experiment(name="r", sites=["a"], method={"name": "profiled.own:Computing"}))
+
+
+@pytest.mark.parametrize("name", ["", "gone", "../methods/lora", "a." * 5000 + "a:B", "profiled.cut:Stating"], ids=len)
+def test_a_wrong_name_or_file_has_an_empty_profile(name, outside):
+    assert profile_of(name) == MethodProfile()
+
+
+@pytest.mark.filterwarnings("ignore:.* is now quorate:DeprecationWarning")
+@pytest.mark.parametrize("package", [PACKAGE, "quorate.workers.methods", "workers.methods"])
+def test_a_bundled_method_that_is_named_by_its_class_keeps_the_plain_defaults(package):
+    name = f"{package}.lora:FederatedLora"
+    assert load_method(Experiment(name="r", sites=["a"], method={"name": name})).traits.probes
+    assert profile_of(name) == MethodProfile()
+
+
+def compares_a_name(source: str) -> bool:
+    quoted = re.compile(f"[\"']({'|'.join(METHODS)})[\"'](?! in \\S*metrics)")  # `zero_shot` is a metric too
+    nodes = ast.walk(ast.parse(source)) if quoted.search(source) else ()
+    return any(quoted.search(ast.unparse(node)) for node in nodes if isinstance(node, ast.Compare | ast.MatchValue))
+
+
+def test_only_the_listed_modules_compare_the_name_of_a_method():
+    files = {name: f for name, f in product_files().items() if not name.startswith(("learning.methods.", "compat."))}
+    assert {name for name, file in files.items() if compares_a_name(file.read_text())} <= BY_NAME.keys()
+    assert compares_a_name('e.method.name in ("lora", other)')
+
+
+def test_the_opening_round_defines_each_hook_that_could_see_features_tensors_or_versions():
+    hooks = {name for name, member in vars(Method).items() if inspect.isroutine(member) and not name.startswith("__")}
+    forwarded = {name for name in hooks if not inspect.isfunction(vars(Opening).get(name))}
+    assert forwarded == {"adapter_of", "_is_calibrated"}, "define it in Opening, or list it if it sees none of these"
+
+
+def test_the_method_answers_for_all_else():
+    members = {name for name in dir(Method) if not name.startswith(("__", "_abc"))}
+    own = {name for name, member in vars(Opening).items() if inspect.isfunction(member)}
+    own |= {"traits", "begins_with_moments", "_has_outline", "_gets_chunks"}
+    answers = {name: object() for name in members - own}
+    method = FedAvg(FedAvg.Params())
+    method.__class__ = type("Odd", (FedAvg,), answers)
+    opening = Opening(method)
+    assert [name for name in answers if getattr(opening, name) is not getattr(method, name)] == []
+    assert opening.variant("all") is opening
