@@ -10,8 +10,10 @@ The start: `startup` asks the sites what data they have and makes version 0, and
 `early_start` says whether the rounds may begin without a slow site, and `registration` lets that site join later. After
 a crash, or with `--resume`, `Loop.replay` continues from the last commit (`replay`).
 
-What goes wrong: `liveness` notices dead workers. `dispatch` gives up clients that are silent until their deadline.
-`decision_log` decides whether a task is sent again, `round_rule` whether a round is retried. `attendance`
-pauses the run for sites that it needs, and `site_monitor` tells it which are offline. `stragglers` says which owners a
-round needs and why, and when the run is on hold or has settled. `lost_tasks` tells monitors why a task was given up.
+Waiting: the start (`startup_tasks`) and the rounds (`dispatch`) both wait through `listener`, and `awaited_clients`
+says for whom. `site_status` has the status of each site, and `next_step` says whether the run trains, holds or ends.
+
+What goes wrong: `liveness` notices dead workers, and `site_monitor` offline sites. `attendance` repeats their tasks,
+and pauses the run for those that it needs. `round_rule` says whether a round is retried, and `stragglers` which owners
+it needs and why. `lost_tasks` tells monitors why a task was given up.
 """

@@ -7,18 +7,19 @@ retried. A site that comes back answers them, or reports that their grants have 
 sends nothing, and the round closes with the updates that it would have had anyway.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from math import inf
 
 from quorate.orchestrator.engine.awaited_clients import pause_reason
 from quorate.orchestrator.engine.decision_log import DecisionLog
-from quorate.orchestrator.engine.liveness import WORKER_GONE
 from quorate.orchestrator.engine.lost_tasks import NOT_BEGUN
 from quorate.orchestrator.engine.registration import postponed
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.scheduler import lacking_member
 from quorate.orchestrator.engine.site_monitor import SiteMonitor, silence_s
+from quorate.orchestrator.engine.site_status import Roll
 from quorate.orchestrator.engine.stragglers import (
+    given_up_at,
     invited_tasks,
     joining_sites,
     joining_tasks,
@@ -26,7 +27,7 @@ from quorate.orchestrator.engine.stragglers import (
     needs_sites,
     next_given_up,
 )
-from quorate.orchestrator.engine.task_state import ATTEMPTS
+from quorate.orchestrator.engine.task_state import ATTEMPTS, KEY_GONE
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.base import digest
 from quorate.schemas.decisions import ON_REQUEST, Invited, Offline, Paused
@@ -73,11 +74,9 @@ class Attendance:
 
     def ask_again(self, task: OpenTask, reason: str, now: float, *, pending: bool = False) -> None:
         """Repeat a task that has failed or was lost, or give it up. pending: its site waits for an approval."""
-        if reason == WORKER_GONE:
-            self.monitor.suspect(task.site)
         if may_keep_encoding(self.state, task, reason):
             return self.decisions.decide(postponed(task, self.state.version, reason))
-        is_stuck = pending or self.state.attempts_used(task) >= ATTEMPTS
+        is_stuck = pending or (reason != KEY_GONE and self.state.attempts_used(task) >= ATTEMPTS)
         if is_stuck and task.site:
             self._pause_if_needed(now, {task.site: reason[:500]})
         if is_stuck and (task.kind == "describe" or task.site in self.state.awaited_sites(now)):
@@ -113,31 +112,33 @@ class Attendance:
             self.monitor.restart(offline, now)
             offline = frozenset()
         self._set_offline(offline)
-        is_finishing = state.stopped == ON_REQUEST or state.awaits_second_sum
-        state.expected = frozenset() if is_finishing else self._expected(now)
+        state.roll = self._roll(now)
         self._pause_if_needed(now, {})
         if state.has_last_version() and not (state.awaited_sites(now) and needs_sites(state, offline)):
             for task in state.unanswered():
-                if task.kind == "evaluate" and task.site in offline - state.expected:
+                if task.kind == "evaluate" and task.site in offline - state.roll.sites("silent"):
                     self.decisions.give_up(task, "the site is offline")
 
-    def _expected(self, now: float) -> frozenset[str]:
-        """The sites that are about to join, and the offline ones that have shown up in this run and may return."""
-        state = self.state
-        invited = invited_tasks(state, now) if state.policy.goes_on_at_once else []
-        self.seen |= {task.site for task in invited if task.site not in state.offline or task.attempt > 1}
-        known = {found.site for found in state.commit.descriptions} | (self.seen & {task.site for task in invited})
-        joining = {task.site for task in joining_tasks(state, now) if task in invited and task.site}
-        self.monitor.return_s = self._return_times()
-        return self.monitor.expected(state.offline & known, now) | joining | self._may_become_members(now)
+    def _roll(self, now: float) -> Roll:
+        """A run that is ending keeps nobody's place."""
+        state, invited = self.state, self.state.sites_asked_to("describe")
+        if state.stopped == ON_REQUEST or state.awaits_second_sum:
+            return Roll(now, state.refused, state.offline, invited)
+        tasks = invited_tasks(state, now)
+        self.seen |= {task.site for task in tasks if task.site not in state.offline or task.attempt > 1}
+        joins_by = {task.site: given_up_at(state, task) for task in tasks if task.site}
+        return Roll(now, state.refused, state.offline, invited, joins_by, self._returns_by(now, joins_by))
 
-    def _may_become_members(self, now: float) -> frozenset[str]:
-        """The sites that have gone offline before the first sum, after which none can join. They get one pause."""
-        state = self.state
-        has_time = now < state.pause.until if state.pause else self.plan.experiment.pause_s
-        if not (state.joint_start and state.is_first_round and has_time) or state.has_last_version():
-            return frozenset()
-        return state.offline.difference(state.commit.offline)
+    def _returns_by(self, now: float, joining: Iterable[str]) -> dict[str, float]:
+        """For the offline sites that have shown up. Before a first sum that settles the members, they get a pause."""
+        state, monitor = self.state, self.monitor
+        known = {found.site for found in state.commit.descriptions} | self.seen.intersection(joining)
+        monitor.return_s = self._return_times()
+        found = {site: monitor.given_up_at(site) for site in state.offline & known if monitor.is_quick}
+        if state.joint_start and state.is_first_round and not state.has_last_version():
+            until = state.pause.until if state.pause else now + self.plan.experiment.pause_s
+            found |= {site: max(until, found.get(site, -inf)) for site in state.offline - {*state.commit.offline}}
+        return found
 
     def _return_times(self) -> dict[str, float]:
         """How long each silent site that has joined is expected. With older defaults that is a whole deadline."""
@@ -148,9 +149,18 @@ class Attendance:
         silent = ((site, since) for site, since in self.monitor.silent_since.items() if site in joined)
         return {site: max(RETURN_S, RETURN_SHARE * (since - commit.began)) for site, since in silent}
 
-    def awaited_until(self, site: str | None) -> float:
-        """Until when the run waits for a site if it stays silent."""
-        return self.monitor.given_up_at(site) if site and site in self.state.expected else self.monitor.offline_at(site)
+    def needed_until(self, now: float) -> float | None:
+        """When the run gives up absent sites that it cannot do without, after its pause and its retries; else None."""
+        state, deadline_s = self.state, self.spec.deadline_s
+        absent = state.offline | state.awaited_sites(now)
+        if not absent or state.stopped == ON_REQUEST or not needs_sites(state, absent):
+            return None
+        current = state.rounds[state.groups_online()[0]]
+        deadline = current.opened_at + deadline_s
+        until = state.pause.until if state.pause else max(now, deadline) + self.decisions.pause_s(absent)
+        if state.has_last_version() or state.may_start_without(absent):
+            return until
+        return max(until, deadline) + (self.spec.retries - current.retries) * deadline_s
 
     def _check_pool(self, now: float) -> None:
         """With `task_s`, a task may wait for hours. But the last scores are given up sooner if the pool is idle."""

@@ -13,6 +13,7 @@ from quorate.infra.terminal.formatting import duration
 from quorate.orchestrator.engine import stragglers
 from quorate.orchestrator.engine.round_rule import deadline_at
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.site_status import Roll
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.orchestrator.privacy.key_holder_client import waits_announced_to
@@ -46,19 +47,22 @@ def at_start(
     activity_of: Callable[[OpenTask], Activity | None] = lambda _: None,
     *,
     busy: Collection[str] = (),
+    roll: Roll | None = None,
 ) -> Event | None:
     """The sites that describe themselves or encode, or the worker that makes version 0; None if there are none.
 
-    excuses: why tasks were postponed. busy: as in `TaskState`.
+    excuses: why tasks were postponed. busy, roll: as in `TaskState`.
     """
     by_site: dict[str | None, list[OpenTask]] = {}
     for task in tasks:
         by_site.setdefault(task.site, []).append(task)
-    who, is_encoding = [], False
+    who, is_encoding, silent = [], False, roll.sites("silent") if roll else ()
     for site, own in by_site.items():
         task = max(own, key=lambda task: (activity_of(task) is not None, task.started_at is not None))
-        is_encoding |= task.kind == "encode"
-        if task.started_at is None:
+        is_encoding |= task.kind == "encode" and site not in silent
+        if site in silent:
+            doing = "offline"
+        elif task.started_at is None:
             idle = "no worker has taken the task yet"
             if task.kind == "encode":  # the loop learns only with the next heartbeat that a site has begun
                 idle = "images still to encode" if site else "no worker is encoding"
@@ -71,22 +75,19 @@ def at_start(
 
 
 def in_round(
-    state: RunState,
-    now: float,
-    offline_at: Callable[[str | None], float] = lambda _: inf,
-    delivered: int | None = None,
+    state: RunState, now: float, *, needed_until: float | None = None, delivered: int | None = None
 ) -> Event | None:
     """For whom the run waits, and what each site does; None if there is nothing to say.
 
-    offline_at: when a silent site will be given up. delivered: the latest version that was delivered.
+    needed_until: when it gives up absent sites that it needs. delivered: the latest version that was delivered.
     """
-    if paused := in_pause(state, now):
+    if paused := in_pause(state, now, needed_until):
         if state.joint_start and not state.has_last_version():
             paused.facts["reasons"] = [state.policy.explain(Reason.JOINT_START)]
         return _with_work(paused, state)
     if state.stopped == ON_HOLD and state.expected and delivered == state.version:
-        return _with_work(_on_hold(state, now, offline_at), state)
-    waiting = _with_work(_for_answers(state, now, offline_at), state)
+        return _with_work(_on_hold(state, now), state)
+    waiting = _with_work(_for_answers(state, now, needed_until), state)
     return waiting if waiting.facts["who"] or waiting.facts["doing"] else None
 
 
@@ -95,20 +96,21 @@ def for_nobody(now: float, version: int) -> Event:
     return _waiting((), (), now, version, now)
 
 
-def _on_hold(state: RunState, now: float, offline_at: Callable[[str | None], float]) -> Event:
-    """The expected sites. Only offline ones have a limit."""
-    sites, work = sorted(state.expected), _work_by_site(state)
-    why = {site: "offline" if site in state.offline else work.get(site) or _busy(state, site) for site in sites}
-    until = max(offline_at(site) if site in state.offline else inf for site in sites)
-    who = [_doing(site, why[site] or "not ready yet") for site in sites]
-    return _waiting(who, sites, now, state.version, until, on_hold=True)
+def _on_hold(state: RunState, now: float) -> Event:
+    """The expected sites. One that encodes has no limit, because each advance renews its time."""
+    statuses, work = {site: state.roll.status(site) for site in sorted(state.expected)}, _work_by_site(state)
+    until = max(status.until if status.name == "silent" else inf for status in statuses.values())
+    who = [_doing(site, work.get(site) or _why_idle(state, site) or "not ready yet") for site in statuses]
+    return _waiting(who, statuses, now, state.version, until, on_hold=True)
 
 
-def _for_answers(state: RunState, now: float, offline_at: Callable[[str | None], float]) -> Event:
+def _for_answers(state: RunState, now: float, needed_until: float | None) -> Event:
     """The clients that train for the open round, or who evaluates. A site that is online has its task's limit."""
 
     def limit_of(task: OpenTask) -> float:
-        return min(stragglers.given_up_at(state, task), offline_at(task.site) if task.site in state.offline else inf)
+        if task.site and task.site in state.offline:
+            return needed_until or state.roll.status(task.site).until
+        return stragglers.given_up_at(state, task)
 
     def end_of(tasks: Iterable[OpenTask]) -> float:
         return max(map(limit_of, tasks), default=now)
@@ -118,14 +120,14 @@ def _for_answers(state: RunState, now: float, offline_at: Callable[[str | None],
         slow = [found.task for found in required]
         reasons = sorted({state.policy.explain(found.reason) for found in required})
         return _waiting(_names(state, slow), _sites(slow), now, state.version, end_of(slow), reasons=reasons)
-    asked = [task for task in state.open.values() if task.kind == "train" and not state.lag(task)]
+    asked = [task for task in state.training_tasks() if needed_until or not state.lag(task)]
     if asked and groups:
         deadline = max(deadline_at(state.round_numbers(g), state.progress(g)) for g in {task.group for task in asked})
-        until = deadline if deadline < inf else end_of(asked)
+        until = needed_until or (deadline if deadline < inf else end_of(asked))
         return _waiting(_names(state, asked), _sites(asked), now, state.version, until)
     tasks = [task for task in state.open.values() if task.kind in ("evaluate", "merge")]
     who = [f"{'the evaluation' if t.kind == 'evaluate' else 'the merge'} by {t.site or 'the pool'}" for t in tasks]
-    who = list(map(_doing, who, (_in_words(state.activity_of(task)) or _busy(state, task.site) for task in tasks)))
+    who = list(map(_doing, who, (_in_words(state.activity_of(t)) or _why_idle(state, t.site) for t in tasks)))
     return _waiting(who, _sites(tasks), now, state.version, end_of(tasks))
 
 
@@ -138,7 +140,7 @@ def _names(state: RunState, tasks: Iterable[OpenTask]) -> list[str]:
     work, names = _work_by_site(state), set[str]()
     for task in tasks:
         site = task.site or ""
-        doing = _in_words(state.activity_of(task)) or work.get(site) or _busy(state, site)
+        doing = _in_words(state.activity_of(task)) or work.get(site) or _why_idle(state, site)
         if task.clients or doing:
             names.update(_doing(name, doing) for name in task.clients or [site])
         else:
@@ -146,8 +148,8 @@ def _names(state: RunState, tasks: Iterable[OpenTask]) -> list[str]:
     return sorted(names)
 
 
-def _busy(tasks: TaskState, site: str | None) -> str | None:
-    return BUSY if site in tasks.busy else None
+def _why_idle(tasks: TaskState, site: str | None) -> str | None:
+    return "offline" if site in tasks.offline else BUSY if site in tasks.busy else None
 
 
 def _doing(name: str, work: str | None) -> str:
@@ -175,7 +177,7 @@ def _work_by_site(tasks: TaskState) -> dict[str, str]:
 
 
 def _with_work(waiting: Event, tasks: TaskState, *, only_joining: bool = False) -> Event:
-    joining = sorted({task.site for task in tasks.open.values() if task.site and task.kind == "describe"})
+    joining = sorted(tasks.sites_asked_to("describe"))
     doing = {site: work for site, work in _work_by_site(tasks).items() if site in joining or not only_joining}
     return waiting.model_copy(update={"facts": waiting.facts | {"doing": doing, "joining": joining}})
 
@@ -191,12 +193,14 @@ def showing_key_holder(state: RunState, clock: Clock, run: str) -> AbstractConte
     return waits_announced_to(announce)
 
 
-def in_pause(tasks: TaskState, now: float) -> Event | None:
+def in_pause(tasks: TaskState, now: float, until: float | None = None) -> Event | None:
     """The sites for which the run pauses and that are not back yet; None if there are none."""
     idle = {task.site for task in tasks.open.values() if task.started_at is None or task.task_id in tasks.excuses}
     sites = [site for site in tasks.awaited_sites(now) if site in idle]
     who = _with_reasons(tasks, sites, {})
-    return _waiting(who, sites, now, tasks.version, tasks.pause.until, paused=True) if tasks.pause and who else None
+    if tasks.pause and who:
+        return _waiting(who, sites, now, tasks.version, until or tasks.pause.until, paused=True)
+    return None
 
 
 def with_troubles(waiting: Event | None, tasks: TaskState, run: str = "NAME") -> Event | None:
@@ -219,10 +223,9 @@ def pause_reason(tasks: TaskState, sites: Iterable[str], news: Mapping[str, str]
 
 
 def _with_reasons(tasks: TaskState, sites: Iterable[str], news: Mapping[str, str]) -> list[str]:
-    said = {tasks.open[name].site: reason for name, reason in tasks.excuses.items() if name in tasks.open}
-    return [
-        f"{site} ({news.get(site) or said.get(site) or _busy(tasks, site) or 'no answer'})" for site in sorted(sites)
-    ]
+    said = {tasks.open[name].site or "": reason for name, reason in tasks.excuses.items() if name in tasks.open}
+    reasons = {**dict.fromkeys(tasks.busy, BUSY), **said, **news}
+    return [f"{site} ({reasons.get(site) or 'no answer'})" for site in sorted(sites)]
 
 
 def _waiting(

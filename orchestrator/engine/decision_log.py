@@ -21,7 +21,7 @@ from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.publisher import Publisher
 from quorate.orchestrator.engine.refinement import Refinement
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.task_state import ATTEMPTS, KEY_GONE, OUTLASTED
+from quorate.orchestrator.engine.task_state import ATTEMPTS, KEY_GONE
 from quorate.orchestrator.engine.versions import Versions
 from quorate.schemas.decisions import (
     Asked,
@@ -174,25 +174,20 @@ class DecisionLog:
             case Offline():
                 state.set_offline(decision.sites, at)
             case Paused():
-                state.begin_pause(decision.sites, at, self._pause_s(decision.sites))
-                state.journal.record("paused", at, state.version, sites=list(decision.sites), reason=decision.reason)
+                state.begin_pause(decision.sites, at, self.pause_s(decision.sites), decision.reason)
             case Postponed():
                 record_postponed(state, state.journal, decision, at)
                 state.postpone(decision, at)
 
-    def _pause_s(self, absent: Collection[str]) -> float:
-        """Before the members are settled, sites have only `start_s` if the others reach the floor."""
-        state, experiment = self.state, self.plan.experiment
-        others = [client for client in state.willing_clients() if state.roster.sites[client] not in absent]
-        may_stay_out = state.joint_start and not state.members() and len(others) >= state.spec.floor
-        return min(experiment.start_s, experiment.pause_s) if may_stay_out else experiment.pause_s
+    def pause_s(self, absent: Collection[str]) -> float:
+        """How long a pause for these sites may last."""
+        limits = self.plan.experiment
+        return min(limits.start_s, limits.pause_s) if self.state.may_start_without(absent) else limits.pause_s
 
     def _resend(self, decision: Resent, at: float) -> None:
-        self.state.mark_resent(decision, at)
         facts = {"task": decision.task_id, "attempt": decision.attempt, "reason": decision.reason}
         self.state.journal.record("resent", at, self.state.version, **facts)
-        if decision.reason == KEY_GONE:
-            self.state.journal.record("warned", at, self.state.version, reason=OUTLASTED)
+        self.state.mark_resent(decision, at)
 
     def _ask(self, decision: Asked, at: float) -> None:
         state = self.state
@@ -239,9 +234,8 @@ class DecisionLog:
             self.state.journal.record("warned", at, state.version, reason=reason)
 
     def _commit(self, closed: Closed, at: float, refined: State | None = None) -> None:
-        if pause := self.state.pause:
-            self.state.end_pause()
-            self.state.journal.record("resumed", at, self.state.version, seconds=at - pause.since)
+        if self.state.pause:
+            self.state.end_pause(at)
         unanswered = self.state.unanswered()
         if closed.starts_anew:
             self.versions.start_anew(closed, at)

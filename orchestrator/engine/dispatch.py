@@ -6,25 +6,27 @@ These are manifests and failures of workers and, in a replay, the decisions made
 from dataclasses import dataclass, field
 
 from quorate.infra.state_store.stream import Entry
+from quorate.orchestrator.engine import awaited_clients, unwanted_tasks
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.attendance import Attendance
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.delivery import Delivery
-from quorate.orchestrator.engine.events import read
+from quorate.orchestrator.engine.listener import Listener
+from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.refinement import Refinement
 from quorate.orchestrator.engine.registration import Registration, is_refusal, refusal
 from quorate.orchestrator.engine.replay import why_invalid
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.senders import why_foreign, with_own_weights
-from quorate.orchestrator.engine.task_state import KEY_GONE
-from quorate.orchestrator.storage.outages import rule_out_outage
-from quorate.schemas.decisions import Closed, Decision
+from quorate.orchestrator.engine.senders import with_own_weights
+from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
+from quorate.schemas.decisions import Closed, Decision, Started
 from quorate.schemas.messages import Manifest, TaskFailure
+from quorate.schemas.run_records import Event, OpenTask
 
 
 @dataclass(eq=False)
-class Dispatcher:
-    """Dispatches the stream of one run.
+class Dispatcher(Listener):
+    """Listens in the rounds of one run. must_finish: an operator has run `quorate finish`.
 
     undecided: replayed answers that need a decision. If it was made before the restart, it follows later in the stream.
     """
@@ -37,37 +39,37 @@ class Dispatcher:
     attendance: Attendance
     undecided: list[tuple[Manifest | TaskFailure, float]] = field(default_factory=list)
     delivery: Delivery = field(kw_only=True)
+    lease: Lease = field(kw_only=True)
+    liveness: LivenessMonitor = field(kw_only=True)
+    must_finish: bool = False
 
-    def dispatch(self, entry: Entry, *, replaying: bool) -> None:
+    def __post_init__(self) -> None:
+        self.runtime, self.publisher = self.decisions.runtime, self.decisions.publisher
+        self.monitor = self.attendance.monitor
+
+    def dispatch(self, entry: Entry, *, replaying: bool = False) -> None:
         """Handle one entry. Outside a replay, decisions were applied when they were made."""
-        content = read(entry, self.state.journal, self.state.version)
-        if reason := why_foreign(entry, content, self.state, self.state.commit.descriptions):
-            self.state.journal.record_ignored(entry.at, self.state.version, reason)
-        elif isinstance(content, Manifest):
+        content = self._content(entry, self.state.commit.descriptions)
+        if isinstance(content, Manifest):
             self.delivery.hear(content)
             if not content.early:
                 manifest = with_own_weights(entry, content, self.state.commit.descriptions)
                 self._take(manifest, entry.at, replaying=replaying)
-        elif content is not None:
+        elif isinstance(content, TaskFailure):
             self._take(content, entry.at, replaying=replaying)
+        elif content and replaying:
+            self._replay(content, entry.at)
 
-    def _take(self, content: Manifest | TaskFailure | Decision, at: float, *, replaying: bool) -> None:
-        if isinstance(content, Manifest | TaskFailure):
-            self.state.note_trouble(content)
-            self.decisions.runtime.sent.hear(content)
-            if not replaying and (task := self.state.find(content)):
-                self.attendance.monitor.hear(task.site)
-        if not isinstance(content, Manifest | TaskFailure):
-            if replaying:
-                self._replay(content, at)
-        elif replaying and self._needs_decision(content):
+    def _take(self, content: Manifest | TaskFailure, at: float, *, replaying: bool) -> None:
+        self._hear(content, replaying=replaying)
+        if replaying and self._needs_decision(content):
             self.undecided.append((content, at))
         elif isinstance(content, Manifest):
             if not replaying:
                 self.attendance.share_encoding(content, at)
             self._take_manifest(content, at)
-        else:
-            self._take_failure(content, at)
+        elif task := self._retry_unless_final(content, at):
+            self._take_failure(task, content, at)
 
     def settle(self, now: float) -> None:
         """Admit the updates that are due, and give up the tasks that are overdue, unless the run pauses for them."""
@@ -76,8 +78,40 @@ class Dispatcher:
         for task_id in self.state.open.due(now):
             task = self.state.open[task_id]
             if self.state.spec.waits_for_slow_sites:
-                self.attendance.monitor.suspect(task.site)
+                self.monitor.suspect(task.site)
             self.decisions.give_up(task, self.state.expiry_reason(task))
+
+    def check_finish_flag(self) -> None:
+        """Find out whether an operator has asked the run to finish."""
+        self.must_finish = self.runtime.state.flagged(self.lease.run, "finish")
+
+    def _note_health(self, started: list[OpenTask], lost: list[OpenTask], now: float) -> None:
+        """Also send what the bus did not take, and withdraw unwanted tasks."""
+        self.decisions.send(self.state.unsent(now))
+        if started:
+            self.decisions.decide(Started(version=self.state.version, task_ids=tuple(task.task_id for task in started)))
+        unwanted_tasks.withdraw(self.runtime.sent, self.state)
+        for task in lost:
+            if unwanted_tasks.is_too_late(self.state, task):  # it has stopped as it was told, which is no loss
+                del self.state.open[task.task_id]
+        self.check_finish_flag()
+
+    def _ask_again(self, task: OpenTask, reason: str, now: float, *, code: str = "", pending: bool = False) -> None:
+        self.attendance.ask_again(task, f"{code}: {reason}" if code else reason, now, pending=pending)
+
+    def _send_due(self, now: float) -> float:
+        wake = min(self.attendance.send_postponed(now), self.monitor.next_check(now), self.state.held.next_due())
+        return wake if self.decisions.instant else min(wake, now + RENEW_EVERY_S)
+
+    def _waiting(self, now: float) -> Event | None:
+        if self.decisions.instant:
+            return None
+        state, until = self.state, self.attendance.needed_until(now)
+        waiting = awaited_clients.in_round(state, now, needed_until=until, delivered=self.delivery.delivered)
+        waiting = waiting or awaited_clients.for_nobody(now, state.version)
+        if self.decisions.plan.experiment.simulate:
+            waiting.facts["simulated"] = state.training_clients()
+        return waiting
 
     def decide_replayed(self) -> None:
         """Handle the replayed answers that no decision has followed."""
@@ -100,20 +134,8 @@ class Dispatcher:
         else:
             self.admission.receive(manifest, at)
 
-    def _take_failure(self, failure: TaskFailure, at: float) -> None:
-        """Give the task up if its failure is final (`client`), else send it again."""
-        unanswered = {task.task_id: task for task in self.state.unanswered()}
-        task = unanswered.get(failure.task_id)
-        if task is None or (failure.run, failure.attempt) != (self.state.commit.run, task.attempt):
-            return
-        rule_out_outage(self.registration.blobs, failure.run, failure)
-        if failure.pending and task.site:
-            self.attendance.ask_again(task, failure.message, at, pending=True)
-        elif self.decisions.publisher.has_outlived_keys(failure):
-            self.decisions.resend(task.task_id, task.attempt, KEY_GONE)
-        elif failure.code != "client":
-            self.attendance.ask_again(task, f"{failure.code}: {failure.message}", at)
-        elif task.kind == "describe":
+    def _take_failure(self, task: OpenTask, failure: TaskFailure, at: float) -> None:
+        if task.kind == "describe":
             self.registration.fail(failure)
         elif task.kind == "merge":
             self.refinement.fail(task, failure.message)

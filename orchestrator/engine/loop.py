@@ -14,8 +14,7 @@ from quorate.infra.clock import VirtualClock
 from quorate.infra.queues.bus import LocalBus
 from quorate.infra.queues.early_scores import early_scores_to
 from quorate.infra.runtime import Runtime
-from quorate.infra.state_store.stream import Entry
-from quorate.orchestrator.engine import awaited_clients, lost_tasks, round_rule, stragglers, unwanted_tasks, validation
+from quorate.orchestrator.engine import awaited_clients, round_rule, stragglers, validation
 from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.aggregation import Aggregation
 from quorate.orchestrator.engine.attendance import Attendance
@@ -24,6 +23,7 @@ from quorate.orchestrator.engine.delivery import Delivery
 from quorate.orchestrator.engine.dispatch import Dispatcher
 from quorate.orchestrator.engine.ledger import Ledger
 from quorate.orchestrator.engine.liveness import LivenessMonitor
+from quorate.orchestrator.engine.next_step import next_step, phase
 from quorate.orchestrator.engine.notices import send_notices
 from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.publisher import Publisher
@@ -38,8 +38,8 @@ from quorate.orchestrator.experiment.preflight import needs_all_sites
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
-from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
-from quorate.schemas.decisions import MEMBER_GONE, NO_SECOND_SUM, ON_HOLD, ON_REQUEST, SETTLED, Started, Stopped
+from quorate.orchestrator.storage.lease import Lease
+from quorate.schemas.decisions import MEMBER_GONE, NO_SECOND_SUM, ON_HOLD, ON_REQUEST, SETTLED, Stopped
 from quorate.schemas.errors import AggregationError, BlobExists, BlobMissing
 from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import Commit, Event
@@ -78,13 +78,11 @@ class Loop:
         self.attendance = Attendance(plan, state, self.decisions)
         registration = Registration(state, self.decisions, runtime.blobs, runtime.key_holder)
         self.delivery = Delivery(state, commits, calibrates_by_test=plan.experiment.may_lack_validation)
+        self.liveness = LivenessMonitor(self.run, runtime.state, runtime.bus, simulator)
         self.dispatcher = Dispatcher(
             state, self.admission, self.decisions, registration, self.refinement,
-            attendance=self.attendance, delivery=self.delivery,
+            attendance=self.attendance, delivery=self.delivery, lease=lease, liveness=self.liveness,
         )  # fmt: skip
-        self.liveness = LivenessMonitor(self.run, runtime.state, runtime.bus, simulator)
-        self.shown_troubles: object = None
-        self.must_finish = False
 
     def load(self, commit: Commit, *, invite_again: bool = False) -> None:
         """Load the state of a commit. The next step replays what was decided after it.
@@ -112,22 +110,22 @@ class Loop:
         self.replay()
         with self._adopting():
             send_notices(self.runtime.bus, self.state.commit, self.versions.sums.take_news())
-            self._stop_if_done()
+            self._change_course()
             if self.state.has_last_version():
                 self.refinement.require_success(self.commits)
             self.scheduler.evaluate()
             self.scheduler.hand_out()
-            is_on_hold = self.state.stopped == ON_HOLD
-            if self.state.has_last_version() and not is_on_hold:
+            if self.state.has_last_version() and self.state.stopped != ON_HOLD:
                 self.attendance.check(self.clock.now())
-            if not self.state.has_last_version():
-                self.drain()
-                self._take_turn()
-            elif is_on_hold or any(task.kind == "evaluate" for task in self.state.open.values()):
-                self.delivery.deliver(self.clock.now())
-                self._listen(min(self.state.open.next_due(), stragglers.next_given_up(self.state, self.clock.now())))
-            else:
-                return False
+            match phase(self.state):
+                case "train":
+                    self.drain()
+                    self._take_turn()
+                case "deliver":
+                    self.delivery.deliver(now := self.clock.now())
+                    self.dispatcher.listen(min(self.state.open.next_due(), stragglers.next_given_up(self.state, now)))
+                case "end":
+                    return False
         return True
 
     # --- after a restart, or when another loop was faster
@@ -145,7 +143,7 @@ class Loop:
             self.liveness.start_over(self.state)
         for entry in in_order_of_decisions(read, self.state.cursor):
             self.clock.catch_up(entry.at)
-            self._take(entry, replaying=True)
+            self.dispatcher.dispatch(entry, replaying=True)
             if self.lease.renewal_due():
                 self.liveness.renew(self.state, self.lease)
         self.state.resumed_at = self.clock.now()
@@ -190,40 +188,29 @@ class Loop:
             if until is None:
                 return
             waits.append(until)
-        self._listen(min(waits))
+        self.dispatcher.listen(min(waits))
 
-    def _stop_if_done(self) -> None:
-        """End with the current version if an operator has asked for that, or if the model has just settled.
-
-        If a site is still expected, hold instead. Start anew when the sites are ready that an early model lacks.
-        """
+    def _change_course(self) -> None:
+        """Do what `next_step` says, unless that is to stay in the present phase."""
         state = self.state
-        if state.awaits_second_sum:
-            return self._end_with_early_model()
         if state.pause or state.expected:
-            self._check_finish_flag()
-        if self._finishes_now():
-            return self._finish()
-        if state.stopped == ON_HOLD and not self._must_hold():
-            self._stop("")
-        if not state.stopped and stragglers.must_start_anew(state):
-            return self.decisions.start_anew()
-        has_begun = state.accepted or any(r.batches for r in state.rounds.values())
-        if state.stopped or (has_begun and not state.has_last_version()):
-            return
-        if self._must_hold():
-            for task in state.training_tasks():
-                self.decisions.give_up(task, "the run is on hold")
-            self._stop(ON_HOLD)
-        elif not state.has_last_version() and stragglers.has_settled(state, self.scheduler.away(), self.clock.now()):
-            self._stop(SETTLED)
-
-    def _finishes_now(self) -> bool:
-        """Whether to follow `quorate finish`. A new start first makes a version."""
-        state = self.state
-        has_to_train = state.first_version and state.is_first_round
-        is_waiting = state.pause or state.stopped == ON_HOLD
-        return self.must_finish and state.stopped != ON_REQUEST and bool(is_waiting or not has_to_train)
+            self.dispatcher.check_finish_flag()
+        match next_step(state, self.clock.now(), self.scheduler.away, must_finish=self.dispatcher.must_finish):
+            case "keep early model":
+                self._end_with_early_model()
+            case "finish":
+                self._finish()
+            case "go on":
+                self._stop("")
+                self._change_course()
+            case "start anew":
+                self.decisions.start_anew()
+            case "hold":
+                for task in state.training_tasks():
+                    self.decisions.give_up(task, "the run is on hold")
+                self._stop(ON_HOLD)
+            case "settle":
+                self._stop(SETTLED)
 
     def _end_with_early_model(self) -> None:
         """End a stored run that was going to sum its constants again. Raises AggregationError."""
@@ -231,8 +218,7 @@ class Loop:
         if state.is_first_round:  # the current version is untrained
             early = f"its early model is {self.run}@{state.version - 1}" if state.version > 1 else "it has no model yet"
             raise AggregationError(f"run {self.run} cannot go on: {NO_SECOND_SUM}", hint=f"{early}; start a new run")
-        if state.stopped != NO_SECOND_SUM:
-            self._stop(NO_SECOND_SUM)
+        self._stop(NO_SECOND_SUM)
 
     def _finish(self) -> None:
         """Stop waiting for sites. Raises QuorumError."""
@@ -242,12 +228,6 @@ class Loop:
         for site in state.awaited_sites(self.clock.now()):
             self.attendance.monitor.suspect(site)
         self._stop(ON_REQUEST)
-
-    def _must_hold(self) -> bool:
-        return stragglers.must_hold(self.state, self.scheduler.away(), self.clock.now())
-
-    def _check_finish_flag(self) -> None:
-        self.must_finish = self.runtime.state.flagged(self.run, "finish")
 
     def _why_stop(self) -> str:
         """Why the current version should be the last one; else empty."""
@@ -322,61 +302,16 @@ class Loop:
 
     # --- listening
 
-    def _listen(self, until: float) -> None:
-        """Wait for messages, at most until then; handle them, and give up the tasks that are overdue."""
-        if self.lease.renewal_due():
-            self._check_health()
-        elif self.shown_troubles != (self.state.troubles, self.state.refused):  # short rounds never get a check
-            self._show_waiting()
-        now = self.clock.now()
-        until = min(until, self.attendance.send_postponed(now), self.attendance.monitor.next_check(now))
-        wake = min(until, self.state.held.next_due(), inf if self.virtual else self.clock.now() + RENEW_EVERY_S)
-        for entry in self.runtime.stream.read(self.run, self.state.cursor, wake):
-            self._take(entry)
-        self.dispatcher.settle(self.clock.now())
-
     def drain(self) -> None:
         """Handle everything that has arrived, so that a replay makes the same next decision."""
-        while entries := self.runtime.stream.read(self.run, self.state.cursor, self.clock.now()):
-            for entry in entries:
-                self._take(entry)
+        while self.dispatcher.read(self.clock.now()):
+            pass
         self.dispatcher.settle(self.clock.now())
-
-    def _take(self, entry: Entry, *, replaying: bool = False) -> None:
-        self.state.cursor = entry.id
-        self.dispatcher.dispatch(entry, replaying=replaying)
 
     def _hear_early(self, manifest: Manifest) -> None:
         """Take the scores of a task that runs in this process, in the middle of that task."""
         self.delivery.hear(manifest)
         self.delivery.deliver(self.clock.now())
-
-    def _check_health(self) -> None:
-        """Renew the lease, check which workers are alive, send what the bus did not take, withdraw unwanted tasks."""
-        (started, lost), now = self.liveness.check_health(self.state, self.lease), self.clock.now()
-        self.decisions.send(self.state.unsent(now))
-        if started:
-            self.decisions.decide(Started(version=self.state.version, task_ids=tuple(task.task_id for task in started)))
-        unwanted_tasks.withdraw(self.runtime.sent, self.state)
-        for task, reason in lost:
-            if unwanted_tasks.is_too_late(self.state, task):  # it has stopped as it was told, which is no loss
-                del self.state.open[task.task_id]
-                continue
-            lost_tasks.report_missing(self.runtime, self.run, task, reason)
-            self.attendance.ask_again(task, reason, now)
-        self._check_finish_flag()
-        self._show_waiting()
-
-    def _show_waiting(self) -> None:
-        self.shown_troubles = dict(self.state.troubles), dict(self.state.refused)
-        if not self.virtual:
-            self.state.busy = self.attendance.monitor.busy(self.state, self.clock.now())
-            until, delivered = self.attendance.awaited_until, self.delivery.delivered
-            waiting = awaited_clients.in_round(self.state, self.clock.now(), until, delivered)
-            waiting = waiting or awaited_clients.for_nobody(self.clock.now(), self.state.version)
-            if self.plan.experiment.simulate:
-                waiting.facts["simulated"] = self.state.training_clients()
-            self.journal.announce(awaited_clients.with_troubles(waiting, self.state, self.run))
 
     # --- housekeeping
 
@@ -384,7 +319,7 @@ class Loop:
         """Delete what is no longer needed now that a version is committed. Raises LeaseLost."""
         cursor = self.state.cursor  # renewing the lease may set it back
         self.liveness.renew(self.state, self.lease)
-        self._check_finish_flag()
+        self.dispatcher.check_finish_flag()
         self.state.garbage.collect(self.commits.blobs, self.state.commit)
         self.admission.forget()
         self.publisher.delete_documents(lambda id_: id_ not in self.state.open and id_ not in self.state.expired)

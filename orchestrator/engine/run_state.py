@@ -20,7 +20,6 @@ from quorate.orchestrator.engine.task_state import TaskState
 from quorate.orchestrator.experiment.label_rules import exposed_labels
 from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy
 from quorate.orchestrator.storage.cleanup import Garbage
-from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.decisions import Asked, Closed
 from quorate.schemas.errors import AggregationError
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description
@@ -38,7 +37,6 @@ class RunState(TaskState):
     Each later version needs exactly those of version 1. demanded: the plan's `members`, which version 1 needs too.
     is_masked: the run has secure aggregation. policy: that of the plan; until the loop sets it, what `spec` implies.
     begins_with_moments: as the method says. Version 1 then waits for all live clients, and later ones take no moments.
-    expected: the sites that are about to join, or are offline and may return in time. Only a living loop knows them.
     restart: as in a commit. After it, "version 1" means the version after `first_version`.
     resumed_at: when this loop has replayed the stream. The time before that is not held against a site that joins.
     commit: the last one; its descriptions also name the sites that have joined since.
@@ -46,7 +44,6 @@ class RunState(TaskState):
     group. latest: the last counted update of each client, for aggregators and methods that need it.
     stopped: why the run ends at the current version, before its last one; else empty.
     own_models: those that sites have sent, by client (`_comparisons`). changes, first_changes, paces: as in a commit.
-    journal: the events since the last commit.
     """
 
     accepted: dict[tuple[str, str], Accepted] = field(default_factory=dict)
@@ -67,7 +64,6 @@ class RunState(TaskState):
     is_masked: bool = field(default=False, kw_only=True)
     policy: StragglerPolicy = field(init=False, compare=False)
     begins_with_moments: bool = field(default=False, kw_only=True)
-    expected: frozenset[str] = field(default=frozenset(), compare=False, kw_only=True)
     restart: Restart | None = field(default=None, kw_only=True)
     resumed_at: float = field(default=-inf, compare=False, kw_only=True)
     commit: Commit = field(init=False, repr=False, compare=False)
@@ -75,7 +71,6 @@ class RunState(TaskState):
     model_blobs: dict[int, dict[str, BlobRef]] = field(default_factory=dict, compare=False)
     latest: dict[str, Accepted] = field(default_factory=dict, compare=False)
     garbage: Garbage = field(default_factory=Garbage, compare=False)
-    journal: Journal = field(default_factory=lambda: Journal(lambda _: None), repr=False, compare=False)
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -125,9 +120,9 @@ class RunState(TaskState):
     # --- questions
 
     @property
-    def goes_on_at_once(self) -> bool:
-        """As in the policy."""
-        return self.policy.goes_on_at_once
+    def expected(self) -> frozenset[str]:
+        """The sites whose places the run keeps. Unless it goes on at once, its rounds wait for those that encode."""
+        return self.roll.sites("silent", "encoding") if self.policy.goes_on_at_once else self.roll.sites("silent")
 
     @property
     def first_version(self) -> int:
@@ -211,6 +206,11 @@ class RunState(TaskState):
     def lacking_members(self) -> set[str]:
         """Those of them that have no update in the open round."""
         return self.members() - self.accepted_clients() if self.joint_start else set()
+
+    def may_start_without(self, absent: Collection[str]) -> bool:
+        """Whether the members of the sums are not settled yet, and the other sites reach the floor."""
+        others = [client for client in self.willing_clients() if self.roster.sites[client] not in absent]
+        return self.joint_start and not self.members() and len(others) >= self.spec.floor
 
     def has_more_to_ask(self, group: str) -> bool:
         """If a sum needs everybody, the clients beyond `rounds.in_flight` are asked as soon as slots are free."""

@@ -97,9 +97,9 @@ class SiteMonitor:
         quick_s = 0.0 if site in self.suspects else min(GONE_S, self.limit_s)
         return self.silent_since.get(site, inf) + (quick_s if self.is_quick else self.limit_s)
 
-    def expected(self, offline: Iterable[str], now: float) -> frozenset[str]:
-        """Those of these offline sites that may still return in time."""
-        return frozenset(site for site in offline if self.is_quick and now < self.given_up_at(site))
+    def unheard(self) -> set[str]:
+        """The sites that owe an answer and have no worker, even if that is too recent to call them offline."""
+        return self.silent_since.keys() - self.claimed
 
     def given_up_at(self, site: str) -> float:
         """When a silent site is no longer expected."""

@@ -15,6 +15,7 @@ from quorate.infra.clock import TimerQueue
 from quorate.infra.state_store.stream import START
 from quorate.orchestrator.engine import groups
 from quorate.orchestrator.engine.round_rule import share
+from quorate.orchestrator.engine.site_status import Roll
 from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.activity import Activity
 from quorate.schemas.decisions import Postponed, Resent
@@ -70,7 +71,8 @@ class TaskState:
     failed: by task, the attempts whose workers have said that they failed.
     needless: by task, the attempts that were made for a worker that had only stalled. Only a living loop knows them.
     renewed: by task, the attempts that were made for expired keys. No commit stores them either.
-    cursor: the last entry of the stream that was taken in.
+    cursor: the last entry of the stream that was taken in. journal: the events since the last commit.
+    roll: gives the status of each site, as of the last turn. Only a living loop has one.
     """
 
     spec: Rounds
@@ -97,6 +99,8 @@ class TaskState:
     failed: dict[str, set[int]] = field(default_factory=dict, compare=False, kw_only=True)
     needless: dict[str, set[int]] = field(default_factory=dict, compare=False, kw_only=True)
     renewed: dict[str, set[int]] = field(default_factory=dict, compare=False, kw_only=True)
+    roll: Roll = field(default_factory=Roll, compare=False, kw_only=True)
+    journal: Journal = field(default_factory=lambda: Journal(lambda _: None), repr=False, compare=False, kw_only=True)
 
     def __post_init__(self) -> None:
         self.open, self.held = TimerQueue(self.expires_at), TimerQueue(self.admissible_at)
@@ -251,15 +255,18 @@ class TaskState:
 
     # --- sites that are away or refuse
 
-    def begin_pause(self, sites: Iterable[str], at: float, limit_s: float) -> Pause:
+    def begin_pause(self, sites: Collection[str], at: float, limit_s: float, reason: str = "") -> Pause:
         """Let the tasks of these sites wait for them. A pause that has begun already keeps its start."""
         was = self.pause or Pause(frozenset(), at, at + limit_s)
         self.pause = Pause(was.sites.union(sites), was.since, was.since + limit_s)
         self.open = TimerQueue(self.expires_at, self.open)
+        self.journal.record("paused", at, self.version, sites=sorted(sites), reason=reason)
         return self.pause
 
-    def end_pause(self) -> None:
-        """Let all tasks expire as usual."""
+    def end_pause(self, resumed_at: float | None = None) -> None:
+        """Let all tasks expire as usual. resumed_at: None if the pause was in vain."""
+        if self.pause and resumed_at is not None:
+            self.journal.record("resumed", resumed_at, self.version, seconds=resumed_at - self.pause.since)
         self.pause = None
         self.open = TimerQueue(self.expires_at, self.open)
 
@@ -368,6 +375,7 @@ class TaskState:
         task = self.open.get(decision.task_id)
         if task and decision.reason == KEY_GONE:
             self.renewed = self._with_attempts(self.renewed, task, [task.attempt])
+            self.journal.record("warned", at, self.version, reason=OUTLASTED)
             self._update(decision.task_id, asked_at=at)
         elif task and (task.kind == "describe" or self.spec.task_s or task.site in self.awaited_sites(at)):
             self._update(decision.task_id, asked_at=at)
@@ -383,6 +391,10 @@ class TaskState:
     def find(self, manifest: Manifest | TaskFailure) -> OpenTask | None:
         """The open or expired task that a manifest answers; None if it is unknown, too old, or was answered before."""
         return self.open.get(manifest.task_id) or self.expired.get(manifest.task_id)
+
+    def sites_asked_to(self, kind: str) -> set[str]:
+        """The sites with an open task of this kind."""
+        return {task.site for task in self.open.values() if task.site and task.kind == kind}
 
     def awaits_description(self, task_id: str) -> bool:
         """Whether this is an open task that asks a site what it holds."""
