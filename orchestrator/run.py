@@ -19,10 +19,11 @@ from quorate.infra.queues.bus import LocalBus
 from quorate.infra.runtime import CheckedStore, Runtime
 from quorate.infra.state_store.stream_copy import CopiedStream
 from quorate.learning.inference.adapter_file import flatten_groups
-from quorate.orchestrator.engine import lost_tasks
+from quorate.orchestrator.engine import awaited_clients, lost_tasks
 from quorate.orchestrator.engine.final_model import send_to_absent_sites
 from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.engine.notices import send_last_notices
+from quorate.orchestrator.engine.protected_rounds import require_key_holder
 from quorate.orchestrator.engine.registration import sites_joined_later
 from quorate.orchestrator.engine.startup import Startup
 from quorate.orchestrator.engine.unwanted_tasks import withdraw_at_end
@@ -48,10 +49,12 @@ from quorate.schemas.errors import (
     BlobMissing,
     Cancelled,
     ConfigError,
+    KeyHolderUnavailable,
     RunFailed,
     SettingsError,
     StoreError,
 )
+from quorate.schemas.events import KEY_HOLDER
 from quorate.schemas.experiment import Experiment, Setting, StoredExperiment
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import OWN, BlobRef
@@ -88,7 +91,7 @@ def execute(
     stream = runtime.stream if isinstance(runtime.bus, LocalBus) else CopiedStream(runtime.stream)
     stream = CheckedStore(stream, lease.touch, "append", "trim", "delete")
     owned = replace(runtime, blobs=LeasedBlobs(runtime.blobs, lease), stream=stream)
-    outages = OutageLog()
+    outages = OutageLog(time.time())
     try:
         while True:
             try:
@@ -96,10 +99,8 @@ def execute(
                 wait_s = 0.0
                 return _run(plan, owned, lease, broadcast, outages, reopen=reopen)
             except TRANSIENT as e:
-                now = runtime.bus.clock.now()
-                facts = {"reason": e.message}
-                broadcast.watch(Event(event="away", at=now, wall=time.time(), version=lease.version, facts=facts))
                 outages.note(e)
+                _show_outage(broadcast, e.message, outages.away, backoff, runtime.bus.clock.now())
                 backoff.wait(e)
                 runtime.bus.clock.restart()
     finally:
@@ -107,9 +108,18 @@ def execute(
             lease.release()
 
 
+def _show_outage(broadcast: Broadcast, reason: str, store: str, backoff: Backoff, now: float) -> None:
+    version, facts = broadcast.version or backoff.lease.version, {"reason": reason, "store": store}
+    broadcast.watch(Event(event="away", at=now, wall=time.time(), version=version, facts=facts))
+    if store == KEY_HOLDER:
+        broadcast.watch(awaited_clients.for_key_holder(backoff.lease.run, now, version, backoff.limit_s))
+
+
 def _run(
     plan: Plan, runtime: Runtime, lease: Lease, broadcast: Broadcast, outages: OutageLog, *, reopen: bool
 ) -> Outcome:
+    if outages.away == KEY_HOLDER:
+        require_key_holder(runtime, lease)
     commits = Commits(lease.run, runtime.blobs)
     plan = replace(plan, experiment=continued(plan.experiment, runtime, lease.run))
     store_experiment(plan.experiment, runtime, lease.run)
@@ -269,8 +279,8 @@ def _run_to_end(
     journal, reason, code, loop = start.journal, "", "", None
     status: Literal["finished", "failed", "cancelled"] = "finished"
     try:
-        last = commits.last()
-        commit = migrated(last, commits, plan.experiment) if last else start.commit(__version__)
+        last, since = commits.last(), outages.began if outages.away else None
+        commit = migrated(last, commits, plan.experiment) if last else start.commit(__version__, since)
         extended = more_versions.extended(commit, commits, plan.experiment)
         loop = Loop(plan.among(commit.descriptions), runtime, commits, lease, watch)
         journal = loop.journal
@@ -281,11 +291,8 @@ def _run_to_end(
         loop.run_to_end()
         loop.refinement.warn_of_failures(commits, runtime.bus.clock.now())
         reason = loop.state.stopped
-    except RunFailed as e:
-        status, reason, code = "cancelled" if isinstance(e, Cancelled) else "failed", str(e), e.code
-        trains_at_sites = plan.experiment.sites and not plan.experiment.evaluate.all_images
-        if trains_at_sites and more_versions.is_resumable(status, reason, code):
-            reason += "; the run can be resumed"
+    except (RunFailed, KeyHolderUnavailable) as e:
+        status, reason, code = _ending(e, plan.experiment, lease)
     at, last = runtime.bus.clock.now(), commits.last()
     number = last.version if last else 0
     if loop:
@@ -299,6 +306,18 @@ def _run_to_end(
     final = Final(run=commits.run, status=status, reason=reason, code=code, version=number, journal=stored, best=best)
     commits.finish(final.model_copy(update={"setting": _last_setting(loop, last) if loop else None}))
     lost_tasks.report_at_end(runtime, commits.run, loop.state if loop else start.tasks)
+
+
+def _ending(error: Exception, experiment: Experiment, lease: Lease) -> tuple[Literal["failed", "cancelled"], str, str]:
+    """The status, reason and code of a run that an error ends. Raises an outage again, unless the run is cancelled."""
+    if not isinstance(error, RunFailed):
+        if not lease.state.flagged(lease.run, "cancel"):
+            raise error
+        error = Cancelled(f"run {lease.run} was cancelled")
+    status: Literal["failed", "cancelled"] = "cancelled" if isinstance(error, Cancelled) else "failed"
+    trains_at_sites = experiment.sites and not experiment.evaluate.all_images
+    is_resumable = trains_at_sites and more_versions.is_resumable(status, str(error), error.code)
+    return status, f"{error}; the run can be resumed" if is_resumable else str(error), error.code
 
 
 def _last_setting(loop: Loop, last: Commit | None) -> BlobRef | None:

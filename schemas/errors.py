@@ -115,6 +115,10 @@ class StoreUnavailable(StoreError):
     """The state store or the stream does not answer, or is not ready. A retry may succeed."""
 
 
+class KeyHolderUnavailable(StoreUnavailable):
+    """The key holder does not answer. A run waits for it as for a store."""
+
+
 class NoLocks(StoreError):
     """A folder is on a file system that cannot lock files."""
 

@@ -5,6 +5,7 @@ Facts have defaults, because earlier releases wrote fewer of them. Unknown facts
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from math import ceil
 from typing import Any, Literal, Self, TypeVar
 
 from pydantic import ValidationError
@@ -21,6 +22,9 @@ from quorate.schemas.scores.class_changes import ClassChanges
 from quorate.schemas.scores.untested import SiteTest
 
 MOST_NAMED = 8
+
+KEY_HOLDER = "the key holder"
+"""Its name among the sites and the stores for which a run waits."""
 
 STARTS_ANEW = "the training starts anew with all sites that are ready"
 """The words for `ClosedEvent.starts_anew`."""
@@ -396,13 +400,15 @@ class NotedEvent(Facts):
 
 
 class AwayEvent(Problem):
-    """A store does not answer. The journal does not keep this event."""
+    """A store does not answer. store: as in `RecoveredEvent`. The journal does not keep this event."""
+
+    store: str = ""
 
 
 class RecoveredEvent(Facts):
     """The loop goes on from this version, after a store has not answered for so many seconds.
 
-    store: `redis`, or `objects` for the object store.
+    store: `redis`, `objects` for the object store, or KEY_HOLDER.
     """
 
     store: str = ""
@@ -430,6 +436,7 @@ class WaitingEvent(Facts):
     has_limit: `left_s` is known. doing: by site, what its worker does, whether the run waits for it or not.
     joining: the sites that are not in the rounds yet. on_hold: the run has delivered an early model.
     blocked: the loop cannot repeat the event until this wait is over. Otherwise it does so about once a second.
+    way_out: the command that ends a wait which may need a person. models: `held_versions` since the last commit.
     """
 
     who: tuple[str, ...] = ()
@@ -445,11 +452,19 @@ class WaitingEvent(Facts):
     joining: tuple[str, ...] = ()
     on_hold: bool = False
     blocked: bool = False
+    way_out: str = ""
+    models: dict[str, int] = {}
 
     @property
     def because(self) -> str:
         """The reasons as they follow the names, with a space in front; empty if there are none."""
         return f" because {' and '.join(self.reasons)}" if self.reasons else ""
+
+    @property
+    def limit(self) -> str:
+        """The time left as it follows the names; empty if that is unknown or over."""
+        left = f"{self.left_s:.0f} s" if self.left_s < 7200 else f"{ceil(self.left_s / 3600)} h"
+        return f", at most {left} more{',' if self.reasons else ''}" if self.has_limit and self.left_s >= 1 else ""
 
     @property
     def meanwhile(self) -> str:
@@ -458,11 +473,11 @@ class WaitingEvent(Facts):
         return f"{'also ' if self.who else ''}at work: {_named(others)}" if others else ""
 
     def line(self, limit: str = "") -> str:
-        """For whom the run waits, and what the other sites do. limit: words that follow the names."""
+        """For whom the run waits, how long, the way out, and what the other sites do. limit: other words for it."""
         who = ", ".join(self.who) + (f" and {self.more} more" if self.more else "")
         start = "the early model is ready; the run waits" if self.on_hold else "waiting"
-        waits = f"{'paused: ' if self.paused else ''}{start} for {who}{limit}{self.because}"
-        return "; ".join(filter(None, (who and waits, self.meanwhile)))
+        waits = f"{'paused: ' if self.paused else ''}{start} for {who}{limit or self.limit}{self.because}"
+        return "; ".join(filter(None, (who and waits, self.way_out, self.meanwhile)))
 
     def lasting(self) -> "WaitingEvent":
         """What is still true after the round has closed."""
@@ -471,7 +486,8 @@ class WaitingEvent(Facts):
 
     def after(self, seconds: float, *, is_closed: bool = False) -> "WaitingEvent":
         """What is still true so much later. is_closed: the round has closed since."""
-        waiting = self if seconds < LASTING_S else self.model_copy(update={"doing": {}})
+        doing = self.doing if seconds < LASTING_S else {}
+        waiting = self.model_copy(update={"doing": doing, "left_s": max(0.0, self.left_s - seconds)})
         is_over = seconds >= TRUE_S and not (self.blocked or self.paused)
         return waiting.lasting() if is_closed or is_over else waiting
 
@@ -522,6 +538,13 @@ def first(events: Iterable[Event], kind: type[F]) -> F:
 def exposures_in(events: Iterable[Event]) -> tuple[Exposure, ...]:
     """Return whom the sums of a run have singled out by the last of these events."""
     return first(reversed(list(events)), ExposedEvent).exposures
+
+
+def held_versions(events: Iterable[Event], sites: Iterable[str]) -> dict[str, int]:
+    """Return the newest trained version that each of a run's sites has got, by its answers to evaluations."""
+    names = "|".join(map(re.escape, sorted(sites, key=len, reverse=True)))
+    tasks = (re.match(rf"v([1-9]\d*)-evaluate-({names})\b", facts.task) for _, facts in of_type(events, AnsweredEvent))
+    return dict(sorted((task[2], int(task[1])) for task in tasks if task and task[2]))
 
 
 def way_out(run: str, version: int) -> str:

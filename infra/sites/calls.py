@@ -24,7 +24,7 @@ from quorate.infra.settings import Settings
 from quorate.infra.state_store.redis_state import client, connect, key, store_errors
 from quorate.infra.state_store.state import claim_name
 from quorate.infra.state_store.stream import START
-from quorate.schemas.errors import SettingsError, StoreError, StoreUnavailable
+from quorate.schemas.errors import KeyHolderUnavailable, SettingsError, StoreError, StoreUnavailable
 
 MAX_BYTES = 64 * 2**20
 """The longest sum of 32-bit masks; one of 64-bit masks may be twice as long. Redis holds it in memory."""
@@ -87,11 +87,11 @@ class Caller:
                 return dict(entries[0][1])
             self._bus.ping()  # fails if the request has gone to a server that is no longer the primary
             self._check_online()
-        raise StoreUnavailable(f"the key holder {self._site} has not answered in {patience_s:g} s")
+        raise KeyHolderUnavailable(f"the key holder {self._site} has not answered in {patience_s:g} s")
 
     def _check_online(self) -> None:
         if not self._state.exists(key(claim_name(self._site), "lease")):
-            raise StoreUnavailable(f"the key holder {self._site} is offline", hint="`quorate join` starts it there")
+            raise KeyHolderUnavailable(f"the key holder {self._site} is offline", hint="`quorate join` starts it there")
 
 
 def serve_calls(settings: Settings, own: WorkerKey, answer: Callable[[str, bytes], Answer]) -> NoReturn:

@@ -23,6 +23,7 @@ class SiteStatus:
 
     silent_s: seconds since its last event.
     version, device: empty if unknown; workers before 0.6 do not tell. waiting: tasks in its queue. keys: valid ones.
+    model: the newest that it has confirmed, as RUN@VERSION. Only `site list` looks that up.
     """
 
     name: str
@@ -33,6 +34,7 @@ class SiteStatus:
     version: str = ""
     device: str = ""
     waiting: int | None = None
+    model: str = ""
 
 
 def site_statuses(settings: Settings, sites: Mapping[str, Member]) -> list[SiteStatus]:

@@ -19,7 +19,7 @@ from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.orchestrator.privacy.key_holder_client import waits_announced_to
 from quorate.schemas.activity import Activity
 from quorate.schemas.decisions import ON_HOLD
-from quorate.schemas.events import Trouble, way_out
+from quorate.schemas.events import KEY_HOLDER, Trouble, way_out
 from quorate.schemas.messages import STILL_ENCODING
 from quorate.schemas.run_records import Event, OpenTask
 
@@ -186,11 +186,19 @@ def showing_key_holder(state: RunState, clock: Clock, run: str) -> AbstractConte
     """In this block, announce when the loop waits for the key holder, and when that is over."""
 
     def announce(is_waiting: bool) -> None:
-        who = ["the key holder"] if is_waiting else []
+        who = [KEY_HOLDER] if is_waiting else []
         waiting = _waiting(who, (), clock.now(), state.version, inf, blocked=is_waiting)
         state.journal.announce(with_troubles(_with_work(waiting, state, only_joining=True), state, run))
 
     return waits_announced_to(announce)
+
+
+def for_key_holder(run: str, now: float, version: int, patience_s: float) -> Event:
+    """The wait for a key holder that does not answer. The service starts a loop again that has lost its patience."""
+    command = f"`quorate cancel {run}` ends the run; unless it was submitted, it stops after {patience_s:g} s in all"
+    troubles = {KEY_HOLDER: Trouble(kind="absence", reason=command).model_dump()}
+    who = [_doing(KEY_HOLDER, "no answer")]
+    return _waiting(who, (), now, version, inf, blocked=True, troubles=troubles, way_out=command)
 
 
 def in_pause(tasks: TaskState, now: float, until: float | None = None) -> Event | None:
@@ -204,17 +212,20 @@ def in_pause(tasks: TaskState, now: float, until: float | None = None) -> Event 
 
 
 def with_troubles(waiting: Event | None, tasks: TaskState, run: str = "NAME") -> Event | None:
-    """The event with all sites that cannot work until a person acts, whether the run waits for them or not."""
+    """The event with all sites that cannot work until a person acts, and how to end a wait for them."""
     if waiting is None:
         return None
     started = ((task.site, task.started_at) for task in tasks.open.values())
     working = {site for site, at in started if at is not None and waiting.at - at >= WORKING_S}
     found = {site: trouble for site, trouble in tasks.troubles.items() if site not in working}
-    needed = tasks.offline & tasks.awaited_sites(waiting.at)
-    found |= {site: Trouble(kind="absence", reason=way_out(run, tasks.version)) for site in needed}
+    facts, command, awaited = waiting.facts, way_out(run, tasks.version), set(waiting.facts.get("sites", ()))
+    needed = tasks.roll.sites("silent") & awaited | tasks.offline & tasks.awaited_sites(waiting.at)
+    found |= {site: Trouble(kind="absence", reason=command) for site in needed}
+    if facts.get("paused") or facts.get("on_hold") or awaited & {*found, *tasks.offline}:
+        facts = facts | {"way_out": command}
     found |= {site: Trouble(kind="refusal", reason=reason) for site, reason in tasks.refused.items()}
     troubles = {site: trouble.model_dump() for site, trouble in found.items()}
-    return waiting.model_copy(update={"facts": waiting.facts | {"troubles": troubles}})
+    return waiting.model_copy(update={"facts": facts | {"troubles": troubles}})
 
 
 def pause_reason(tasks: TaskState, sites: Iterable[str], news: Mapping[str, str]) -> str:

@@ -20,6 +20,7 @@ from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.senders import with_own_weights
 from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
 from quorate.schemas.decisions import Closed, Decision, Started
+from quorate.schemas.events import held_versions
 from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import Event, OpenTask
 
@@ -111,6 +112,8 @@ class Dispatcher(Listener):
         waiting = waiting or awaited_clients.for_nobody(now, state.version)
         if self.decisions.plan.experiment.simulate:
             waiting.facts["simulated"] = state.training_clients()
+        if self.attendance.sites:
+            waiting.facts["models"] = held_versions(state.journal.events, self.attendance.sites)
         return waiting
 
     def decide_replayed(self) -> None:

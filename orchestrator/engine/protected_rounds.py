@@ -25,7 +25,7 @@ from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.running_sum import COARSE, OLD_UNIT, RESTARTED, SUM, UNIT, UNIT_SINCE, RunningSum
 from quorate.orchestrator.engine.update_checks import admit
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.privacy import packing_rule
+from quorate.orchestrator.privacy import key_holder_client, packing_rule
 from quorate.orchestrator.privacy.masked_sum import WIDTH, MaskedCodec, Sent, width_of
 from quorate.orchestrator.privacy.mechanism import Mechanism
 from quorate.orchestrator.storage import keys
@@ -43,6 +43,13 @@ MAX_SKIPPED = 5
 
 MAX_ROUNDING = 0.1
 """The rounding error, as a share of the step, above which a run warns."""
+
+
+def require_key_holder(runtime: Runtime, lease: Lease) -> None:
+    """Raise KeyHolderUnavailable until it answers, so that no site is asked in vain. A cancelled run is let through."""
+    lease.touch()
+    if not runtime.state.flagged(lease.run, "cancel"):
+        key_holder_client.connect(runtime.key_holder).public_key()
 
 
 class ProtectedRounds:

@@ -81,13 +81,18 @@ class Startup:
         self._earlier_models: dict[str, BlobRef] = {}
         self._slow: set[str | None] = set()
 
-    def commit(self, code_version: str) -> Commit:
-        """Make and commit version 0. Raises RunFailed if no site answers, or their answers do not fit together."""
+    def commit(self, code_version: str, since: float | None = None) -> Commit:
+        """Make and commit version 0. Raises RunFailed if no site answers, or their answers do not fit together.
+
+        since: Unix seconds of an earlier attempt that an outage has ended. The run's time counts from then.
+        """
         experiment, began = self.plan.experiment, self.clock.now()
         facts: dict[str, object] = {"seed": experiment.seed, "code_version": code_version, "virtual": self.virtual}
         facts |= {"personal_models": True} if self.plan.method.has_personal_models else {}
         facts |= {} if self.plan.method.traits.trains_shared else {"untrained_shared": True}
         self.journal.record("started", began, 0, experiment=experiment.model_dump(mode="json"), **facts)
+        if since:
+            self.journal.events[0] = self.journal.events[0].model_copy(update={"wall": since})
         self.tasks.publisher.warn_of_keys(self.journal, 0)
         described = self.describe()
         self.plan = self.tasks.plan = self.plan.among(described)

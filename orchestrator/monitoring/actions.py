@@ -7,7 +7,7 @@ from typing import Literal
 
 from quorate import __version__
 from quorate.infra.terminal.formatting import one_line
-from quorate.schemas.events import Trouble
+from quorate.schemas.events import KEY_HOLDER, Trouble
 
 COORDINATOR, HERE = "the coordinator", "this site"
 """Who may have to act, besides the sites. No site has a space in its name."""
@@ -56,8 +56,9 @@ def release_of(version: str) -> tuple[int, int] | None:
 
 
 def _cure(run: str, site: str, trouble: Trouble) -> Action:
+    party = "it" if site == KEY_HOLDER else "the site"
     texts = {
-        "absence": f"start the site, because run {run} waits for it; or {trouble.reason}",
+        "absence": f"start {party}, because run {run} waits for it; or {trouble.reason}",
         "approval": f"approve or refuse run {run} with `quorate approve`",
         "disk": f"make room on the disk: tasks of run {run} fail",
         "refusal": f"talk to {site}, which takes no part in run {run}: {one_line(trouble.reason)}",

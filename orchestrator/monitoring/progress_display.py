@@ -76,7 +76,7 @@ class ProgressDisplay(LiveDisplay):
         self.scores, self.routine = ScoreLines(self.totals.evaluations), set(ROUTINE)
         self.shown_reasons: dict[str, set[str]] = defaultdict(set)
         self.excuses: dict[str, str] = {}  # what sites last gave as their reason not to work
-        self.at, self.is_store_away = 0.0, False
+        self.at, self.away = 0.0, ""
         self.last_event = self.printed_at = time.monotonic()
         self.rate, self.encoding = EncodingRate(), ""
         self.encoding_line = EncodingCount(has_captions=experiment.objective == "captions")
@@ -136,7 +136,7 @@ class ProgressDisplay(LiveDisplay):
             working = f"still working on version {min(self.version + 1, self.versions)}"
             if self.is_on_hold:
                 working = f"still at version {self.version}, where the run went on hold"
-            self.told, self.told_at = self.waiting.line(), time.monotonic()
+            self.told, self.told_at = self._news(), time.monotonic()
             print_lines(self.console, self._shown(self._activity() or working))
 
     # --- events
@@ -152,9 +152,9 @@ class ProgressDisplay(LiveDisplay):
                 self._described(facts)
             case events.LoadedEvent():
                 self._loaded()
-            case events.AwayEvent() if not self.is_store_away:
-                self._print(f"{self._label(event.version)} waiting for a store: {facts.reason[:200]}", always=True)
-                self.is_store_away = True
+            case events.AwayEvent() if not self.away:
+                self.away = facts.store if facts.store == events.KEY_HOLDER else "a store"
+                self._print(f"{self._label(event.version)} waiting for {self.away}: {facts.reason[:200]}", always=True)
             case events.ClosedEvent():
                 self._note_version(event, facts)
                 self._closed(facts)
@@ -234,9 +234,13 @@ class ProgressDisplay(LiveDisplay):
         self.waiting = facts.model_copy(update={"who": names, "more": more})
         self.waiting_since = time.monotonic()
         is_long = facts.joining or (not facts.has_limit and not facts.blocked)
-        is_due = self.waiting_since >= self.told_at + SITES_EVERY_S and self.waiting.line() not in ("", self.told)
+        is_due = self.waiting_since >= self.told_at + SITES_EVERY_S and self._news() not in ("", self.told)
         if is_long and is_due and not self.live:
             self.remind()
+
+    def _news(self) -> str:
+        """The waiting line without its limit, which changes all the time."""
+        return self.waiting.model_copy(update={"has_limit": False}).line()
 
     def _started(self, facts: events.StartedEvent) -> None:
         e = self.experiment
@@ -244,7 +248,7 @@ class ProgressDisplay(LiveDisplay):
         if facts.protection:
             self._tell(facts.protection)
         if e.sites:
-            self._tell(f"asking {self._names(e.sites, 'sites')} what data they have, for at most {e.start_s:g} s")
+            self._tell(f"asking {self._names(e.sites, 'sites')} what data they have")
 
     def _described(self, facts: events.DescribedEvent) -> None:
         data = self.experiment.model_dump()["data"]
@@ -276,9 +280,9 @@ class ProgressDisplay(LiveDisplay):
 
     def _loaded(self) -> None:
         if self.version > 0 or self.totals.counts["loaded"] > 1:  # a new run has nothing to resume
-            back = "the stores are back: " if self.is_store_away else ""
-            self._print(f"{self._label(self.version)} {back}resuming from this version", always=self.is_store_away)
-        self.is_store_away, self.time_left, self.waiting = False, TimeLeft(), events.WaitingEvent()
+            back = {"": "", "a store": "the stores are back: "}.get(self.away, f"{self.away} is back: ")
+            self._print(f"{self._label(self.version)} {back}resuming from this version", always=bool(self.away))
+        self.away, self.time_left, self.waiting = "", TimeLeft(), events.WaitingEvent()
 
     def _note_version(self, event: Event, facts: events.ClosedEvent) -> None:
         """The time of a hold is no part of a round, and after a restart the first round does not count again."""
@@ -410,16 +414,12 @@ class ProgressDisplay(LiveDisplay):
         age_s = now - self.waiting_since
         if age_s >= CURRENT_S and not waiting.blocked:
             waiting = waiting.lasting()
-        if line := waiting.after(age_s).line(self._limit(waiting, age_s)):
+        if self.experiment.rounds.task_s and not waiting.way_out:  # a task's hours say nothing about the wait
+            waiting = waiting.model_copy(update={"has_limit": False})
+        if line := waiting.after(age_s).line():
             return line
         busy = activity.current() if now - self.last_event >= CURRENT_S else None
         return self.encoding if not busy or busy.work == "encoding images" else f"working: {busy}"
-
-    def _limit(self, waiting: events.WaitingEvent, age_s: float) -> str:
-        """How much longer the run waits at most. With `task_s` that is hours, which say nothing about the wait."""
-        if not waiting.has_limit or waiting.paused or self.experiment.rounds.task_s:
-            return ""
-        return f", at most {max(0.0, waiting.left_s - age_s):.0f} s more{',' if waiting.reasons else ''}"
 
     def _names(self, names: Sequence[str], kind: str = "owners") -> str:
         """The names, or only their number if they would fill more than a line of the terminal."""

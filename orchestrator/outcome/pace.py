@@ -119,13 +119,13 @@ class Pacing:
                 if site in self.evaluations.sites and (task["describing"] or facts.encodes):
                     waits[site] = _Wait(site, event.at, seconds, has_answered=True, has_encoded=facts.encodes > 0)
             case kinds.DescribedEvent():
-                silent = [_Wait(site, event.at, seconds, is_given_up=True) for site in facts.missing]
-                self.describing_s, self.began = _holders([*waits.values(), *silent], self.began), event.at
+                waits |= {site: _Wait(site, event.at, seconds, is_given_up=True) for site in facts.missing}
+                self.describing_s, self.began = _start_holders(waits.values(), self.began), event.at
                 waits |= {site: replace(wait, end=event.at, seconds=0.0) for site, wait in waits.items()}
             case kinds.DeferredEvent():
                 waits |= {site: _Wait(site, event.at, seconds, is_given_up=True) for site in facts.sites}
             case kinds.LoadedEvent() | kinds.AskedEvent():
-                slow, self.starting = _holders(waits.values(), self.began), None
+                slow, self.starting = _start_holders(waits.values(), self.began), None
                 self.start_s = {
                     site: cost_s
                     for site, wait in waits.items()
@@ -191,6 +191,15 @@ def _holders(waits: Collection[_Wait], opened: float) -> dict[str, float]:
         if gap >= LEAST_WAIT_S and is_long and (slow := _slow(behind, ordered[:place])):
             return {wait.site: wait.end - last.end for wait in slow}
     return {}
+
+
+def _start_holders(waits: Collection[_Wait], began: float) -> dict[str, float]:
+    """The slow sites in a step of the start, with the seconds since the last of the others was ready."""
+    last = max((wait.end for wait in waits if wait.has_answered), default=began)
+    awaited = [wait for wait in waits if wait.has_answered or wait.end >= last + LEAST_WAIT_S]
+    slow = _holders(awaited, began)
+    ready = max((wait.end for wait in awaited if wait.site not in slow), default=began)
+    return {wait.site: wait.end - ready for wait in awaited if wait.end > ready}
 
 
 def _slow(behind: Sequence[_Wait], ahead: Sequence[_Wait]) -> list[_Wait]:

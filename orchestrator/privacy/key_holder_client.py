@@ -12,7 +12,7 @@ from quorate.infra.network import tls
 from quorate.infra.settings import folder, read
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.base import canonical
-from quorate.schemas.errors import ConfigError, MaskRefused, SettingsError, StoreUnavailable
+from quorate.schemas.errors import ConfigError, KeyHolderUnavailable, MaskRefused, SettingsError, StoreUnavailable
 from quorate.schemas.privacy import MaskRequest, Terms
 
 TIMEOUT = urllib3.Timeout(connect=3, read=120)
@@ -82,7 +82,7 @@ class RemoteKeyHolder:
         if status == HTTPStatus.UNPROCESSABLE_ENTITY:
             raise MaskRefused(data[:300].decode(errors="replace"))
         if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-            raise StoreUnavailable(f"the key holder at {self.url} answers with status {status}")
+            raise KeyHolderUnavailable(f"the key holder at {self.url} answers with status {status}")
         if status != HTTPStatus.OK or len(data) != size:
             raise SettingsError(f"{self.url} is not a key holder (status {status})", hint=HINT)
 
@@ -93,7 +93,7 @@ class RemoteKeyHolder:
         except urllib3.exceptions.HTTPError as e:
             if reason := tls.certificate_error(e):
                 raise SettingsError(f"the key holder at {self.url}: {reason}", hint=tls.HINT) from None
-            raise StoreUnavailable(f"the key holder at {self.url} does not answer", hint=HINT) from None
+            raise KeyHolderUnavailable(f"the key holder at {self.url} does not answer", hint=HINT) from None
         return answer.status, answer.data
 
 

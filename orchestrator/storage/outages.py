@@ -13,7 +13,8 @@ from quorate.infra.object_store.blobs import BlobStore
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
-from quorate.schemas.errors import BlobUnavailable, BusError, QuorateError, StoreUnavailable
+from quorate.schemas.errors import BlobUnavailable, BusError, KeyHolderUnavailable, QuorateError, StoreUnavailable
+from quorate.schemas.events import KEY_HOLDER
 from quorate.schemas.messages import TaskFailure
 from quorate.schemas.run_records import Commit
 
@@ -23,6 +24,8 @@ FIRST_S, LONGEST_S = 0.5, 3.0
 """The wait before the first retry, and the longest one. Each is twice as long as the one before."""
 RECOVERED_S = 30.0
 """A loop that has worked for this long had its stores back: the next error begins a new outage."""
+NOTABLE_S = 30.0
+"""The result names a key holder that was away for so long."""
 
 log = structlog.get_logger()
 
@@ -67,12 +70,13 @@ class OutageLog:
     """Keeps for how long each store was away, until a commit has that in its journal.
 
     waited: seconds by store since the loop last went on. unsaved: what was recorded at `version`, whose events the loop
-    drops if it has to load that version again.
+    drops if it has to load that version again. began: Unix seconds of the first attempt to run.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, began: float | None = None) -> None:
         self.waited, self.unsaved = defaultdict[str, float](float), defaultdict[str, float](float)
         self.away, self.since, self.version = "", 0.0, -1
+        self.began = began
 
     def note(self, error: QuorateError | None) -> None:
         """Note which store does not answer from now on, or with None that all do."""
@@ -80,6 +84,8 @@ class OutageLog:
         if self.away:
             self.waited[self.away] += now - self.since
         self.away = "" if error is None else "objects" if isinstance(error, BlobUnavailable) else "redis"
+        if isinstance(error, KeyHolderUnavailable):
+            self.away = KEY_HOLDER
         self.since = now
 
     def record(self, journal: Journal, commit: Commit) -> None:
@@ -92,6 +98,9 @@ class OutageLog:
             self.unsaved[store] += self.waited.pop(store)
         for store, seconds in self.unsaved.items():
             journal.record("recovered", commit.at, commit.version, store=store, seconds=round(seconds, 1))
+            if store == KEY_HOLDER and seconds >= NOTABLE_S:
+                reason = f"the run waited {seconds:.0f} s for {store}"
+                journal.record("warned", commit.at, commit.version, reason=reason)
 
 
 class Backoff:

@@ -20,8 +20,10 @@ from quorate.infra.sites.address import database, public_address
 from quorate.infra.sites.invitation import join_command
 from quorate.infra.sites.status import site_statuses
 from quorate.infra.state_store.redis_sentinel import primary_of
-from quorate.infra.terminal.formatting import print_warning, stdout, table
+from quorate.infra.terminal.formatting import one_line, print_lines, print_warning, stdout, table
+from quorate.orchestrator.monitoring.actions import actions
 from quorate.orchestrator.storage import sum_members
+from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.errors import BlobError, ConfigError, SettingsError, StoreError
 from quorate.schemas.exposure import ADDING, REMOVING
 from quorate.schemas.site_terms import remarks
@@ -108,17 +110,24 @@ def list_sites(as_json: bool = False) -> None:
 
     It also says who has to act, when the gateway's certificate ends, and which sites need a new invitation.
     """
-    folder = key_folder()
-    statuses = site_statuses(operator_settings(), folder.sites())
+    folder, catalog = key_folder(), RunCatalog(operator_settings())
+    runs = site_rows.newest_runs(catalog)
+    statuses = site_rows.with_models(site_statuses(catalog.settings, folder.sites()), catalog, runs)
+    waits = {run.run: run.waiting for run in runs if run.waiting}
     if as_json:
         click.echo(json.dumps([asdict(status) for status in statuses], indent=2))
     elif statuses:
-        stdout().print(table(site_rows.HEAD, map(site_rows.cells, statuses), left=5))
+        rows = ([*site_rows.cells(status), status.model or "-"] for status in statuses)
+        stdout().print(table((*site_rows.HEAD, "model"), rows, left=5))
+        for name, waiting in waits.items():
+            if line := waiting.line():
+                print_lines(stdout(), f"{name}: {one_line(line, 600)}", wrap=True)
         for remark in remarks(announced_terms(operator_settings(), folder.sites())):
             click.echo(remark)
     else:
         click.echo("no sites: `quorate site invite NAME` or `quorate site add NAME` adds one")
-    print_actions(coordinator_actions(), as_json=as_json)
+    to_do = coordinator_actions() + actions({name: waiting.troubles for name, waiting in waits.items()})
+    print_actions(list(dict.fromkeys(to_do)), as_json=as_json)
     if not as_json and (state := certificate_state(folder.path)):
         click.echo(f"\nthe certificate {state}")
     print_warnings(folder.path)

@@ -13,7 +13,7 @@ from quorate.schemas.report import Pace
 from quorate.schemas.run_records import Event
 
 MOST_RANGES = 3
-_STORES = {"redis": "Redis", "objects": "The object store"}
+_STORES = {"redis": "Redis", "objects": "The object store", kinds.KEY_HOLDER: "The key holder"}
 
 
 @dataclass

@@ -141,7 +141,7 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
     else:
         status = "running"
         waiting = progress.waiting_now() if progress else WaitingEvent()
-        doing = waiting.meanwhile if waiting.paused else waiting.line()
+        doing = waiting.line()
         if waiting.paused:
             reason = remark = f"paused: waiting for {', '.join(waiting.who)}"
         elif waiting.on_hold:

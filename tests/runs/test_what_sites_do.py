@@ -211,7 +211,7 @@ def test_every_monitor_follows_a_run_that_starts_anew(images, tmp_path, monkeypa
     last, catalog = anew + made.rounds.versions, RunCatalog(SETTINGS)
     run = catalog.timeline("r")
     assert run.versions == catalog.summary("r").versions == last
-    assert "without south" in run.rounds[0].news and run.rounds[-1].starts_anew
+    assert "without south" in run.rounds[0].news and "half" not in run.rounds[0].news and run.rounds[-1].starts_anew
     assert [("south" in line, STARTS_ANEW in line) for line in run.incidents[:2]] == [(True, False), (False, True)]
     assert STARTS_ANEW in " ".join(CliRunner().invoke(report, ["r", "--verbose"]).output.split())
     sites.run(made, watch=resumed.append)
@@ -227,7 +227,7 @@ def test_every_monitor_follows_a_run_that_starts_anew(images, tmp_path, monkeypa
         assert row.run.versions == display.versions == wanted == last
     lines = display.console.file.getvalue().splitlines()
     (ready,) = (line for line in lines if "ready to use" in line)
-    assert "lacks south" in ready and "quorate predict r " in ready
+    assert "lacks south" in ready and "half" not in ready and "quorate predict r " in ready
     assert any(line.endswith("early model, while south is not ready") for line in lines)
     display.watch(events(resumed, "finished")[-1])
     assert f"of {last} ({last - anew} from the new start at {anew})" in display.console.file.getvalue()

@@ -78,7 +78,7 @@ def test_in_a_verbose_log_each_version_and_each_problem_is_a_plain_line() -> Non
     assert "\x1b" not in _text(console)
     assert lines == [
         "run demo: fedclip on tests.support.toys:ToyBackbone, seed 0",
-        "asking elsewhere what data they have, for at most 600 s",
+        "asking elsewhere what data they have",
         "2 owners with 15 images, 2 classes; held out: sketch",  # 6+2+2 and 3+1+1
         "v0   accuracy mean 40.0 %, worst 30.0 %",
         "v1   rejected bob: not finite (w)",
@@ -248,10 +248,10 @@ def test_what_happens_to_sites_is_told_without_verbose() -> None:
     ]
 
 
-def test_a_paused_run_names_no_deadline() -> None:
+def test_a_paused_run_names_its_limit() -> None:
     shown = ProgressDisplay(experiment(), "demo", _console(terminal=True), 4)
     shown.watch(_event("waiting", 5.0, 0, who=["south (no answer)"], left_s=600_000, paused=True))
-    assert _drawn(shown).splitlines()[-1] == "paused: waiting for south (no answer)"
+    assert _drawn(shown).splitlines()[-1] == "paused: waiting for south (no answer), at most 167 h more"
 
 
 @pytest.mark.parametrize(
@@ -574,7 +574,7 @@ def test_the_sites_that_are_asked_are_named_at_once() -> None:
         shown.watch(_event("started", 5.0, 0, virtual=False))
         shown.watch(_event("described", 9.0, 0, **{**DESCRIBED, "missing": ["archive"]}))
     lines = _text(console).splitlines()
-    assert lines[1] == "asking clinic, archive what data they have, for at most 480 s"
+    assert lines[1] == "asking clinic, archive what data they have"
     assert "starting without archive: no answer yet, can join later" in lines
 
 

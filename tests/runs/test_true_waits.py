@@ -1,0 +1,188 @@
+"""Every display names the party that a run waits for, the true limit, and the command that ends the wait."""
+
+import io
+import json
+import re
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+from rich.console import Console
+
+from quorate.cli.app import quorate
+from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.settings import Settings
+from quorate.infra.state_store.state import FileState
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.monitoring import progress_display
+from quorate.orchestrator.outcome import pace
+from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder
+from quorate.orchestrator.privacy.key_holder_server import answer
+from quorate.orchestrator.run import execute
+from quorate.orchestrator.service.loop_process import Feed
+from quorate.orchestrator.service.spool import Spool, Submission
+from quorate.orchestrator.storage import outages
+from quorate.orchestrator.storage.waiting import save_waiting
+from quorate.schemas.events import KEY_HOLDER
+from quorate.status.live_page import render
+from quorate.status.snapshot import Snapshots
+from tests.support.four_sites import FOUR, images, joint
+from tests.support.hospitals import Trouble
+from tests.support.slow_encoder import SLOW_BACKBONE
+from tests.support.small_runs import events
+from tests.support.ticking import Crash, Work, ticking
+
+__all__ = ["images", "ticking"]
+
+pytestmark = pytest.mark.slow
+
+LOGISTIC = {"method": "logistic", "secure_aggregation": True}
+ROUNDS = {"versions": 4, "floor": 3, "deadline_s": 20, "tolerance": 0}
+
+
+def experiment(**changes):
+    return joint(**{"model": SLOW_BACKBONE, "defaults": "0.36", "rounds": ROUNDS, "pause_s": 90} | changes)
+
+
+def printed(*words):
+    return CliRunner().invoke(quorate, words, catch_exceptions=False).stdout
+
+
+@pytest.fixture(autouse=True)
+def coordinator(ticking, tmp_path, monkeypatch):
+    """Its real time is that of the sites, and its state store keeps what the run waits for."""
+    monkeypatch.chdir(tmp_path)
+    for name, value in {"BLOBS": f"file:{tmp_path}/blobs", "STATE": f"file:{tmp_path}/state", "KEYS": "keys"}.items():
+        monkeypatch.setenv(f"QUORATE_{name}", value)
+    (keys := KeyFolder(Path("keys"))).init()
+    for site in FOUR:
+        keys.add(site, "redis://127.0.0.1:1/0", "redis://127.0.0.1:1/0")
+    notes, began, clock = {}, time.time(), ticking.clock
+    monkeypatch.setattr(FileState, "beat", lambda _, run, name, ttl_s, note="": notes.update({name: note}))
+    monkeypatch.setattr(FileState, "notes", lambda _, run, names: {n: notes[n] for n in names if n in notes})
+    monkeypatch.setattr(time, "time", lambda: began + clock.now())
+    own = SimpleNamespace(time=time.time, monotonic=clock.now, sleep=lambda s: clock.wait(clock.now() + s))
+    for module in (outages, progress_display):
+        monkeypatch.setattr(module, "time", own)
+
+
+def watched(sites, made, at, act=lambda: None):
+    """Run as the service does. shown: what `watch`, `runs`, `site list` and the live page say at that second."""
+    (job := Spool().job("r")).submit(Submission(), is_first=True)
+    feed, found = Feed(job, io.BytesIO(), plan(made)), SimpleNamespace(events=[], shown=[])
+    display = progress_display.ProgressDisplay(made, "r", Console(file=io.StringIO(), width=400), 4)
+    runtime = sites.runtime()
+
+    def watch(event):
+        for watcher in (feed.watch, display.watch, found.events.append):
+            watcher(event)
+        if event.event == "waiting" and event.at >= at and not found.shown:
+            save_waiting(runtime.state, "r", event)
+            display.remind()
+            (snapshots := Snapshots(Settings(blobs="file:blobs", state="file:state")))._read()
+            found.watched, page = display.console.file.getvalue(), render(snapshots._latest, 0.0)
+            texts = found.watched.splitlines()[-1], printed("runs"), printed("site", "list"), page
+            found.shown, found.at, found.models = [" ".join(text.split()) for text in texts], event.at, models()
+            act()
+
+    with job.as_loop():
+        found.report = execute(plan(made), runtime, "r", watch, patience_s=300).report
+    return found
+
+
+def models():
+    return {site["name"]: site["model"] for site in json.loads(printed("site", "list", "--json"))}
+
+
+def assert_waits_for_south(found, until, command):
+    for shown in found.shown:
+        limit = re.search(r"for (?:site )?south \([^)]*\)[^;]*?, at most (\d+) s more", shown)
+        assert limit and found.at + int(limit[1]) == pytest.approx(until, abs=1), shown
+        assert f"quorate {command} r" in shown
+    assert ["to do at south: start the site" in shown.lower() for shown in found.shown[1:]] == [True] * 3
+
+
+def test_a_hold_for_a_dead_site_ends_when_it_says(ticking):
+    ticking.troubles = [Trouble("south", "train")]
+    found = watched(ticking, experiment(), 10)
+    assert_waits_for_south(found, events(found.events, "finished")[0].at, "finish")
+    assert models() == dict.fromkeys(FOUR, "r@4") | {"south": ""}
+
+
+def test_a_pause_of_masked_logistic_ends_when_it_says_and_the_others_hold_its_model(ticking):
+    ticking.troubles = [Crash("south", "train", 1)]
+    found = watched(ticking, experiment(**LOGISTIC), 30)
+    assert_waits_for_south(found, events(found.events, "finished")[0].at, "finish")
+    assert found.models == dict.fromkeys(FOUR, "r@1") | {"south": ""} and "r@1" in found.shown[2]
+
+
+def test_a_round_that_is_going_to_pause_says_so_with_its_limit(ticking):
+    ticking.troubles = [Trouble(site, "train", 1) for site in ("south", "west")]
+    found = watched(ticking, experiment(), 10)
+    assert found.at < events(found.events, "paused")[0].at
+    assert_waits_for_south(found, events(found.events, "finished")[0].at, "finish")
+
+
+def test_a_pause_of_a_week_is_shown_as_that_and_finish_ends_it(ticking):
+    ticking.troubles = [Crash("south", "train", 1)]
+    made = experiment(**LOGISTIC, pause_s=7 * 24 * 3600)
+    found = watched(ticking, made, 70, lambda: FileState(Path("state")).flag("r", "finish"))
+    assert ["at most 168 h more" in shown for shown in found.shown] == [True] * 4
+    assert (found.report.status, found.report.version) == ("finished", 1)
+
+
+@pytest.mark.parametrize(
+    ("changes", "demands", "at"),
+    [({}, False, 10), (LOGISTIC, False, 10), *(({"secure_aggregation": True}, True, at) for at in (10, 60))],
+)
+def test_the_start_waits_for_a_site_that_is_off_as_long_as_it_says(ticking, changes, demands, at):
+    ticking.troubles, ticking.settings = [Trouble("south", "describe")], {"east": {"policy": {"same_members": demands}}}
+    found = watched(ticking, experiment(start_s=50, **changes), at)
+    until = events(found.events, "described")[0].at
+    assert_waits_for_south(found, until, "cancel")
+    assert {site.name: site.start_s for site in found.report.pace if site.start_s} == {"south": until}
+
+
+@pytest.mark.parametrize(("masks", "south_s", "cost_s"), [(None, 200, 0), (True, 49, 9)])
+def test_the_last_site_is_not_blamed_for_the_time_of_the_others(ticking, masks, south_s, cost_s):
+    seconds = {"north": 24, "west": 24, "east": 40, "south": south_s}
+    ticking.troubles = [Work(site, "encode", seconds=took_s) for site, took_s in seconds.items()]
+    outcome = ticking.run(experiment(secure_aggregation=masks))
+    assert events(outcome.events, "asked")[0].at == seconds["east"] + cost_s
+    said = " ".join(pace.sentences(outcome.report.pace))
+    assert re.findall(r"(\d+) s for south", said) == ([str(cost_s)] if cost_s else [])
+
+
+@pytest.fixture(params=["describe", "train"])
+def without_key_holder(request, ticking, tmp_path, monkeypatch):
+    """The key holder goes away while north works on a task of this kind, and returns at second 100."""
+    holder, ticking.key_holder = KeyHolder(tmp_path / "holder"), "http://127.0.0.1:1"
+    ticking.troubles = [Work("north", request.param, seconds=5)]
+
+    def ask(_, path, body, size):
+        return (503, b"") if 2 <= ticking.clock.now() < 100 else answer(holder, path, body or b"")
+
+    monkeypatch.setattr(RemoteKeyHolder, "_request", ask)
+    return ticking
+
+
+def test_an_offline_key_holder_is_named_and_no_site(without_key_holder):
+    found = watched(without_key_holder, experiment(**LOGISTIC), 30)
+    for shown in found.shown:
+        assert f"waiting for {KEY_HOLDER}" in shown and "quorate cancel r" in shown and "300 s" in shown
+    assert [f"to do at {KEY_HOLDER}" in shown.lower() for shown in found.shown[1:]] == [True] * 3
+    assert not any(event.facts["sites"] for event in events(found.events, "waiting") if 5 < event.at < 100)
+    assert "a store" not in found.watched and "resuming" not in found.watched
+    assert found.report.status == "finished" and found.report.seconds >= 100
+    assert any(KEY_HOLDER in warning for warning in found.report.warnings)
+    assert not Spool().job("r").progress().troubles
+
+
+def test_cancel_ends_the_wait_for_the_key_holder(without_key_holder):
+    found = watched(
+        without_key_holder, experiment(**LOGISTIC), 30, lambda: FileState(Path("state")).flag("r", "cancel")
+    )
+    assert found.report.status == "cancelled" and without_key_holder.clock.now() <= found.at + outages.LONGEST_S
