@@ -4,8 +4,8 @@ from typing import Literal, Self
 
 from pydantic import Field, ValidationError
 
+from quorate.schemas import releases
 from quorate.schemas.base import Frozen
-from quorate.schemas.messages import _is_since
 
 Work = Literal[
     "listing files",
@@ -36,7 +36,7 @@ class Activity(Frozen):
 
     def to_heartbeat(self, sender: str | None = None) -> str:
         """The note for a loop of this version (see `to_loop`). An older one cannot read a note with anything new."""
-        if _is_since(sender, 36):
+        if releases.TIME_LEFT.is_known_to(sender):
             return self.model_dump_json()
         is_new = self.work in ("loading the backbone", "uploading")
         return "" if is_new else self.model_dump_json(exclude={"left_s"})

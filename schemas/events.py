@@ -10,13 +10,14 @@ from typing import Any, Literal, Self, TypeVar
 
 from pydantic import ValidationError
 
+from quorate.schemas import releases
 from quorate.schemas._lineage import Ancestor
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.exposure import Exposure
-from quorate.schemas.messages import ALL, _is_since
+from quorate.schemas.messages import ALL
 from quorate.schemas.presets import has_narrow_preset
-from quorate.schemas.privacy import SPLIT_NUMBERS, WIDE_SINCE, PrivacySpent
+from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_changes import ClassChanges
 from quorate.schemas.scores.untested import SiteTest
@@ -95,10 +96,12 @@ class StartedEvent(Facts):
     @property
     def has_split_numbers(self) -> bool:
         """Whether masked numbers were summed in parts. Before release 0.38, that follows from the experiment."""
-        if self.split_numbers or _is_since(self.code_version or None, WIDE_SINCE):
+        if self.split_numbers or releases.WIDE_SUMS.is_known_to(self.code_version or None):
             return self.split_numbers
         method, model, rounds = (self.experiment.get(key) or {} for key in ("method", "model", "rounds"))
-        has_gate = has_narrow_preset(method.get("params", {})) and _is_since(self.code_version, 31)
+        has_gate = has_narrow_preset(method.get("params", {})) and releases.CONSTANTS_ONCE.is_known_to(
+            self.code_version
+        )
         is_wide = method.get("name") in ("logistic", "lora") or has_gate or model.get("standardise")
         is_masked = self.experiment.get("secure_aggregation") and not self.experiment.get("privacy")
         return bool(is_wide and is_masked and rounds.get("versions"))

@@ -11,9 +11,6 @@ from quorate.schemas.base import Frozen, Name
 FEW = 2
 """So many sites, or fewer, do not protect each other in a sum: each can work out the other's part."""
 
-FIRST_RELEASE = 38
-"""Older workers refuse a task with a `Notice`."""
-
 MOST_NAMED, LONGEST_SENTENCE, MOST_SENTENCES = 5, 600, 16
 
 ADDING = (

@@ -5,13 +5,13 @@ that an older Quorate accepts the message.
 """
 
 import operator
-import re
 from collections.abc import Sequence
 from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, Field, SecretStr, StringConstraints, ValidationError, field_serializer
 
 from quorate.old_paths import keep_released_names
+from quorate.schemas import releases
 from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire, canonical, digest
 from quorate.schemas.exposure import Digests, Notice
 from quorate.schemas.privacy import Protection, SealedSeed
@@ -315,19 +315,19 @@ def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
     new: dict[str, Any] = {}
     of_results: dict[str, Any] = {}
     unknown = {"labels": {"__all__": {"unknown"}}}
-    if not _is_since(sender, 33):
+    if not releases.VISITOR_COUNTS.is_known_to(sender):
         of_results = {"doubt": {"folds"}, "visitors": True}
-    if not _is_since(sender, 19):
+    if not releases.UNKNOWN_LABELS.is_known_to(sender):
         counts = ("predictions", "zero_shot_predictions", "validation_predictions", "personal_predictions")
         of_results |= dict.fromkeys(counts, unknown)
         of_results["comparisons"] = set(BY_AUC.values())
-    if not _is_since(sender, 10):
+    if not releases.GROUPED_DOUBT.is_known_to(sender):
         pairs = {"grouped_pairs"}
         of_results["doubt"] = {"folds": True, "repeats": True, "validation": pairs, "test": pairs}
-    if not _is_since(sender, 9):
+    if not releases.FLAGS.is_known_to(sender):
         of_results |= {"doubt": True, "margins": True}
-    is_before_0_3 = sender == "" or (sender or "").startswith("0.2.")
-    if not _is_since(sender, 8):
+    is_before_0_3 = not releases.DEVICE.is_known_to(sender)
+    if not releases.COMPARISONS.is_known_to(sender):
         of_results |= {"comparisons": True, "class_changes": True, "own_model": True}
         of_results["predictions"] = {"grouped_pairs": True, **unknown}
     if is_before_0_3 or sender == "0.3.0":
@@ -335,21 +335,15 @@ def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
     elif sender == f"0.3.0{REVISION}":
         of_results |= {"predictions": {"histograms", "grouped_pairs"}, "zero_shot_predictions": {"histograms"}}
         of_results["baselines"] = True
-    if is_before_0_3 or (sender or "").startswith(("0.3.", "0.4.", "0.5.")):
+    if not releases.REFUSALS.is_known_to(sender):
         new |= {"refused": True, "pending": True}
     if is_before_0_3:
         new["device"] = True
-    if sender == "":
+    if not releases.UNREADABLE.is_known_to(sender):
         new["unreadable"] = of_results["unreadable"] = True
     if of_results:
         new["results"] = {"__all__": of_results}
     return message.model_dump_json(exclude_defaults=True, exclude=new)
-
-
-def _is_since(sender: str | None, minor: int) -> bool:
-    """Whether a loop of this version (see `to_loop`) is of release 0.<minor> or later."""
-    early = re.match(r"0\.(\d{1,4})\.", sender or "")
-    return sender != "" and (early is None or int(early[1]) >= minor)
 
 
 class Split(Frozen):
@@ -390,7 +384,7 @@ class Description(Frozen):
     review, gaps: None if the site withholds them, whatever they are, and from workers before 0.21.
     trial_seeds: with masks and privacy, one for each client. The run tries them at the key holder, and drops them.
     can_halve: only workers of 0.36 and 0.37 send it, and it has no effect.
-    release: the second number of the workers' version, such as 36 for 0.36.0; 0 if they are too old to say.
+    release: that of the workers, as `releases.release_of` gives it; 0 if they are too old to say.
     same_members: as in the site's policy. digests: of a site's clients, unless the run has privacy.
     """
 

@@ -27,8 +27,6 @@ MAX_LENGTH = 2**28
 
 Bits = Annotated[Literal[32, 64], Field(exclude_if=lambda bits: bits == 32)]
 """The width of masked integers."""
-WIDE_SINCE = 38
-"""The first release whose workers and key holders know 64 bits."""
 SPLIT_NUMBERS = (
     "splits its masked numbers into parts, whose sums can show the coordinator each owner's statistics, such as its "
     "mean feature"

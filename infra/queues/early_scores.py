@@ -9,8 +9,9 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 
 from quorate.infra.state_store.stream import StreamWriter
+from quorate.schemas import releases
 from quorate.schemas.errors import QuorateError
-from quorate.schemas.messages import ClientResult, Manifest, Task, _is_since, to_loop
+from quorate.schemas.messages import ClientResult, Manifest, Task, to_loop
 
 _listener: ContextVar[Callable[[Manifest], None] | None] = ContextVar("early_scores_listener", default=None)
 
@@ -42,5 +43,5 @@ def send_early(manifest: Manifest, stream: StreamWriter, sender: str | None) -> 
         if sender is None:
             if listener := _listener.get():
                 listener(Manifest.model_validate_json(to_loop(manifest)))
-        elif _is_since(sender, 23):
+        elif releases.EARLY_SCORES.is_known_to(sender):
             stream.append(manifest.run, "manifest", to_loop(manifest, sender))

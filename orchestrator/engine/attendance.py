@@ -142,7 +142,7 @@ class Attendance:
 
     def _return_times(self) -> dict[str, float]:
         """How long each silent site that has joined is expected. With older defaults that is a whole deadline."""
-        if not self.plan.experiment.has_defaults_of("0.36"):
+        if not self.plan.experiment.switches.notices_dead_sites_early:
             return {}
         commit = self.state.commit
         joined = {found.site for found in commit.descriptions}

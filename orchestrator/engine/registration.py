@@ -3,6 +3,7 @@
 It is asked until the run ends. If its description does not fit the run, a refusal is recorded.
 """
 
+import re
 import time
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
@@ -19,7 +20,7 @@ from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.early_start import against_late_site
 from quorate.orchestrator.engine.events import site_facts
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules
+from quorate.orchestrator.experiment import label_rules
 from quorate.orchestrator.privacy.mechanism import tried_at_key_holder
 from quorate.orchestrator.storage import keys
 from quorate.schemas._site_classes import unknown_class
@@ -29,7 +30,7 @@ from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef, Description, Manifest, TaskFailure
 from quorate.schemas.names import alike, difference, reading
 from quorate.schemas.run_records import Commit, Event, OpenTask
-from quorate.schemas.zero_shot_share import may_unmix
+from quorate.schemas.worker_needs import Need, lacking, obstacles
 
 PAUSE_S, LONGEST_PAUSE_S = 5.0, 30.0
 """The pause before a site that is not ready is asked again, by which each further one is longer; and the longest."""
@@ -92,15 +93,7 @@ class Registration:
 
     def fail(self, failure: TaskFailure) -> None:
         """Refuse a site that says it cannot take part."""
-        reason, agreed = refusal(failure.message), self._agreed()
-        experiment = agreed.experiment
-        could_do_without = experiment.evaluate.tuning_images or may_unmix(experiment) or agreed.penalty_unit
-        if reason.startswith(OTHER_VERSION) and (too_old := constant_rules.against_older_site(self.decisions.plan)):
-            reason = too_old
-        elif reason.startswith(OTHER_VERSION) and could_do_without:
-            reason += "; or start a new run while it is online"
-        elif reason.startswith(OTHER_VERSION) and experiment.use_all_labels:
-            reason += f"; or {fold_rules.WITHOUT_ALL_LABELS}"
+        reason = why_refused(failure.message, self._agreed())
         self._join(self.state.open[failure.task_id], None, reason)
 
     def _agreed(self) -> Setting:
@@ -185,6 +178,30 @@ def refusal(message: str) -> str:
         return message
     run = f"Quorate {__version__}"
     return f"its worker is of an older version than this run ({run}): install the same version on both machines"
+
+
+def worker_version(reason: str) -> str:
+    """The version of a worker that does not understand a setting, or the newest that it can have; else this one."""
+    found = re.match(rf"{OTHER_VERSION}.* this worker uses (\S+)", reason)
+    return found[1] if found else "0.29" if reason == OLDER_GATE else __version__
+
+
+def dispensable_needs(reason: str, setting: Setting) -> list[Need]:
+    """What a run that begins must do without for a worker that gives this reason; nothing if that would not help."""
+    version = worker_version(reason)
+    return [] if obstacles(setting, version) else lacking(setting, version)
+
+
+def why_refused(message: str, setting: Setting) -> str:
+    """As `refusal`, with what an older worker lacks, and the cure."""
+    reason = refusal(message)
+    if needs := obstacles(setting, worker_version(reason)):
+        cures = dict.fromkeys(need.cure for need in needs)
+        cure = f", or {' and '.join(cures)}" if all(cures) else ""
+    else:
+        needs, cure = dispensable_needs(reason, setting), ", or start a new run while it is online"
+    names = ", ".join(need.name for need in needs)
+    return f"its worker is too old for {names}: upgrade it{cure}" if needs else reason
 
 
 def objection(

@@ -9,11 +9,9 @@ from bisect import bisect_left
 from itertools import accumulate
 
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.schemas import releases
 from quorate.schemas.messages import SHORTEST_SHARE, ClientResult, Portion
 from quorate.schemas.run_records import OpenTask, Pace
-
-FIRST_RELEASE = 37
-"""Older workers refuse a task with a portion."""
 
 LEAST_TRAINING = 0.5
 """A task trains at least this share of the time that its other work takes. Fewer steps would hardly shorten it."""
@@ -23,7 +21,7 @@ def with_portions(state: RunState, tasks: tuple[OpenTask, ...]) -> tuple[OpenTas
     """Return the training tasks with their portions. One that several owners share gets none, and stays whole."""
     if not state.spec.short_tasks:
         return tasks
-    older = {found.site for found in state.commit.descriptions if found.site and found.release < FIRST_RELEASE}
+    older = {d.site for d in state.commit.descriptions if d.site and not releases.SHORT_TASKS.is_known_to(d.release)}
     usual_s = _usual_s(state)
     return tuple(
         task if task.site in older or len(task.clients) > 1 else _shortened(state, task, usual_s) for task in tasks

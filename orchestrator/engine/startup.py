@@ -3,6 +3,7 @@
 A run that has a version already continues with a replay instead (engine.replay).
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
@@ -20,15 +21,15 @@ from quorate.orchestrator.engine.first_estimate import checked_estimate
 from quorate.orchestrator.engine.first_state import read_first_state
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.registration import (
-    OLDER_GATE,
     CheckedDescriptions,
     check_descriptions,
     classes_of,
+    dispensable_needs,
     read_description,
 )
 from quorate.orchestrator.engine.site_monitor import gives_up_offline_sites
 from quorate.orchestrator.engine.startup_tasks import StartupTasks
-from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules, presets, starting_model
+from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import needs_all_sites, too_few_owners
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
@@ -41,13 +42,13 @@ from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobExists, ConfigError, RunFailed
-from quorate.schemas.experiment import Experiment, Setting
+from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef, Description, Manifest
 from quorate.schemas.names import unknown_names
 from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.schemas.run_records import Commit, Event, OpenTask
 from quorate.schemas.splits import EarlierRun
-from quorate.schemas.zero_shot_share import may_unmix, unmixed
+from quorate.schemas.worker_needs import Need
 
 LARGEST_STATE = 4 * 1024**3
 """Bytes of the tensors of version 0: adapters, or all of a CLIP."""
@@ -153,15 +154,13 @@ class Startup:
 
         Raises RunFailed if fewer than `floor` clients would train.
         """
-        asked = self._ask_as_sites_understand()
-        found = self._described(asked)
-        if found.older and self.plan.experiment.evaluate.tuning_images:  # it only saves time, and needs 0.19
-            reason = f"{', '.join(found.older)} must be upgraded for evaluate.tuning_images"
-            self.journal.record("noted", self.clock.now(), 0, text=f"own models are tuned on all images: {reason}")
-            asked = self._ask_again(self.plan.experiment.with_tuning_images(None), "describe-older")
-            found = self._described(asked)
-        if self._gives_up_folds(found):
-            asked = self._ask_again(self.plan.experiment.with_all_labels(False), "describe-again")
+        asked = self._ask_for_descriptions()
+        found, repeats = self._described(asked), 0
+        while simpler := self._for_older_sites(found) or self._without_folds(found):
+            self.plan = self.tasks.plan = self.plan.reduced_to(simpler)
+            self.answers.clear()
+            repeats += 1
+            asked = self._ask_for_descriptions("describe" + "-again" * repeats)
             found = self._described(asked)
         self._slow = self._slow_sites(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]
@@ -205,10 +204,7 @@ class Startup:
 
     def _ask_for_descriptions(self, name: str = "describe") -> list[OpenTask]:
         """Send the tasks, and wait for their answers. name: a part of their ids."""
-        first = Setting(
-            experiment=self.plan.experiment, earlier=self._earlier, penalty_unit=self.plan.penalty_unit,
-            constants_once=self.plan.constants_once,
-        )  # fmt: skip
+        first = self.plan.first_setting.model_copy(update={"earlier": self._earlier})
         setting = self.commits.put_setting(canonical(first))
         sites: tuple[str | None, ...] = self.plan.experiment.sites or (None,)
         asked = sorted((self._task("describe", site, name) for site in sites), key=lambda task: task.task_id)
@@ -222,74 +218,33 @@ class Startup:
         )
         return asked
 
-    def _ask_as_sites_understand(self) -> list[OpenTask]:
-        """Ask for the descriptions, and again without each newer setting that a site does not know."""
-        asked = self._repeating_for_older(self._without_restart_for_older(self._ask_for_descriptions()))
-        return self._plain_gate_for_older(self._unmixed_for_older(self._without_unit_for_older(asked)))
+    def _for_older_sites(self, found: CheckedDescriptions) -> Setting | None:
+        """The setting without what older sites lack, if they can then take part. Records what that costs."""
+        setting, sites = self.plan.first_setting, defaultdict[Need, list[str]](list)
+        for site, reason in found.refused.items():
+            for need in dispensable_needs(reason, setting):
+                sites[need].append(site)
+        for need, older in sites.items():
+            setting = need.without(setting) or setting
+            said = f"{need.loss}: {', '.join(older)} must be upgraded for {need.name}"
+            if need.is_harmless:
+                self.journal.record("noted", self.clock.now(), 0, text=said)
+            else:
+                self.journal.record("warned", self.clock.now(), 0, reason=said)
+        return setting if sites else None
 
-    def _without_restart_for_older(self, asked: list[OpenTask]) -> list[OpenTask]:
-        """The same tasks, or new ones without `rounds.restart` if a site is older than 0.36."""
-        experiment = self.plan.experiment
-        if not (experiment.may_restart and (older := self._described(asked).older)):
-            return asked
-        text = f"round 1 waits for all sites: {', '.join(older)} must be upgraded for rounds.restart"
-        self.journal.record("noted", self.clock.now(), 0, text=text)
-        rounds = experiment.rounds.model_copy(update={"restart": False})
-        return self._ask_again(experiment.model_copy(update={"rounds": rounds}), "describe-waiting")
-
-    def _repeating_for_older(self, asked: list[OpenTask]) -> list[OpenTask]:
-        """The same tasks, or new ones without `Setting.constants_once` if a site is older than 0.31."""
-        if not (constant_rules.may_repeat(self.plan) and (older := self._described(asked).older)):
-            return asked
-        text = f"no site can join later: {', '.join(older)} must be upgraded to send its mean feature only once"
-        self.journal.record("noted", self.clock.now(), 0, text=text)
-        self.plan = replace(self.plan, has_older_workers=True)
-        return self._ask_again(self.plan.experiment, "describe-repeating")
-
-    def _plain_gate_for_older(self, asked: list[OpenTask]) -> list[OpenTask]:
-        """The same tasks, or new ones without FedCLIP's newer parameters if a site is older than 0.31."""
-        older = [site for site, reason in self._described(asked).refused.items() if reason == OLDER_GATE]
-        if not older or (plain := presets.for_older_workers(self.plan.experiment)) is self.plan.experiment:
-            return asked
-        outcome = "the run makes all versions, and `hidden: auto` is 8"
-        self.journal.record("warned", self.clock.now(), 0, reason=f"{outcome}: {', '.join(older)} must be upgraded")
-        return self._ask_again(plain, "describe-gate")
-
-    def _without_unit_for_older(self, asked: list[OpenTask]) -> list[OpenTask]:
-        """The same tasks, or new ones without `Setting.penalty_unit` if a site is older than 0.25."""
-        if not (self.plan.penalty_unit and (older := self._described(asked).older)):
-            return asked
-        reason = f"the method's penalty has next to no effect: {', '.join(older)} must be upgraded for penalty_unit"
-        self.journal.record("warned", self.clock.now(), 0, reason=reason)
-        self.plan = replace(self.plan, has_older_workers=True)
-        return self._ask_again(self.plan.experiment, "describe-weights")
-
-    def _unmixed_for_older(self, asked: list[OpenTask]) -> list[OpenTask]:
-        """The same tasks, or new ones without `model.zero_shot_for_visitors` if a site is older than 0.23."""
-        if not (may_unmix(self.plan.experiment) and (older := self._described(asked).older)):
-            return asked
-        outcome = "the sites' models for visitors and their scores of held-out owners lack zero-shot's share"
-        reason = f"{outcome}: {', '.join(older)} must be upgraded for model.zero_shot_for_visitors"
-        self.journal.record("warned", self.clock.now(), 0, reason=reason)
-        return self._ask_again(unmixed(self.plan.experiment), "describe-unmixed")
-
-    def _gives_up_folds(self, found: CheckedDescriptions) -> bool:
-        """Whether the run does without `use_all_labels`. Records why."""
+    def _without_folds(self, found: CheckedDescriptions) -> Setting | None:
+        """The setting without `use_all_labels`, if the sites' data do not suit it. Records why."""
         experiment, outcome = self.plan.experiment, "all owners keep the split 60/20/20"
         with self._failing_the_run():
             classes = len(starting_model.classes_of(experiment, classes_of(found.fitting)))
         owners = [split for d in found.fitting for split in (d.clients | d.held_out).values()]
         if reason := fold_rules.against_auto(experiment, owners, classes, self._earlier):
             self.journal.record("noted", self.clock.now(), 0, text=f"{outcome}: {reason}")
-        elif reason := fold_rules.against_folds(experiment, found.fitting, found.older, classes):
+        elif reason := fold_rules.against_folds(experiment, found.fitting, (), classes):
             self.journal.record("warned", self.clock.now(), 0, reason=f"{outcome}: {reason}")
-        return bool(reason)
-
-    def _ask_again(self, experiment: Experiment, name: str) -> list[OpenTask]:
-        """Begin again with settings that more sites know and allow."""
-        self.plan = self.tasks.plan = replace(self.plan, experiment=experiment)
-        self.answers.clear()
-        return self._ask_for_descriptions(name)
+        plain = experiment.with_all_labels(False)
+        return self.plan.first_setting.model_copy(update={"experiment": plain}) if reason else None
 
     def _described(self, asked: list[OpenTask]) -> CheckedDescriptions:
         """Which of the answers so far fit together."""

@@ -12,11 +12,16 @@ from quorate.orchestrator.engine.events import record_postponed
 from quorate.orchestrator.engine.listener import Listener
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.publisher import OUTPUTS, Publisher
-from quorate.orchestrator.engine.registration import OLDER_GATE, OTHER_VERSION, is_refusal, postponed, refusal
+from quorate.orchestrator.engine.registration import (
+    dispensable_needs,
+    is_refusal,
+    postponed,
+    refusal,
+    why_refused,
+)
 from quorate.orchestrator.engine.site_monitor import GONE_S, POLL_S, SiteMonitor, gives_up_offline_sites, silence_s
 from quorate.orchestrator.engine.site_status import Roll
 from quorate.orchestrator.engine.task_state import ATTEMPTS, KEY_GONE, TaskState
-from quorate.orchestrator.experiment import constant_rules
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy import key_holder_client
 from quorate.orchestrator.storage import keys
@@ -29,7 +34,6 @@ from quorate.schemas.messages import BlobRef, Manifest, TaskFailure
 from quorate.schemas.privacy import Protection
 from quorate.schemas.rounds import stretched
 from quorate.schemas.run_records import Event, OpenTask
-from quorate.schemas.zero_shot_share import may_unmix
 
 ABSENT_S = 30.0
 """How long a run that can do without a site waits for it to take its task. A worker needs about as long to start."""
@@ -213,16 +217,9 @@ class StartupTasks(TaskState, Listener):
     def _take_failure(self, failure: TaskFailure, at: float) -> None:
         if task := self._retry_unless_final(failure, at):
             reason = refusal(failure.message)
-            if "this worker uses 0.3." in reason and self.plan.experiment.defaults != "0.3":
-                reason = f'{reason.removesuffix(")")}, or add defaults: "0.3" to the experiment)'
-            if reason.startswith(OTHER_VERSION):
-                reason = constant_rules.against_older_site(self.plan) or reason
+            is_asked_again = task.kind == "describe" and dispensable_needs(reason, self.plan.first_setting)
+            reason = reason if is_asked_again else why_refused(failure.message, self.plan.first_setting)
             self._answer(task, reason)
-            experiment = self.plan.experiment
-            may_go = experiment.use_all_labels or experiment.evaluate.tuning_images or may_unmix(experiment)
-            may_go = may_go or bool(self.plan.penalty_unit) or constant_rules.may_repeat(self.plan)
-            may_go = may_go or experiment.may_restart
-            is_asked_again = reason == OLDER_GATE or (reason.startswith(OTHER_VERSION) and may_go)
             if task.site and is_refusal(failure, task.site) and not is_asked_again:
                 self.refuse(task.site, reason, self.journal, at)
             elif not is_asked_again:

@@ -10,8 +10,9 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy import exposures
 from quorate.orchestrator.storage import sum_members
 from quorate.orchestrator.storage.commits import Commits
+from quorate.schemas import releases
 from quorate.schemas.errors import RunFailed
-from quorate.schemas.exposure import FIRST_RELEASE, Exposure, Notice, notices, told_to
+from quorate.schemas.exposure import Exposure, Notice, notices, told_to
 from quorate.schemas.messages import Description
 from quorate.schemas.run_records import OpenTask
 from quorate.schemas.run_sums import Member, RunSums
@@ -66,7 +67,7 @@ class SumWatch:
         if not (task.site and (self.found or self.plan.members)):
             return None
         site = next((d for d in self.state.commit.descriptions if d.site == task.site), None)
-        if site is None or site.release < FIRST_RELEASE:
+        if site is None or not releases.NOTICES.is_known_to(site.release):
             return None
         said = told_to(task.site, self.found)
         if site.same_members:
@@ -143,7 +144,7 @@ class SumWatch:
         state, self.journalled = self.state, self.found
         found = [exposure.model_dump(mode="json") for exposure in self.found]
         state.journal.record("exposed", at, state.version, exposures=found)
-        reached = {site.site for site in state.commit.descriptions if site.release >= FIRST_RELEASE}
+        reached = {site.site for site in state.commit.descriptions if releases.NOTICES.is_known_to(site.release)}
         for site in sorted(notices(self.found).keys() - reached):
             reason = (
                 f"{site} learns that it is singled out only if it connects with release 0.38 or later: tell its owner"

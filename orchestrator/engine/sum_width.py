@@ -21,7 +21,8 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy import key_holder_client, packing_rule
 from quorate.orchestrator.privacy.masked_sum import WIDTH, width_of
 from quorate.schemas.messages import Description
-from quorate.schemas.privacy import SPLIT_NUMBERS, WIDE_SINCE, Bits
+from quorate.schemas.privacy import SPLIT_NUMBERS, Bits
+from quorate.schemas.releases import WIDE_SUMS
 
 
 def is_needed(plan: Plan, model: State) -> bool:
@@ -43,7 +44,7 @@ def choose(plan: Plan, first: State, descriptions: Collection[Description], key_
     split = with_width(first, 32)
     if too_large_to_unmask(plan, Shapes.of(plan.method, split), key_holder):  # packing is smaller, but shows more
         split = _with_server(split, packing_rule.for_first_round(plan.experiment, descriptions))
-    return split, _warning(plan, f"upgrade {', '.join(older)} to Quorate 0.{WIDE_SINCE}, and start a new run")
+    return split, _warning(plan, f"upgrade {', '.join(older)} to Quorate {WIDE_SUMS.release}, and start a new run")
 
 
 def with_width(model: State, bits: Bits) -> State:
@@ -54,18 +55,19 @@ def with_width(model: State, bits: Bits) -> State:
 def stored_run_warning(plan: Plan) -> str:
     """Return the warning of a run that an earlier release has begun."""
     cure = "upgrade all sites and the key holder, and start" if plan.experiment.sites else "start"
-    return _warning(plan, f"it began before Quorate 0.{WIDE_SINCE}: {cure} a new run")
+    return _warning(plan, f"it began before Quorate {WIDE_SUMS.release}: {cure} a new run")
 
 
 def against_late_site(state: RunState, late: Description) -> str:
     """Return why a site is too old for the sums that it would now enter; else empty."""
     if width_of(state.model.server) == 32 or all(map(state.has_missed_start, _training_at_older(late))):
         return ""
-    return f"its worker is too old for this run's masked sums of 64 bits: upgrade it to Quorate 0.{WIDE_SINCE}"
+    return f"its worker is too old for this run's masked sums of 64 bits: upgrade it to Quorate {WIDE_SUMS.release}"
 
 
 def _training_at_older(found: Description) -> list[str]:
-    return [name for name, split in found.clients.items() if split.train and found.release < WIDE_SINCE]
+    is_older = not WIDE_SUMS.is_known_to(found.release)
+    return [name for name, split in found.clients.items() if split.train and is_older]
 
 
 def _with_server(model: State, tensors: Tensors) -> State:

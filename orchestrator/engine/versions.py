@@ -21,14 +21,12 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import temporary
 from quorate.orchestrator.storage.commits import KEEP_EVERY, Commits
+from quorate.schemas import releases
 from quorate.schemas.base import canonical
 from quorate.schemas.decisions import ON_HOLD, Closed
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import Accepted, Commit
-
-KNOWS_LACKS = 36
-"""The first release whose workers can read `Setting.lacks`."""
 
 
 @dataclass(eq=False)
@@ -149,7 +147,7 @@ class Versions:
         state = self.state
         invited = {task.site for task in state.open.values() if task.kind == "describe" and task.site}
         waiting = set(state.pending_restart.sites if state.pending_restart else ()) - state.refused.keys()
-        is_known = all(found.release >= KNOWS_LACKS for found in state.commit.descriptions)
+        is_known = all(releases.LACKING_SITES.is_known_to(found.release) for found in state.commit.descriptions)
         return tuple(sorted(invited | waiting)) if is_known else ()
 
     def _setting(self) -> Setting:
@@ -181,7 +179,7 @@ class Versions:
         if change is None:
             return {}
         state, is_solver = self.state, self.plan.method.traits.incremental
-        if is_solver and self.plan.experiment.has_defaults_of("0.36"):
+        if is_solver and self.plan.experiment.switches.ends_solver_sooner:
             state.first_changes = (*state.first_changes, change)[:2]
         if not (is_solver and state.is_first_round):  # nobody has scored the candidates of version 1
             state.changes |= {a.client: change for a in counted}

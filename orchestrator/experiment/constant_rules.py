@@ -25,26 +25,6 @@ def sums_constants(plan: Plan) -> bool:
     return lacks_inner_blocks or not (earlier.standardised or has_narrow_preset(earlier.method.params))
 
 
-def may_repeat(plan: Plan) -> bool:
-    """Whether older sites can take part, because every round needs all sites anyway."""
-    experiment = plan.experiment
-    needs_all = 0 < len(experiment.sites or ()) <= experiment.rounds.floor
-    return plan.constants_once and (needs_all or not plan.versions) and not experiment.has_running_sum
-
-
-def against_older_site(plan: Plan) -> str:
-    """Return why the opening round or the masks of this run rule out an older site, with the cure; else empty."""
-    if plan.experiment.model.standardise:
-        cure = "" if plan.experiment.start_from else ", or set model.standardise: false"
-        return f"its worker is too old for model.standardise: upgrade it{cure}"
-    if plan.experiment.has_running_sum:
-        return 'its worker is too old for secure_aggregation.running_sum: upgrade it, or use defaults: "0.29"'
-    if plan.constants_once and not may_repeat(plan):
-        cure = ", or set rounds.floor and quorum to the number of sites" if plan.experiment.sites else ""
-        return f"its worker is too old to hide its mean feature if an owner misses a round: upgrade it{cure}"
-    return ""
-
-
 def check_owners(plan: Plan, owners: int) -> None:
     """Raise ConfigError if constants are repeated, and a round could do without one of so many owners."""
     repeats = plan.has_masked_constants and not plan.constants_once

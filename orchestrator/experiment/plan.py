@@ -19,7 +19,7 @@ from quorate.orchestrator.experiment.straggler_policy import Reason, StragglerPo
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.base import Choice
 from quorate.schemas.decisions import NO_SECOND_SUM
-from quorate.schemas.experiment import Data, Experiment, Simulate
+from quorate.schemas.experiment import Data, Experiment, Setting, Simulate
 from quorate.schemas.messages import Description
 from quorate.schemas.no_effect import NoEffect
 from quorate.schemas.rounds import COUNTS
@@ -96,6 +96,16 @@ class Plan:
     def constants_once(self) -> bool:
         """Whether a new run lets these enter only its first sum (see `constant_rules`)."""
         return self.has_masked_constants and not self.has_older_workers
+
+    @property
+    def first_setting(self) -> Setting:
+        """What workers must understand before the run has agreed on classes and a backbone."""
+        return Setting(experiment=self.experiment, penalty_unit=self.penalty_unit, constants_once=self.constants_once)
+
+    def reduced_to(self, setting: Setting) -> Self:
+        """Return the plan whose first setting does without the same as this one."""
+        has_lost = (setting.penalty_unit, setting.constants_once) != (self.penalty_unit, self.constants_once)
+        return replace(self, experiment=setting.experiment, has_older_workers=self.has_older_workers or has_lost)
 
     @property
     def warnings(self) -> list[str]:

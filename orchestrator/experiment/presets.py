@@ -78,15 +78,6 @@ def keep_width(draft: Draft) -> Iterator[Respelling]:
         yield Respelling(e.model_copy(update={"method": method}))
 
 
-def for_older_workers(experiment: Experiment) -> Experiment:
-    """Return the experiment without the values of the preset that workers before 0.31 do not know."""
-    method = experiment.method
-    params = {name: value for name, value in method.params.items() if (name, value) not in NARROW_PARAMS.items()}
-    if not is_narrow(method) or params == method.params:
-        return experiment
-    return experiment.model_copy(update={"method": Choice(name=method.name, params=params)})
-
-
 def without_preset(experiment: Experiment) -> Experiment:
     """Return the experiment with the preset `default`."""
     params = {name: value for name, value in experiment.method.params.items() if name not in ("preset", *NARROW_PARAMS)}

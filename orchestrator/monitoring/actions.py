@@ -1,12 +1,12 @@
 """Says who has to do what. `runs`, `site list`, `watch` and Prometheus all show this list. Never imports torch."""
 
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Literal
 
 from quorate import __version__
 from quorate.infra.terminal.formatting import one_line
+from quorate.schemas import releases
 from quorate.schemas.events import KEY_HOLDER, Trouble
 
 COORDINATOR, HERE = "the coordinator", "this site"
@@ -49,12 +49,6 @@ def after_failure(run: str, reason: str) -> Action:
     return Action("failure", COORDINATOR, f"repeat or delete run {run}, which has failed: {cause}", run)
 
 
-def release_of(version: str) -> tuple[int, int] | None:
-    """The first two numbers of a version; None if it has none."""
-    found = re.match(r"(\d{1,4})\.(\d{1,4})\b", version)
-    return (int(found[1]), int(found[2])) if found else None
-
-
 def _cure(run: str, site: str, trouble: Trouble) -> Action:
     party = "it" if site == KEY_HOLDER else "the site"
     texts = {
@@ -78,7 +72,6 @@ def _upgrades(versions: Mapping[str, str]) -> Iterator[Action]:
     Before 0.9, it does not announce its classes, and its images are not used for calibration.
     Before 0.8, it answers only the first question of the report, and its interval ignores patients.
     """
-    own = release_of(__version__)
     for site, version in sorted(versions.items()):
-        if own and (release := release_of(version)) and release < own:
+        if releases.is_older(version, __version__):
             yield Action("upgrade", site, f"upgrade Quorate from {one_line(version, 20)} to {__version__}")

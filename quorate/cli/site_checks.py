@@ -9,11 +9,11 @@ from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced, announced_terms
 from quorate.infra.sites.status import site_statuses
 from quorate.infra.terminal.formatting import listed
-from quorate.orchestrator.monitoring.actions import actions, release_of
+from quorate.orchestrator.monitoring.actions import actions
+from quorate.schemas import worker_needs
 from quorate.schemas._site_classes import SiteClasses, lone_class_warnings, overview, unknown_class
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
-from quorate.schemas.presets import has_narrow_preset
+from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.site_terms import SiteTerms, obstacles
 
 _MAIN_LINES = 3
@@ -39,12 +39,13 @@ def check_sites(experiment: Experiment, findings: Findings, *, is_new_run: bool 
     for status in statuses:
         if status.state == "online":
             findings.add_fact(", ".join(filter(None, (f"{status.name} is online", status.version, status.device))))
-            if not status.version and experiment.defaults != "0.3":
+            if not status.version and experiment.switches.names_defaults:
                 findings.warnings.append(f'{status.name} runs a release before 0.6; one of 0.3 needs `defaults: "0.3"`')
         elif absence := {"offline": "is offline", "invited": "has not joined yet"}.get(status.state):
             findings.warnings.append(f"{status.name} {absence}")
         for upgrade in actions({}, {status.name: status.version}):
-            keys = _unknown_keys(experiment, status.version) if status.role == "site" else []
+            needs = worker_needs.obstacles(Setting(experiment=experiment), status.version)
+            keys = [need.name for need in needs if status.role == "site"]
             effect = f"is too old for {', '.join(keys)}, and will refuse the run" if keys else "has an older release"
             findings.warnings.append(f"{status.name} {effect}; its owner should {upgrade.text}")
     _compare_classes(experiment, announced(environment, set(experiment.sites) & set(sites)), findings)
@@ -67,28 +68,6 @@ def _compare_terms(
     if refusing and privacy and privacy.is_per_unit and len(sites) - len(refusing) < experiment.rounds.floor:
         findings.problems += (ConfigError(f"a new run cannot start: {lacking.pop(site)}") for site in refusing)
     findings.warnings += lacking.values()
-
-
-def _unknown_keys(experiment: Experiment, version: str) -> list[str]:
-    """The common keys of the experiment that a worker of this version does not know."""
-    params, known = experiment.model.backbone.params, release_of(version) or (0, 0)
-    needs = (
-        ("precision: auto", params.get("precision") == "auto", (0, 7)),
-        ("model.inner_blocks", experiment.model.inner_blocks, (0, 8)),
-        ("evaluate.error_rate", experiment.evaluate.error_rate, (0, 9)),
-        ("precision: int8", params.get("precision") == "int8", (0, 11)),
-        ("reduced_decoding", params.get("reduced_decoding"), (0, 11)),
-        ("inspect_tower", "inspect_tower" in params, (0, 17)),
-        ("logistic with several labels", experiment.is_logistic_on_labels, (0, 19)),
-        ("preset: narrow", has_narrow_preset(experiment.method.params), (0, 23)),
-        ("penalty_unit", "penalty_unit" in experiment.method.params, (0, 25)),
-        ("secure_aggregation.running_sum", experiment.has_running_sum, (0, 31)),
-        ("fast_attention", "fast_attention" in experiment.method.params, (0, 32)),
-        ("adaptive", experiment.method.name == "clipped_logistic" and "adaptive" in experiment.method.params, (0, 32)),
-        ("evaluate.noisy_scores", experiment.evaluate.noisy_scores, (0, 32)),
-        ("model.standardise", experiment.model.standardise, (0, 37)),
-    )
-    return [key for key, is_set, since in needs if is_set and known < since]
 
 
 def _vote_warnings(experiment: Experiment, sites: SiteClasses) -> list[str]:

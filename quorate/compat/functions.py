@@ -17,9 +17,10 @@ from quorate.orchestrator.storage.run_folder import best_in, find_folder
 from quorate.orchestrator.storage.snapshots import Snapshot
 from quorate.reports.html.pictures import Labelled, tested_images
 from quorate.reports.plain_text import _findings
+from quorate.schemas import releases
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.messages import Description, Manifest, Task, _is_since
+from quorate.schemas.messages import Description, Manifest, Task
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import OpenTask
@@ -63,7 +64,7 @@ def find_version(run: str, version: int, client: str | None = None) -> Path | Sn
 
 def knows_stacks(sender: str | None) -> bool:
     """Whether a loop of this version (see `to_loop`) accepts `Description.stacks`."""
-    return _is_since(sender, 7)
+    return releases.STACKS.is_known_to(sender)
 
 
 def check_enrolment(enrolment: Enrolment, experiment: Experiment, task: Task) -> None:

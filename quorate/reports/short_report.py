@@ -151,6 +151,7 @@ def so_far(
         said.append(f"The latest {measure} is {percent(mean)}{whose}, and {percent(worst)} at the weakest owner.")
     if run.waiting and run.waiting.who:
         said.append(f"It is {waiting_for(run.waiting)}.")
+        said += [f"{run.waiting.way_out}."] if run.waiting.way_out else []
     if run.waiting and run.waiting.meanwhile:
         said.append(_sentence(run.waiting.meanwhile))
     said += [f"Watch out: {exposure}." for exposure in exposures_in(events)]

@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 from functools import cached_property
 
+from quorate.schemas import releases
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.messages import _is_since
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.scores import _doubt
 from quorate.schemas.scores._doubt import Answered, Confidence, Doubt, Margins, PooledDoubt, Reliability
@@ -63,12 +63,17 @@ class ReportedDoubt:
     def _prior_temperature(self) -> float:
         """A run keeps that of the release that began it. A site's own copy follows the site's release."""
         run = self.evaluations
-        is_too_sure = profile_of(run.method).tunes_tower and len(run.classes) == 2 and _is_since(run.code_version, 37)
+        is_new = releases.TWO_CLASS_TEMPERATURE.is_known_to(run.code_version)
+        is_too_sure = profile_of(run.method).tunes_tower and len(run.classes) == 2 and is_new
         return TUNED_FOR_TWO_CLASSES if is_too_sure else 1.0
 
     def _calibrating(self, sums: PooledDoubt) -> Confidence:
         """A run that an earlier release has begun ends with the temperature that it would have had there."""
-        return sums.folds if sums.folds and _is_since(self.evaluations.code_version, 33) else sums.validation
+        return (
+            sums.folds
+            if sums.folds and releases.FOLD_DOUBT.is_known_to(self.evaluations.code_version)
+            else sums.validation
+        )
 
     def _unfamiliar_share(self) -> float | None:
         distances = _doubt.added(sums.test_distances for sums in self._sums)

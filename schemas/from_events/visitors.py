@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
-from quorate.schemas.messages import _is_since
+from quorate.schemas import releases
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.scores.class_scores import mean_scores
 from quorate.schemas.scores.overall import FEWEST_OF_CLASS
@@ -102,7 +102,8 @@ class VisitorsChoice:
         """A stored run of an earlier release keeps the model that it has delivered."""
         has_only_main = profile_of(self.evaluations.method).tunes_tower or self._model.get("standardise")
         has_one = self._asked or (self._model.get("inner_blocks") and not has_only_main)
-        return bool(has_one and self._may_choose and (_is_since(self.evaluations.code_version, 33) or self._counts))
+        is_new = releases.VISITOR_COUNTS.is_known_to(self.evaluations.code_version)
+        return bool(has_one and self._may_choose and (is_new or self._counts))
 
     @property
     def _may_choose(self) -> bool:

@@ -270,6 +270,7 @@ def test_with_a_site_of_an_earlier_release_all_keep_their_split(tmp_path, monkey
             send(federation, first[site].model_copy(update={"attempt": 2}), site)
 
     monkeypatch.setattr(Resources, "read_setting", as_in_0_9)
+    monkeypatch.setattr("quorate.workers.execution.failures.__version__", "0.9.0")
     monkeypatch.setattr(Federation, "send", first_one_last)
     outcome = Federation(tmp_path).run(evaluate={"alone": False}, **AT_SITES)
     assert outcome.report.status == "finished" and images_tested(outcome) == {"north": 6, "south": 6}
@@ -285,6 +286,7 @@ def test_a_site_that_does_not_know_tuning_images_takes_part_and_keeps_its_folds(
         return read(resources, ref)
 
     monkeypatch.setattr(Resources, "read_setting", as_in_0_18)
+    monkeypatch.setattr("quorate.workers.execution.failures.__version__", "0.18.0")
     outcome = Federation(tmp_path).run(evaluate={"alone": False, "tuning_images": 512}, **AT_SITES)
     report, notes = outcome.report, [event.facts["text"] for event in outcome.events if event.event == "noted"]
     assert "own models are tuned on all images: south must be upgraded for evaluate.tuning_images" in notes

@@ -19,8 +19,9 @@ from quorate.data.splitting.owners import read_owners
 from quorate.learning.inference.adapter_file import read_adapter
 from quorate.learning.methods.logistic import Logistic
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.messages import ALL, _is_since
+from quorate.schemas.messages import ALL
 from quorate.use.export._self_check import _take_copied_modules
+from quorate.workers.execution.worker import Worker
 from quorate.workers.scoring._certifying import certifying_places, choosing_places
 from tests.support.export_formats import assert_export_as_recorded
 from tests.support.site_federation import TOY, Federation, command
@@ -253,6 +254,6 @@ def test_a_site_of_an_older_release_gets_a_model_that_it_can_read(tmp_path, monk
 
     assert outlines("new")
     monkeypatch.setattr(
-        "quorate.workers.execution.description._is_since", lambda sender, minor: minor < 9 and _is_since(sender, minor)
+        Worker, "_describe", lambda self, task, _, describe=Worker._describe: describe(self, task, "0.8.0")
     )
     assert not outlines("old")

@@ -181,6 +181,7 @@ def test_an_older_site_takes_part_and_the_others_need_no_second_approval(tmp_pat
         return setting
 
     monkeypatch.setattr(Resources, "read_setting", as_in_0_22)
+    monkeypatch.setattr("quorate.workers.execution.failures.__version__", "0.22.0")
     report = (
         Federation(tmp_path)
         .run(model={"backbone": {"name": TOY}, "zero_shot_for_visitors": 0.5}, evaluate={"alone": False})

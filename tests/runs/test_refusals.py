@@ -70,7 +70,7 @@ def test_a_doomed_run_does_not_wait_for_an_absent_site(images, tmp_path):
 def test_a_worker_of_0_3_is_told_apart_with_its_cure(images, tmp_path):
     message = "the run uses Quorate 0.6.0, but this worker uses 0.3.0 (install the same version on both machines)"
     sites = Federation(tmp_path, images, [Trouble("south", "describe", 0, inf, {"code": "client", "message": message})])
-    assert 'on both machines, or add defaults: "0.3" to the experiment)' in sites.run(federated()).report.reason
+    assert 'upgrade it, or add defaults: "0.3" to the experiment' in sites.run(federated()).report.reason
 
 
 @pytest.mark.parametrize(("known", "cure"), [("'bf16' or 'fp16'", "fp32"), ("'bf16', 'fp16' or 'auto'", "auto")])

@@ -74,6 +74,7 @@ def test_an_older_site_takes_part_and_the_run_says_what_that_costs(tmp_path, mon
         return read_setting(resources, ref)
 
     monkeypatch.setattr(Resources, "read_setting", as_in_0_24)
+    monkeypatch.setattr("quorate.workers.execution.failures.__version__", "0.24.0")
     report = at_sites(Federation(tmp_path), "r")
     assert report.status == "finished" and set(report.ledger) == {"north", "south"}
     assert any("next to no effect: south must be upgraded" in text for text in report.warnings)

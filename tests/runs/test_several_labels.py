@@ -13,6 +13,7 @@ from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import Manifest, to_loop
 from quorate.use.scoring import at_sites
+from quorate.workers.execution.worker import Worker
 from tests.support.crashes import assert_survives_crashes
 from tests.support.findings import FINDINGS, LOGISTIC, Hospitals, draw, write_table
 from tests.support.site_federation import ledger_of
@@ -172,7 +173,9 @@ def test_a_small_number_of_images_without_a_label_does_not_leave_in_an_update(tm
 
 
 def test_a_worker_of_an_earlier_release_is_told_to_upgrade(tmp_path, monkeypatch):
-    monkeypatch.setattr("quorate.workers.execution.description._is_since", lambda sender, minor: minor < 19)
+    monkeypatch.setattr(
+        Worker, "_describe", lambda self, task, _, describe=Worker._describe: describe(self, task, "0.18.0")
+    )
     assert "upgrade it to Quorate 0.19" in Hospitals(tmp_path, ALL_RECORD).run(**QUICK).report.reason
 
 

@@ -18,7 +18,8 @@ from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage import keys
 from quorate.schemas.errors import CodecError
 from quorate.schemas.messages import Description, knows_stacks
-from quorate.workers.execution import client_tasks, description
+from quorate.workers.execution import client_tasks
+from quorate.workers.execution.worker import Worker
 from tests.support import late_site
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import ignore, run, runtime, stopped
@@ -81,7 +82,9 @@ def test_updates_that_are_needed_one_by_one_are_not_stacked(tmp_path, uploads, c
 
 
 def test_a_pool_that_does_not_say_that_it_stacks_gets_a_grant_for_each_client(tmp_path, uploads, monkeypatch):
-    monkeypatch.setattr(description, "_is_since", lambda sender, minor: minor < 7)
+    monkeypatch.setattr(
+        Worker, "_describe", lambda self, task, _, describe=Worker._describe: describe(self, task, "0.6.0")
+    )
     run(together(tmp_path), tmp_path)
     assert len(uploads) == 8
 

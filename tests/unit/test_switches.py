@@ -9,13 +9,7 @@ from quorate.schemas.earlier_defaults import RELEASES, Since, Switches
 from tests.support.sources import product_files
 
 SWITCHES = {name: row.release for name, row in vars(Switches).items() if isinstance(row, Since)}
-STILL_COMPARE = {
-    "orchestrator.engine.attendance",
-    "orchestrator.engine.startup_tasks",
-    "orchestrator.engine.versions",
-    "cli.site_checks",
-}
-ONLY_FOR_THEM = {"schemas.experiment": ["RELEASES.index(self.defaults) >= RELEASES.index(release)"]}
+RELEASED_METHOD = {"schemas.experiment": ["RELEASES.index(self.defaults) >= RELEASES.index(release)"]}
 
 
 def comparisons(source: str) -> list[str]:
@@ -45,9 +39,9 @@ def is_key(node: ast.AST) -> bool:
 
 
 def test_nothing_else_compares_values_of_defaults() -> None:
-    exempt = {"schemas.earlier_defaults", *STILL_COMPARE}
+    exempt = {"schemas.earlier_defaults"}
     sources = {name: file.read_text() for name, file in product_files().items() if name not in exempt}
-    assert {name: found for name, source in sources.items() if (found := comparisons(source))} == ONLY_FOR_THEM
+    assert {name: found for name, source in sources.items() if (found := comparisons(source))} == RELEASED_METHOD
 
 
 @pytest.mark.parametrize(

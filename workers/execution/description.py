@@ -8,9 +8,10 @@ from quorate.data.images import Images
 from quorate.data.label_matrix import present_classes
 from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.split_gaps import site_test
+from quorate.schemas import releases
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.exposure import FIRST_RELEASE, Digests
-from quorate.schemas.messages import Description, Task, _is_since
+from quorate.schemas.exposure import Digests
+from quorate.schemas.messages import Description, Task
 from quorate.schemas.privacy import Enrolment
 from quorate.schemas.splits import SplitChanges, SplitRecord
 from quorate.workers.execution.resources import Resources
@@ -26,9 +27,10 @@ def describe(
 ) -> Description:  # fmt: skip
     """Return the whole description, which a site's gate then reduces. sender: the version of the loop."""
     site = resources.site
-    has_labels = experiment.objective == "multi_label" and _is_since(sender, 19)
-    lists_classes = not site and experiment.aggregator.name != "mean" and _is_since(sender, 25)
-    test = site_test(owners, experiment) if _is_since(sender, 21) else None
+    has_labels = experiment.objective == "multi_label" and releases.UNKNOWN_LABELS.is_known_to(sender)
+    lists_classes = not site and experiment.aggregator.name != "mean" and releases.CLIENT_CLASSES.is_known_to(sender)
+    test = site_test(owners, experiment) if releases.SITE_TESTS.is_known_to(sender) else None
+    tells_release = (releases.SITE_RELEASE if site else releases.POOL_RELEASE).is_known_to(sender)
     return Description(
         site=site.name if site else None,
         clients={name: split_of(owner) for name, owner in owners.clients.items()},
@@ -38,16 +40,16 @@ def describe(
         domains=shared_domains(owners, site.data if site else None),
         fingerprint=resources.features(experiment.model.backbone).backbone.fingerprint,
         **split_fields(record, changes, sender),
-        stacks=not site and experiment.rounds.clients_per_task > 1 and _is_since(sender, 7),
+        stacks=not site and experiment.rounds.clients_per_task > 1 and releases.STACKS.is_known_to(sender),
         client_classes=_classes_by_client(owners) if lists_classes else {},
-        flags=_is_since(sender, 9),
-        release=int(__version__.split(".")[1]) if _is_since(sender, 36 if site else 37) else 0,
+        flags=releases.FLAGS.is_known_to(sender),
+        release=releases.release_of(__version__) if tells_release else 0,
         recorded=recorded_by_client(owners) if has_labels else None,
         shares_lone_labels=bool(has_labels and site and site.data.policy.share_lone_labels),
         review=test.review if test else None,
         gaps=test.gaps if test else None,
-        same_members=bool(site and site.data.policy.same_members and _is_since(sender, FIRST_RELEASE)),
-        digests=_digests(owners, site) if site and _is_since(sender, FIRST_RELEASE) else None,
+        same_members=bool(site and site.data.policy.same_members and releases.NOTICES.is_known_to(sender)),
+        digests=_digests(owners, site) if site and releases.NOTICES.is_known_to(sender) else None,
     )
 
 

@@ -18,10 +18,10 @@ from quorate.data.splitting.run_split import SiteRecords, Splitter, as_in_0_3
 from quorate.data.splitting.train_test_overlap import find_overlap, find_shared_groups
 from quorate.infra.disk.files import store_errors
 from quorate.learning.privacy.units import check_units
+from quorate.schemas import releases
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.experiment import Setting
-from quorate.schemas.messages import _is_since
 from quorate.schemas.splits import EarlierRun, SplitChanges, SplitRecord
 from quorate.workers.execution.site import Site, site_secret
 from quorate.workers.governance.approvals import as_agreed
@@ -160,10 +160,10 @@ class RunData:
 
 def split_fields(record: SplitRecord | None, changes: SplitChanges | None, sender: str | None) -> dict[str, Any]:
     """What a Description says of the split, as far as a loop of this version knows it (see `to_loop`)."""
-    if not _is_since(sender, 21):
+    if not releases.RELABELLED.is_known_to(sender):
         record = record and record.without_labels()
         changes = changes and changes.model_copy(update={"relabelled": None})
-    return {"split": record if _is_since(sender, 4) else None, "split_changes": changes}
+    return {"split": record if releases.SPLIT_RECORD.is_known_to(sender) else None, "split_changes": changes}
 
 
 def _with_leaks(changes: SplitChanges | None, owners: Owners) -> SplitChanges | None:

@@ -34,6 +34,7 @@ from quorate.learning.opening import load_method
 from quorate.learning.pipeline import Codec, expected_size, write_state
 from quorate.learning.setting import Setting
 from quorate.learning.training import one_thread
+from quorate.schemas import releases
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobError, ConfigError, ConnectionTooSlow, DataError, StoreError, WorkerFault
 from quorate.schemas.messages import (
@@ -45,7 +46,6 @@ from quorate.schemas.messages import (
     Task,
     TaskFailure,
     TaskReference,
-    _is_since,
     read_message,
     to_loop,
 )
@@ -342,7 +342,7 @@ class Worker:
         activity.report("listing files")
         owners, record, changes = self._resources.begin(setting, task.run)
         activity.report("loading the backbone")
-        if self.site and _is_since(sender, 19):  # such a run has waited while the listing advanced
+        if self.site and releases.LONG_LISTINGS.is_known_to(sender):  # such a run has waited while the listing advanced
             self._blobs.start_task(task.deadline_s, task.deadline_key)
         if self._gate:
             training = [name for name, owner in owners.clients.items() if len(owner.parts.train)]
@@ -351,7 +351,12 @@ class Worker:
         with self._encoding_in_time(task):
             encode_before_joining(task, owners, self._resources)
         description = describe(experiment, owners, record, changes, self._resources, sender=sender)
-        if self.site and experiment.privacy and experiment.secure_aggregation and _is_since(sender, 32):
+        if (
+            self.site
+            and experiment.privacy
+            and experiment.secure_aggregation
+            and releases.TRIAL_SEEDS.is_known_to(sender)
+        ):
             description = with_trial_seeds(description, experiment, task, self.site.data.key_holder)
         uploaded, _ = self._blobs.upload(task.outputs["description"], canonical(self._allowed(description)))
         return TaskOutput(outputs={"description": uploaded})

@@ -17,11 +17,11 @@ import structlog
 from quorate.infra.formats.safetensors_header import read_header
 from quorate.infra.settings import require_extra
 from quorate.infra.state_store.stream import Author, Entry, StreamWriter
+from quorate.schemas import releases
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ApprovalPending, Refused
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.messages import Header, Task
-from quorate.schemas.privacy import WIDE_SINCE
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.schemas.site_records import NOWHERE, Sent, SentRecord
 from quorate.workers.governance import refusals
@@ -118,7 +118,7 @@ class Gate:
         if not (self._splits_numbers or self._ledger.has_split_numbers(self._task.run)):
             log.warning(
                 "this run splits its masked numbers, so the coordinator can estimate this site's mean feature",
-                reason=f"the coordinator, the key holder or a site began it with a release before 0.{WIDE_SINCE}",
+                reason=f"the coordinator, the key holder or a site was older than {releases.WIDE_SUMS.release}",
                 hint="to refuse such runs, set policy.split_numbers: false in site.yaml",
             )
         self._splits_numbers = True

@@ -13,6 +13,7 @@ from pydantic import ValidationError
 
 from quorate.data.label_matrix import label_matrix
 from quorate.learning.privacy.accounting import cost_of
+from quorate.schemas import releases
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import Refused
 from quorate.schemas.experiment import Experiment, SiteData
@@ -21,7 +22,7 @@ from quorate.schemas.messages import Task
 from quorate.schemas.objective import ABSENT, UNKNOWN
 from quorate.schemas.policy import Policy
 from quorate.schemas.presets import has_narrow_preset
-from quorate.schemas.privacy import SPLIT_NUMBERS, WIDE_SINCE, Enrolment, Privacy
+from quorate.schemas.privacy import SPLIT_NUMBERS, Enrolment, Privacy
 from quorate.schemas.site_records import SentRecord
 from quorate.schemas.site_terms import rounded_down
 from quorate.schemas.validation_errors import shorten
@@ -130,7 +131,7 @@ def _lacking_budget(policy: Policy, left: float, needed: float) -> Refused:
 def of_split_numbers(policy: Policy) -> Iterator[Refused]:
     """The rule for a task whose masked numbers would leave in parts."""
     if policy.same_members or not policy.split_numbers:
-        hint = f"upgrade the coordinator, the key holder and all sites to Quorate 0.{WIDE_SINCE}, and start a new run"
+        hint = f"upgrade all parties to Quorate {releases.WIDE_SUMS.release}, and start a new run"
         yield Refused(f"this site's policy does not allow a run that {SPLIT_NUMBERS}", hint=hint)
 
 
