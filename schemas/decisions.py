@@ -13,7 +13,7 @@ SETTLED, ON_REQUEST = "the model has settled", "it was ended with `quorate finis
 """Two reasons of `Stopped`."""
 NO_SECOND_SUM = "a new start would sum the constants a second time, which would expose the late sites"
 """Why a masked run of release 0.36 or 0.37 ends with its early model."""
-MEMBER_GONE = "an owner no longer answers, and every masked sum needs the same owners"
+MEMBER_GONE = "an owner has not answered in all of rounds.retries, and every masked sum needs the same owners"
 """Why a simulation ends where a run with sites would pause."""
 ON_HOLD = "an offline site may still return"
 """The reason of a stop that is always taken back, also for a site that is not ready (see `engine.stragglers`)."""

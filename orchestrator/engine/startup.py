@@ -162,6 +162,7 @@ class Startup:
             repeats += 1
             asked = self._ask_for_descriptions("describe" + "-again" * repeats)
             found = self._described(asked)
+        self._require_demanding(found)
         self._slow = self._slow_sites(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]
         if encodes_first(self.plan):  # a site encodes before it answers this task; the one in its queue is ignored
@@ -263,14 +264,25 @@ class Startup:
 
     def _demands_all(self, descriptions: Collection[Description]) -> bool:
         """Whether a site has `policy.same_members`. For one that has not answered, its latest run tells."""
-        if not (self.plan.versions and self.plan.experiment.secure_aggregation):
+        if not self.plan.versions:
             return False
         silent = {task.site for task in self.tasks.open.values()} - {found.site for found in descriptions} - {None}
         return any(found.same_members for found in descriptions) or bool(silent and silent & self._demanded_before)
 
     @cached_property
     def _demanded_before(self) -> set[str]:
-        return sum_members.demanding_sites(sum_members.read_all(self.runtime.blobs))
+        is_compared = self.plan.versions and sum_members.is_kept(self.plan.experiment.model_dump())
+        return sum_members.demanding_sites(sum_members.read_all(self.runtime.blobs) if is_compared else ())
+
+    def _require_demanding(self, found: CheckedDescriptions) -> None:
+        """Raise RunFailed if such a site is absent or refuses, because a run without it would expose it."""
+        absent = set(self.plan.experiment.sites or ()) - {site.site for site in found.fitting}
+        for site in sorted(absent and absent & self._demanded_before):
+            cause = found.refused.get(site, "it has not described its data")
+            raise RunFailed(
+                f"run {self.run}: {site} had policy.same_members in its last run, and takes no part: {cause}",
+                hint=f"leaving {site} out of `sites` would expose it, so ask its owner first",
+            )
 
     def _knows_classes(self, descriptions: Collection[Description]) -> bool:
         """A late site brings no new class. So the experiment must name them, or several sites must have the same."""

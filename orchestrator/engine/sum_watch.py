@@ -38,7 +38,7 @@ class SumWatch:
         return bool(self.plan.versions) and sum_members.is_kept(self.plan.experiment.model_dump())
 
     def load(self) -> None:
-        """Read the records, after the state has loaded a commit. Raises RunFailed as `note` does."""
+        """Read the records, after the state has loaded a commit."""
         if not self._is_kept:
             return
         began, is_masked = next((event.wall for event in self.commits.beginning()), 0.0), self.state.is_masked
@@ -47,12 +47,11 @@ class SumWatch:
         self._record = next((record for record in records if record.began == began), new)
         self._others = [record for record in records if record.began != began]
         self.found, self.journalled = self._find(self._record), ()
-        self._check_demands(self.state.willing_clients(), self._absent_demanding())
 
     def note(self, members: Collection[str], at: float) -> None:
         """Record the sum that is about to be unmasked; without masks, the updates that have arrived.
 
-        Raises RunFailed if the first sum would single out one of the experiment's sites that does not allow it.
+        Raises RunFailed if a run beside this one makes the first sum single out a site that does not allow it.
         """
         if not self._is_kept:
             return
@@ -101,11 +100,6 @@ class SumWatch:
         if not self._is_kept or self._record.sums:
             return ()
         return told_to(site, exposures.avoidable(self._with_sum(members), self._others))
-
-    def _absent_demanding(self) -> set[str]:
-        """The experiment's sites that had `policy.same_members`, and are not there. A refusal must not expose them."""
-        absent = set(self.plan.experiment.sites or ()) - {found.site for found in self.state.commit.descriptions}
-        return absent & sum_members.demanding_sites(self._others)
 
     def _check_demands(self, members: Collection[str], sites: Collection[str]) -> None:
         for site in sorted(sites):

@@ -208,7 +208,9 @@ def test_a_run_stops_if_the_refusal_of_a_demanding_site_would_expose_it(sites, m
     sites.run(averaging(), name="first")
     sites.troubles = [Trouble("south", "describe", failure=REFUSES)]
     outcome = sites.run(averaging(secure_aggregation=masks))
-    assert "south has policy.same_members" in outcome.report.reason and not events(outcome.events, "asked")
+    assert "south had policy.same_members" in outcome.report.reason and not events(outcome.events, "asked")
+    sites.troubles, sites.settings = [Trouble("south", "describe", seconds=45.0)], {}
+    assert members(sites.run(averaging(secure_aggregation=masks), reopen=True)) == [ALL] * 4
 
 
 @slow
