@@ -26,7 +26,7 @@ from pydantic import (
 
 from quorate.schemas.base import UNRESOLVED, Choice, Frozen, Label, TypedName, resumed_choice
 from quorate.schemas.bool_or_auto import BoolOrAuto
-from quorate.schemas.earlier_defaults import PLAIN_DEFAULTS, RELEASES, Release, Switches, as_stored
+from quorate.schemas.earlier_defaults import PLAIN_DEFAULTS, Release, Switches, as_stored
 from quorate.schemas.method_profile import MethodProfile, profile_of
 from quorate.schemas.names import alike, difference
 from quorate.schemas.objective import StoredObjective
@@ -310,10 +310,6 @@ class Experiment(Frozen):
     def has_method_defaults(self) -> bool:
         """Whether unset keys get the best values for the method, and each written value is used or refused."""
         return self.switches.has_method_defaults
-
-    def has_defaults_of(self, release: Release) -> bool:
-        """Whether its defaults are those of this release or of a later one."""
-        return RELEASES.index(self.defaults) >= RELEASES.index(release)
 
     @property
     def is_protected(self) -> bool:

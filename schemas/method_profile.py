@@ -1,6 +1,7 @@
 """The facts about a method that other code needs without loading it.
 
 A method's class states them as `profile = MethodProfile(...)`, with literal values. `profile_of` reads that statement
+from typing import Any
 from the source: an import would load torch, and code from outside may only run with consent.
 """
 
@@ -72,7 +73,15 @@ def profile_of(method: str) -> MethodProfile:
         return _of_plain_name(name)
     file = _file(module)
     is_bundled = os.path.dirname(file) in _folders(PACKAGES[0])  # stored runs that name its class have no profile
-    return MethodProfile() if is_bundled else _read(file, name)
+    if is_bundled:
+        return MethodProfile()
+    stated = getattr(_loaded(module).get(name), "__dict__", {}).get("profile")  # a notebook has no file
+    return stated if isinstance(stated, MethodProfile) and not file else _read(file, name)
+
+
+def _loaded(module: str) -> dict[str, Any]:
+    """The names of a module, if it is imported. This runs no `__getattr__` of it."""
+    return vars(sys.modules[module]) if sys.modules.get(module) else {}
 
 
 @functools.lru_cache
@@ -83,13 +92,13 @@ def _of_plain_name(name: str) -> MethodProfile:
 
 def _file(module: str) -> str:
     """Unlike `importlib.util.find_spec`, this imports no package."""
-    loaded = getattr(sys.modules.get(module), "__file__", "")
+    loaded = _loaded(module).get("__file__")
     files = (stem + ending for stem in _folders(module) for ending in (f"{os.sep}__init__.py", ".py"))
     return loaded or next(filter(os.path.isfile, files), "")
 
 
 def _folders(package: str) -> list[str]:
-    if loaded := getattr(sys.modules.get(package), "__path__", ()):
+    if loaded := _loaded(package).get("__path__"):
         return list(loaded)
     parent, _, name = package.rpartition(".")
     return [os.path.join(folder, name) for folder in (_folders(parent) if parent else sys.path)]

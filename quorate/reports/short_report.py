@@ -166,7 +166,7 @@ def scored_version(version: int) -> str:
 def waiting_for(waiting: WaitingEvent) -> str:
     """For whom a run waits, e.g. `paused: waiting for north (no answer)`."""
     who = ", ".join(waiting.who) + (f" and {waiting.more} more" if waiting.more else "")
-    return f"{'paused: ' if waiting.paused else ''}waiting for {who}{waiting.because}"
+    return f"{'paused: ' if waiting.paused else ''}waiting for {who}{waiting.limit}{waiting.because}"
 
 
 def worries(report: Report) -> list[str]:

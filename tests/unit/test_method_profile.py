@@ -4,6 +4,7 @@ import ast
 import inspect
 import re
 import sys
+import types
 
 import pytest
 
@@ -112,3 +113,11 @@ def test_the_method_answers_for_all_else():
     opening = Opening(method)
     assert [name for name in answers if getattr(opening, name) is not getattr(method, name)] == []
     assert opening.variant("all") is opening
+
+
+def test_a_class_without_a_file_has_its_profile_and_a_lazy_module_has_none(monkeypatch):
+    notebook = types.ModuleType("notebook_cells")
+    notebook.Mine = type("Mine", (), {"profile": MethodProfile(tunes_tower=True)})
+    monkeypatch.setitem(sys.modules, "notebook_cells", notebook)
+    assert profile_of("notebook_cells:Mine").tunes_tower
+    assert profile_of("torch.classes:y") == MethodProfile()

@@ -9,7 +9,6 @@ from quorate.schemas.earlier_defaults import RELEASES, Since, Switches
 from tests.support.sources import product_files
 
 SWITCHES = {name: row.release for name, row in vars(Switches).items() if isinstance(row, Since)}
-RELEASED_METHOD = {"schemas.experiment": ["RELEASES.index(self.defaults) >= RELEASES.index(release)"]}
 
 
 def comparisons(source: str) -> list[str]:
@@ -39,9 +38,9 @@ def is_key(node: ast.AST) -> bool:
 
 
 def test_nothing_else_compares_values_of_defaults() -> None:
-    exempt = {"schemas.earlier_defaults"}
+    exempt = {"schemas.earlier_defaults", "schemas.releases", "schemas.worker_needs"}  # two name releases of workers
     sources = {name: file.read_text() for name, file in product_files().items() if name not in exempt}
-    assert {name: found for name, source in sources.items() if (found := comparisons(source))} == RELEASED_METHOD
+    assert {name: found for name, source in sources.items() if (found := comparisons(source))} == {}
 
 
 @pytest.mark.parametrize(
