@@ -11,7 +11,7 @@ The start: `startup` asks the sites what data they have and makes version 0, and
 a crash, or with `--resume`, `Loop.replay` continues from the last commit (`replay`).
 
 Waiting: the start (`startup_tasks`) and the rounds (`dispatch`) both wait through `listener`, and `awaited_clients`
-says for whom. `site_status` has the status of each site, and `next_step` says whether the run trains, holds or ends.
+says for whom. `site_status` has the status of each site, and `next_step` says what the start or the rounds do next.
 
 What goes wrong: `liveness` notices dead workers, and `site_monitor` offline sites. `attendance` repeats their tasks,
 and pauses the run for those that it needs. `round_rule` says whether a round is retried, and `stragglers` which owners

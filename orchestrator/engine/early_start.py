@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.experiment import Setting
-from quorate.schemas.messages import Description
+from quorate.schemas.messages import BlobRef, Description
 from quorate.schemas.run_records import Restart
 
 
@@ -38,15 +38,12 @@ class EarlyStart:
         if None in encoding or not has_quorum or plan.straggler_policy.why_start_waits:
             return False
         late = (found for found in self.descriptions if found.site in encoding)
-        return not any(self._against(found, ready) for found in late)
+        return not any(against_late_site(plan, self.setting, ready, found) for found in late)
 
-    def restart(self, deferred: Collection[str]) -> Restart | None:
+    def restart(self, deferred: Collection[str], server: BlobRef | None = None) -> Restart | None:
         """Return the restart of a run that begins without the deferred and the absent sites; None if it needs none."""
         late = tuple(sorted({*deferred, *self.absent}))
-        return Restart(sites=late) if late and self.plan.experiment.may_restart else None
-
-    def _against(self, late: Description, ready: Collection[Description]) -> str:
-        return against_late_site(self.plan, self.setting, ready, late)
+        return Restart(sites=late, server=server) if late and self.plan.experiment.may_restart else None
 
 
 def against_late_site(plan: Plan, agreed: Setting, sites: Collection[Description], late: Description) -> str:

@@ -7,10 +7,11 @@ run can take a site in later (`early_start`), it waits for that site only if it 
 from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import count
-from math import ceil
+from math import ceil, inf
 
 from quorate.old_paths import keep_released_names
-from quorate.orchestrator.engine.startup_tasks import StartupTasks
+from quorate.orchestrator.engine.next_step import Outlook
+from quorate.orchestrator.engine.startup_tasks import ABSENT_S, StartupTasks
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import needs_all_sites
 from quorate.schemas.messages import BlobRef, Description, Manifest
@@ -49,7 +50,7 @@ class Batches:
         self.allowance = {d.site: passes * _images(d) for d in descriptions}
         if has_public:
             self.allowance[None] = self.allowance.get(None, 0) + TASKS * MOST_PUBLIC
-        self._sizes = {site: _batch_size(most // TASKS) for site, most in self.allowance.items() if site}
+        self._sizes = {site: _batch_size(most // TASKS) if site else TASKS for site, most in self.allowance.items()}
         self.silent: set[str | None] = set()
         self._asked: dict[str | None, list[str]] = {}
         self._answers: dict[str, Manifest | str] = {}
@@ -58,8 +59,7 @@ class Batches:
     def next_tasks(self, now: float) -> list[OpenTask]:
         """Return a new batch for each site that has none, and is not done."""
         idle = [site for site in self.allowance if site not in self._asked]
-        sizes = {site: self._sizes[site] if site else TASKS for site in idle}
-        batches = {site: [_task(site, next(self._numbers), now) for _ in range(n)] for site, n in sizes.items()}
+        batches = {site: [_task(site, next(self._numbers), now) for _ in range(self._sizes[site])] for site in idle}
         self._asked |= {site: [task.task_id for task in tasks] for site, tasks in batches.items()}
         return [task for tasks in batches.values() for task in tasks]
 
@@ -88,7 +88,7 @@ class Batches:
 class Encoding:
     """The wait for the workers' features. began: when the run did. ready_at: since when it could go on.
 
-    may_defer: whether the rounds can begin without these sites. needs: as in `StartupTasks.ask`.
+    may_defer: whether the rounds can begin without these sites. needs: whether the run must pause for them.
     """
 
     tasks: StartupTasks
@@ -102,21 +102,18 @@ class Encoding:
         """Let the workers fill their caches. Return the sites without which the rounds begin."""
         tasks, batches, awaited = self.tasks, self.batches, dict[str, OpenTask]()
         while batches.allowance and not self._goes_on():
-            asked = [*awaited.values(), *batches.next_tasks(tasks.clock.now())]
-            tasks.ask(
-                asked,
-                setting,
-                needs=self.needs,
-                has_plenty=self._only_pool_is_left,
-                awaits_offline=lambda: needs_all_sites(tasks.plan),
-                is_over=self._must_act,
-            )
-            awaited = dict(tasks.open) if self._must_act() else {}  # otherwise their time is up
+            tasks.ask([*awaited.values(), *batches.next_tasks(tasks.clock.now())], setting, self._outlook)
+            awaited = dict(tasks.open) if tasks.outlook.is_over else {}  # otherwise their time is up
             batches.take(tasks.answers, awaited)
         return set(filter(None, batches.unready)) if self.may_defer(batches.unready) else set()
 
-    def _must_act(self) -> bool:
-        return bool(self.batches.ended(self.tasks.open)) or self._goes_on()
+    def _outlook(self, absent: Collection[str]) -> Outlook:
+        """Sites wait only briefly for a pool without workers."""
+        tasks, needs_all = self.tasks, needs_all_sites(self.tasks.plan)
+        only_pool_is_left = tasks.plan.experiment.sites and tasks.sites_asked_to("encode") <= tasks.offline
+        idle_s = ABSENT_S if only_pool_is_left and not needs_all else inf
+        is_over = bool(self.batches.ended(tasks.open)) or self._goes_on()
+        return Outlook(self.needs(absent), idle_s, awaits_offline=needs_all, is_over=is_over)
 
     def _goes_on(self) -> bool:
         """Whether a quorum is ready, and no other site will be ready soon."""
@@ -136,12 +133,6 @@ class Encoding:
             elif task.started_at is not None:
                 left.append(now - max(task.started_at, tasks.advanced_at(task)))
         return max(left)
-
-    def _only_pool_is_left(self) -> bool:
-        """Sites wait only briefly for a pool without workers."""
-        sites = {task.site for task in self.tasks.open.values() if task.site}
-        plan = self.tasks.plan
-        return bool(plan.experiment.sites) and sites <= self.tasks.offline and not needs_all_sites(plan)
 
 
 def _batch_size(images: int) -> int:

@@ -1,14 +1,43 @@
-"""What a run does next, once it has version 0 (docs/rounds.md). No I/O, no clock."""
+"""What a run does next, at its start and once it has version 0 (docs/rounds.md). No I/O, no clock."""
 
 from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from math import inf
 from typing import Literal
 
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.stragglers import has_settled, must_hold, must_start_anew
 from quorate.schemas.decisions import NO_SECOND_SUM, ON_HOLD, ON_REQUEST
 
+StartStep = Literal["listen", "pause", "resume", "end"]
 Phase = Literal["train", "deliver", "end"]
 Step = Literal["keep early model", "finish", "go on", "start anew", "hold", "settle"] | Phase
+
+
+@dataclass(frozen=True)
+class Outlook:
+    """What the answers so far mean for a wait of the start.
+
+    needs_absent: the run must pause for the sites that are offline, or silent after `start_s`.
+    idle_s: how long it waits if no open task has begun. awaits_offline: even offline sites get all of `start_s`.
+    is_over: the wait ends at once, whatever is still open.
+    """
+
+    needs_absent: bool = False
+    idle_s: float = inf
+    awaits_offline: bool = False
+    is_over: bool = False
+
+
+def next_start_step(outlook: Outlook, left_s: float, pause_s: float, *, is_paused: bool) -> StartStep:
+    """Return what the start does. left_s: of its wait or its pause. pause_s: of the pause that would follow."""
+    if is_paused:
+        return "listen" if outlook.needs_absent and left_s > 0 else "resume"
+    if outlook.is_over:
+        return "end"
+    if left_s > 0:
+        return "listen"
+    return "pause" if pause_s else "end"
 
 
 def next_step(state: RunState, now: float, away: Callable[[], Collection[str]], *, must_finish: bool) -> Step:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import cached_property, partial
+from math import inf
 
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
@@ -20,6 +21,7 @@ from quorate.orchestrator.engine.events import _first_warnings, described_facts
 from quorate.orchestrator.engine.first_estimate import checked_estimate
 from quorate.orchestrator.engine.first_state import read_first_state
 from quorate.orchestrator.engine.liveness import LivenessMonitor
+from quorate.orchestrator.engine.next_step import Outlook
 from quorate.orchestrator.engine.registration import (
     CheckedDescriptions,
     check_descriptions,
@@ -28,7 +30,7 @@ from quorate.orchestrator.engine.registration import (
     read_description,
 )
 from quorate.orchestrator.engine.site_monitor import gives_up_offline_sites
-from quorate.orchestrator.engine.startup_tasks import StartupTasks
+from quorate.orchestrator.engine.startup_tasks import ABSENT_S, DOOMED_S, StartupTasks
 from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import needs_all_sites, too_few_owners
@@ -78,9 +80,7 @@ class Startup:
         self.tasks = StartupTasks(plan, runtime, lease, liveness, self.journal)
         self.missing: tuple[OpenTask, ...] = ()
         self.answers: dict[str, Description | str] = {}
-        self._descriptions: tuple[Description, ...] = ()
         self._earlier_models: dict[str, BlobRef] = {}
-        self._slow: set[str | None] = set()
 
     def commit(self, code_version: str, since: float | None = None) -> Commit:
         """Make and commit version 0. Raises RunFailed if no site answers, or their answers do not fit together.
@@ -98,11 +98,11 @@ class Startup:
         described = self.describe()
         self.plan = self.tasks.plan = self.plan.among(described)
         setting = self.agree(described)
-        self._descriptions = descriptions = self._record_described(setting, described)
+        descriptions = self._record_described(setting, described)
         absent = [task.site for task in self.missing if task.site]
         start = EarlyStart(self.plan, setting, descriptions, absent)
         ref = self.commits.put_setting(canonical(setting))
-        state = self.start_from(self.init(ref, descriptions), setting)
+        state = self.start_from(self.init(ref, descriptions), setting, descriptions)
         state = replace(state, server=state.server | running_sum.first_tensors(self.plan, descriptions))
         state, warning = sum_width.choose(self.plan, state, descriptions, self.runtime.key_holder)
         if warning:
@@ -132,8 +132,7 @@ class Startup:
         """Store what version 0 refers to, and return it. The deferred sites end their tasks, and are invited."""
         models = {group: self.commits.put_model(0, tensors) for group, tensors in state.tensors.items()}
         server = self.commits.put_model(0, state.server) if state.server else None
-        if restart := start.restart(deferred):
-            restart = restart.model_copy(update={"server": server})
+        restart = start.restart(deferred, server)
         if deferred or restart:
             facts = {"sites": sorted({*deferred, *start.absent}), "restarts": bool(restart), "uses_half": False}
             self.journal.record("deferred", self.clock.now(), 0, **facts)
@@ -154,16 +153,13 @@ class Startup:
 
         Raises RunFailed if fewer than `floor` clients would train.
         """
-        asked = self._ask_for_descriptions()
-        found, repeats = self._described(asked), 0
+        name = "describe"
+        found = self._ask_for_descriptions(name)
         while simpler := self._for_older_sites(found) or self._without_folds(found):
             self.plan = self.tasks.plan = self.plan.reduced_to(simpler)
-            self.answers.clear()
-            repeats += 1
-            asked = self._ask_for_descriptions("describe" + "-again" * repeats)
-            found = self._described(asked)
+            name += "-again"
+            found = self._ask_for_descriptions(name)
         self._require_demanding(found)
-        self._slow = self._slow_sites(asked)
         later = [*self.tasks.open.values(), *self.tasks.expired.values()]
         if encodes_first(self.plan):  # a site encodes before it answers this task; the one in its queue is ignored
             later = [t.model_copy(update={"task_id": f"v0-invite-{t.site}"}) for t in later]
@@ -189,9 +185,9 @@ class Startup:
                 raise too_few_owners(self.plan, clients)
         return tuple(found.fitting)
 
-    def _slow_sites(self, asked: list[OpenTask]) -> set[str | None]:
-        """Those that took much longer than the fastest to describe their data."""
-        answers = {task.site: self.tasks.answers.get(task.task_id) for task in asked}
+    def _slow_sites(self) -> set[str | None]:
+        """Those that took much longer than the fastest for their last task, which was to describe their data."""
+        answers = {task.site: self.tasks.answers.get(task.task_id) for task in self.tasks.asked}
         seconds = {site: answer.seconds for site, answer in answers.items() if isinstance(answer, Manifest)}
         return {site for site, took_s in seconds.items() if took_s > 2 * min(seconds.values()) + SLOWER_S}
 
@@ -203,21 +199,22 @@ class Startup:
             hint = "start the site and ask again, or wait longer with --set start_s=SECONDS"
         return RunFailed(f"run {self.run}: no answer from {silent}: {queues}", hint=hint)
 
-    def _ask_for_descriptions(self, name: str = "describe") -> list[OpenTask]:
+    def _ask_for_descriptions(self, name: str) -> CheckedDescriptions:
         """Send the tasks, and wait for their answers. name: a part of their ids."""
         first = self.plan.first_setting.model_copy(update={"earlier": self._earlier})
         setting = self.commits.put_setting(canonical(first))
         sites: tuple[str | None, ...] = self.plan.experiment.sites or (None,)
         asked = sorted((self._task("describe", site, name) for site in sites), key=lambda task: task.task_id)
-        self.tasks.ask(
-            asked,
-            setting,
-            needs=lambda absent: self._needs(self._described(asked).fitting, absent),
-            has_plenty=lambda: self._has_quorum(self._described(asked).fitting),
-            is_doomed=lambda absent: self._is_doomed(self._described(asked).fitting, absent),
-            awaits_offline=lambda: needs_all_sites(self.plan) or self._awaits_classes(self._described(asked).fitting),
-        )
-        return asked
+        self.answers.clear()
+        self.tasks.ask(asked, setting, self._outlook)
+        return self._described()
+
+    def _outlook(self, absent: Collection[str]) -> Outlook:
+        """Absent sites get less time if the descriptions so far suffice, or if theirs could not save the run."""
+        found = self._described().fitting
+        idle_s = DOOMED_S if self._is_doomed(found, absent) else ABSENT_S if self._has_quorum(found) else inf
+        awaits_offline = needs_all_sites(self.plan) or self._awaits_classes(found)
+        return Outlook(self._needs(found, absent), idle_s, awaits_offline)
 
     def _for_older_sites(self, found: CheckedDescriptions) -> Setting | None:
         """The setting without what older sites lack, if they can then take part. Records what that costs."""
@@ -247,9 +244,9 @@ class Startup:
         plain = experiment.with_all_labels(False)
         return self.plan.first_setting.model_copy(update={"experiment": plain}) if reason else None
 
-    def _described(self, asked: list[OpenTask]) -> CheckedDescriptions:
+    def _described(self) -> CheckedDescriptions:
         """Which of the answers so far fit together."""
-        answered = {task.site or "the pool": task for task in asked if task.task_id in self.tasks.answers}
+        answered = {task.site or "the pool": task for task in self.tasks.asked if task.task_id in self.tasks.answers}
         for site in answered.keys() - self.answers.keys():
             self.answers[site] = self._read(answered[site], self.tasks.answers[answered[site].task_id])
         return check_descriptions({site: self.answers[site] for site in answered}, self.plan.experiment.model.classes)
@@ -353,7 +350,8 @@ class Startup:
 
     def init(self, setting: BlobRef, descriptions: tuple[Description, ...]) -> State:
         """Version 0: the tensors of each group and its clients. A worker makes it because workers have the backbone."""
-        task, answer = self._ask_init(setting, sorted((d.site for d in descriptions), key=self._slow.__contains__))
+        task = self._ask_init(setting, sorted((d.site for d in descriptions), key=self._slow_sites().__contains__))
+        answer = self.tasks.answers.get(task.task_id)
         if isinstance(answer, str):
             raise RunFailed(f"run {self.run}: init failed at {task.site or 'the pool'}: {answer}")
         if answer is None:
@@ -365,23 +363,21 @@ class Startup:
         self._check_clients(state.assignment, descriptions)
         return state
 
-    def _ask_init(self, setting: BlobRef, sites: list[str | None]) -> tuple[OpenTask, Manifest | str | None]:
-        """The task of the first site and its answer. If that site is away or refuses, any other makes version 0."""
-        tasks = self.tasks
+    def _ask_init(self, setting: BlobRef, sites: list[str | None]) -> OpenTask:
+        """Ask the first site, and return its task. If that site is away or refuses, any other makes version 0."""
         first, *others = (self._task("init", site) for site in sites)
-        tasks.ask([first], setting, needs=lambda _: not others, has_plenty=lambda: bool(others))
-        if not others or (tasks.answers and first.site not in tasks.refused):
-            return first, tasks.answers.get(first.task_id)
+        dispensable, needed = Outlook(idle_s=ABSENT_S), Outlook(needs_absent=True)
+        self.tasks.ask([first], setting, lambda _: dispensable if others else needed)
+        if not others or self._answered():
+            return first
+        asked = [*self.tasks.open.values(), *others]
+        self.tasks.ask(asked, setting, lambda _: dispensable if self._answered() else needed)
+        return self._answered() or others[0]
 
-        def answered() -> OpenTask | None:
-            return next(
-                (t for t in (first, *others) if t.task_id in tasks.answers and t.site not in tasks.refused), None
-            )
-
-        asked = [*tasks.open.values(), *others]
-        tasks.ask(asked, setting, needs=lambda _: not answered(), has_plenty=lambda: bool(answered()))
-        task = answered() or others[0]
-        return task, tasks.answers.get(task.task_id)
+    def _answered(self) -> OpenTask | None:
+        """The first task with an answer that is no refusal."""
+        tasks = self.tasks
+        return next((t for t in tasks.asked if t.task_id in tasks.answers and t.site not in tasks.refused), None)
 
     def _check_size(self, state: State, descriptions: tuple[Description, ...]) -> None:
         """Record what the run will need. Raises RunFailed if the key holder does not take its updates."""
@@ -399,11 +395,11 @@ class Startup:
         needs = partial(self._needs, start.descriptions)
         return Encoding(self.tasks, batches, began, start.may_defer, needs).wait(setting)
 
-    def start_from(self, state: State, agreed: Setting) -> State:
+    def start_from(self, state: State, agreed: Setting, descriptions: tuple[Description, ...] = ()) -> State:
         """Version 0, with the model of an earlier run if the experiment names one. Raises RunFailed if it is unfit."""
         if agreed.experiment.start_from is None:
             return state
-        continuation = Continuation(state, agreed, self.plan.method, self._descriptions, self.commits)
+        continuation = Continuation(state, agreed, self.plan.method, descriptions, self.commits)
         with self._failing_the_run():
             state = continuation.state()
             continuation.record(self.journal, self.clock)

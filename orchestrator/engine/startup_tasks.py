@@ -11,14 +11,9 @@ from quorate.orchestrator.engine import awaited_clients
 from quorate.orchestrator.engine.events import record_postponed
 from quorate.orchestrator.engine.listener import Listener
 from quorate.orchestrator.engine.liveness import LivenessMonitor
+from quorate.orchestrator.engine.next_step import Outlook, next_start_step
 from quorate.orchestrator.engine.publisher import OUTPUTS, Publisher
-from quorate.orchestrator.engine.registration import (
-    dispensable_needs,
-    is_refusal,
-    postponed,
-    refusal,
-    why_refused,
-)
+from quorate.orchestrator.engine.registration import dispensable_needs, is_refusal, postponed, refusal, why_refused
 from quorate.orchestrator.engine.site_monitor import GONE_S, POLL_S, SiteMonitor, gives_up_offline_sites, silence_s
 from quorate.orchestrator.engine.site_status import Roll
 from quorate.orchestrator.engine.task_state import ATTEMPTS, KEY_GONE, TaskState
@@ -75,97 +70,82 @@ class StartupTasks(TaskState, Listener):
         return self.offline.union(self.monitor.unheard() - self.troubles.keys()).issuperset(sites)
 
     def ask(
-        self,
-        asked: list[OpenTask],
-        setting: BlobRef,
-        *,
-        needs: Callable[[Collection[str]], bool] = lambda _: False,
-        has_plenty: Callable[[], bool] = lambda: False,
-        is_doomed: Callable[[Collection[str]], bool] = lambda _: False,
-        awaits_offline: Callable[[], bool] = lambda: False,
-        is_over: Callable[[], bool] = lambda: False,
+        self, asked: list[OpenTask], setting: BlobRef, judge: Callable[[set[str]], Outlook] = lambda _: Outlook()
     ) -> dict[str, Manifest | str]:
         """Send tasks and return their answers. Tasks whose answer is in the stream already are not sent.
 
-        needs: whether the run must pause for these sites, which are offline or silent after `start_s`.
-        has_plenty: whether the answers so far are so good that absent sites get only ABSENT_S.
-        is_doomed: whether they are so bad that these silent sites cannot save the run.
-        awaits_offline: whether even offline sites get all of `start_s`.
-        is_over: whether to return at once, whatever is still open.
+        judge: is given the absent sites in every turn.
         """
         self.answers: dict[str, Manifest | str] = {}
-        self.given_up, self.expired, self.setting = list[str](), {}, setting
-        self.needs, self.has_plenty, self.is_doomed = needs, has_plenty, is_doomed
-        self.awaits_offline, self.is_over, self.asked = awaits_offline, is_over, asked
+        self.given_up, self.expired, self.asked, self.setting = list[str](), {}, asked, setting
         self.open.clear()
         self.open.update({task.task_id: task for task in asked})
         self.read(self.clock.now())
         self.settle(self.clock.now())
-        self._wait(self.start_s, may_pause=True)
-        if (pause_s := self._pause_s(self.clock.now(), self.offline)) and not is_over():
-            self._pause(self._silent_sites(), pause_s)
-            self._wait(max(self.end - self.clock.now(), min(self.start_s, ABSENT_S)), may_pause=False)
-        return self.answers
+        self.began, self.end, self.may_pause = self.clock.now(), self.clock.now() + self.start_s, True
+        while True:
+            self.outlook = judge(absent := self._absent_sites())
+            now = self.clock.now()
+            until, pause_s = self._ends_at(now), self._pause_s(now, self.offline)
+            match next_start_step(self.outlook, until - now, pause_s, is_paused=bool(self.pause)):
+                case "listen":
+                    self.listen(until)
+                case "pause":
+                    self.begin_pause(absent, now, pause_s, awaited_clients.pause_reason(self, absent, {}))
+                case "resume":
+                    self._resume(now)
+                case "end":
+                    return self.answers
 
-    def _wait(self, seconds: float, *, may_pause: bool) -> None:
-        self.began, self.end, self.may_pause = self.clock.now(), self.clock.now() + seconds, may_pause
-        while self.open and (now := self.clock.now()) < (end := self._ends_at(now)) and not self.is_over():
-            self.listen(end)
+    def _ends_at(self, now: float) -> float:
+        """When the wait or the pause ends unless a site stirs."""
+        if self.pause:
+            return self.pause.until if self._absent_sites() else now
+        tasks = self.open.values()
+        end = max((self._given_up_at(task) for task in tasks), default=now)
+        if all(task.started_at is None for task in tasks):
+            end = min(end, self.began + self.outlook.idle_s)
+        online = (task.site for task in tasks if task.site not in self.offline)
+        offline_at = max((max(now + POLL_S, self.monitor.offline_at(site)) for site in online), default=now)
+        return end if self.outlook.awaits_offline else min(end, offline_at)
 
-    def _ends_at(self, horizon: float) -> float:
-        """When the wait ends unless a site stirs. Reasons to end it early count only up to the horizon."""
-        tasks, ends = self.open.values(), [self._extended(self.end)]
-        is_idle, soon = all(task.started_at is None for task in tasks), self.clock.now() + POLL_S
-        online = (max(soon, self.monitor.offline_at(task.site)) for task in tasks if task.site not in self.offline)
-        if (offline_at := max(online, default=self.began)) <= horizon and not self.awaits_offline():
-            ends.append(offline_at)
-        if is_idle and self.began + ABSENT_S <= horizon and self.has_plenty():
-            ends.append(self.began + ABSENT_S)
-        if is_idle and self.began + DOOMED_S <= horizon and self.is_doomed(self._open_sites()):
-            ends.append(self.began + DOOMED_S)
-        return min(ends)
-
-    def _extended(self, end: float) -> float:
-        """The end of a wait. A site that works has `start_s` from its last advance, but ten times that at most."""
-        ends = (
-            min(self.advanced_at(task) + self.start_s, task.started_at + stretched(self.start_s))
-            for task in self.open.values()
-            if task.site and task.started_at is not None
-        )
-        return max([end, *ends])
+    def _given_up_at(self, task: OpenTask) -> float:
+        """A site that works has `start_s` from its last advance, but ten times that at most."""
+        if task.site is None or task.started_at is None:
+            return self.end
+        return max(self.end, min(self.advanced_at(task) + self.start_s, task.started_at + stretched(self.start_s)))
 
     def _pause_s(self, at: float, offline: Collection[str]) -> float:
-        """How long the run would pause for the silent sites, if its wait ended then and these were offline."""
-        silent, experiment = self._silent_sites(), self.plan.experiment
-        is_given_up = gives_up_offline_sites(experiment) and silent.issubset(offline)
-        is_needed = self.may_pause and silent and not is_given_up and self.needs(silent)
+        """How long the run would pause for the absent sites, if its wait ended then and these were offline."""
+        absent, experiment = self._absent_sites(), self.plan.experiment
+        is_given_up = gives_up_offline_sites(experiment) and absent.issubset(offline)
+        is_needed = self.may_pause and absent and not is_given_up and self.outlook.needs_absent
         return experiment.pause_s + max(0.0, self.end - at) if is_needed else 0.0
 
-    def _pause(self, silent: set[str], pause_s: float) -> None:
-        """Wait while the run needs those of these sites that have open tasks."""
-        reason = awaited_clients.pause_reason(self, silent, {})
-        until = self.begin_pause(silent, self.clock.now(), pause_s, reason).until
-        while (absent := silent & self._open_sites()) and self.needs(absent) and self.clock.now() < until:
-            self.listen(until)
-        now = self.clock.now()
-        self.end_pause(now if now < until else None)
-        self.monitor.restart(self.offline, now)  # the outage may be over for the others too
-        self.offline = frozenset()
+    def _resume(self, now: float) -> None:
+        """End the pause, and wait once more, because the outage may be over for the other sites too."""
+        self.end_pause(now if self.awaited_sites(now) else None)
+        self.monitor.restart(self.offline, now)
+        self.offline, self.may_pause = frozenset(), False
+        self.began, self.end = now, max(self.end, now + min(self.start_s, ABSENT_S))
+
+    def _absent_sites(self) -> set[str]:
+        """The sites that owe all their answers; in a pause, those of its sites that still owe one."""
+        if self.pause:
+            return self._open_sites() & self.pause.sites
+        return self._open_sites() - {task.site for task in self.asked if task.task_id in self.answers}
 
     def _open_sites(self) -> set[str]:
         return {task.site for task in self.open.values() if task.site}
 
-    def _silent_sites(self) -> set[str]:
-        return self._open_sites() - {task.site for task in self.asked if task.task_id in self.answers}
-
-    def _limit(self) -> float:
+    def _limit(self, now: float) -> float:
         """When the open tasks are given up unless a site stirs: after the wait, the pause, and one more wait."""
-        end = self.pause.until if self.pause else self._ends_at(inf)
+        end = self._ends_at(now)
         pause_s = 0.0 if self.pause else self._pause_s(end, self.monitor.unheard())
         return end + pause_s + (min(self.start_s, ABSENT_S) if self.pause or pause_s else 0.0)
 
     def _waiting(self, now: float) -> Event | None:
-        until, since = self._limit(), self.monitor.silent_since
+        until, since = self._limit(now), self.monitor.silent_since
         off = (site for site in self._open_sites() if now >= since.get(site, inf) + GONE_S and self.are_off([site]))
         joins_by, returns_by = dict.fromkeys(self.sites_asked_to("encode"), inf), dict.fromkeys(off, until)
         self.roll = Roll(now, self.refused, self.offline, self.sites_asked_to("describe"), joins_by, returns_by)
@@ -200,8 +180,8 @@ class StartupTasks(TaskState, Listener):
         self._hear(answer)
         if isinstance(answer, Manifest):
             self._take_manifest(answer, entry.at)
-        else:
-            self._take_failure(answer, entry.at)
+        elif task := self._retry_unless_final(answer, entry.at):
+            self._take_failure(task, answer, entry.at)
 
     def _take_manifest(self, manifest: Manifest, at: float) -> None:
         task = self.open.get(manifest.task_id)
@@ -214,16 +194,15 @@ class StartupTasks(TaskState, Listener):
             facts = {"encodes": manifest.encodes, "seconds": manifest.seconds, "worker": manifest.worker}
             self.journal.record("answered", at, 0, task=manifest.task_id, **facts)
 
-    def _take_failure(self, failure: TaskFailure, at: float) -> None:
-        if task := self._retry_unless_final(failure, at):
-            reason = refusal(failure.message)
-            is_asked_again = task.kind == "describe" and dispensable_needs(reason, self.plan.first_setting)
-            reason = reason if is_asked_again else why_refused(failure.message, self.plan.first_setting)
-            self._answer(task, reason)
-            if task.site and is_refusal(failure, task.site) and not is_asked_again:
-                self.refuse(task.site, reason, self.journal, at)
-            elif not is_asked_again:
-                self._show_dropout(task, reason)
+    def _take_failure(self, task: OpenTask, failure: TaskFailure, at: float) -> None:
+        if task.kind == "describe" and dispensable_needs(refusal(failure.message), self.plan.first_setting):
+            return self._answer(task, refusal(failure.message))  # it is asked again, without what it lacks
+        reason = why_refused(failure.message, self.plan.first_setting)
+        self._answer(task, reason)
+        if task.site and is_refusal(failure, task.site):
+            self.refuse(task.site, reason, self.journal, at)
+        else:
+            self._show_dropout(task, reason)
 
     def _show_dropout(self, task: OpenTask, reason: str) -> None:
         """Name a site that cannot describe its data at once, because the wait for the others may take days."""

@@ -255,13 +255,12 @@ class TaskState:
 
     # --- sites that are away or refuse
 
-    def begin_pause(self, sites: Collection[str], at: float, limit_s: float, reason: str = "") -> Pause:
+    def begin_pause(self, sites: Collection[str], at: float, limit_s: float, reason: str = "") -> None:
         """Let the tasks of these sites wait for them. A pause that has begun already keeps its start."""
         was = self.pause or Pause(frozenset(), at, at + limit_s)
         self.pause = Pause(was.sites.union(sites), was.since, was.since + limit_s)
         self.open = TimerQueue(self.expires_at, self.open)
         self.journal.record("paused", at, self.version, sites=sorted(sites), reason=reason)
-        return self.pause
 
     def end_pause(self, resumed_at: float | None = None) -> None:
         """Let all tasks expire as usual. resumed_at: None if the pause was in vain."""

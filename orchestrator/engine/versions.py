@@ -145,10 +145,9 @@ class Versions:
     def _lacking_sites(self) -> tuple[str, ...]:
         """The sites that an early model has not learned from; none if a worker is too old to be told."""
         state = self.state
-        invited = {task.site for task in state.open.values() if task.kind == "describe" and task.site}
         waiting = set(state.pending_restart.sites if state.pending_restart else ()) - state.refused.keys()
         is_known = all(releases.LACKING_SITES.is_known_to(found.release) for found in state.commit.descriptions)
-        return tuple(sorted(invited | waiting)) if is_known else ()
+        return tuple(sorted(state.sites_asked_to("describe") | waiting)) if is_known else ()
 
     def _setting(self) -> Setting:
         return Setting.model_validate_json(self.commits.blobs.get(self.state.commit.setting))
