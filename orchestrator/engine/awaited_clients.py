@@ -126,9 +126,11 @@ def _for_answers(state: RunState, now: float, needed_until: float | None) -> Eve
         until = needed_until or (deadline if deadline < inf else end_of(asked))
         return _waiting(_names(state, asked), _sites(asked), now, state.version, until)
     tasks = [task for task in state.open.values() if task.kind in ("evaluate", "merge")]
-    who = [f"{'the evaluation' if t.kind == 'evaluate' else 'the merge'} by {t.site or 'the pool'}" for t in tasks]
-    who = list(map(_doing, who, (_in_words(state.activity_of(t)) or _why_idle(state, t.site) for t in tasks)))
-    return _waiting(who, _sites(tasks), now, state.version, end_of(tasks))
+    who = {}  # a site may owe the scores of several versions
+    for task in sorted(tasks, key=lambda task: state.activity_of(task) is not None):
+        name = f"{'the evaluation' if task.kind == 'evaluate' else 'the merge'} by {task.site or 'the pool'}"
+        who[name] = _doing(name, _in_words(state.activity_of(task)) or _why_idle(state, task.site))
+    return _waiting(sorted(who.values()), _sites(tasks), now, state.version, end_of(tasks))
 
 
 def _sites(tasks: Iterable[OpenTask]) -> list[str | None]:

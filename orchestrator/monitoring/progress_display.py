@@ -77,6 +77,7 @@ class ProgressDisplay(LiveDisplay):
         self.shown_reasons: dict[str, set[str]] = defaultdict(set)
         self.excuses: dict[str, str] = {}  # what sites last gave as their reason not to work
         self.at, self.away = 0.0, ""
+        self.offline: set[str] = set()
         self.last_event = self.printed_at = time.monotonic()
         self.rate, self.encoding = EncodingRate(), ""
         self.encoding_line = EncodingCount(has_captions=experiment.objective == "captions")
@@ -213,6 +214,7 @@ class ProgressDisplay(LiveDisplay):
             case events.PausedEvent():
                 self._paused(event, facts)
             case events.OfflineEvent() | events.OnlineEvent():
+                (self.offline.add if event.event == "offline" else self.offline.discard)(facts.site)
                 self._tell(f"{version} {facts.site} is {event.event}")
             case events.ResumedEvent():
                 self._tell(f"{version} going on after a pause of {duration(facts.seconds)}")
@@ -320,14 +322,21 @@ class ProgressDisplay(LiveDisplay):
     def _stopped(self, version: int, reason: str) -> None:
         self.is_on_hold = reason == ON_HOLD
         if self.is_on_hold:
-            start = self.totals.evaluations.early_start
-            late = [site for site in start.deferred.sites if site not in start.joined]
-            late = late or sorted(self.totals.evaluations.silent_sites())
-            who = f"{self._names(late, 'sites') or 'a site'} {'are' if len(late) > 1 else 'is'}"
-            self._tell(f"{self._label(version)} scoring this version as the early model, while {who} not ready")
+            self._tell(f"{self._label(version)} scoring this version as the early model, while {self._absences()}")
         else:
             self._tell(f"{self._label(version)} this is the last version, because {reason}")
             self.versions = version
+
+    def _absences(self) -> str:
+        """Why the run is on hold, such as `south is offline`."""
+        start = self.totals.evaluations.early_start
+        late = set(start.deferred.sites).difference(start.joined) or self.totals.evaluations.silent_sites()
+        said = [
+            f"{self._names(sorted(sites), 'sites')} {'are' if len(sites) > 1 else 'is'} {status}"
+            for status, sites in (("offline", self.offline), ("not ready", late - self.offline))
+            if sites
+        ]
+        return " and ".join(said) or "the run waits for a site"
 
     def _delivered(self, version: int, facts: events.DeliveredEvent) -> None:
         label, model = self._label(version), self.totals.evaluations.early_start.model_at(version)
@@ -347,9 +356,9 @@ class ProgressDisplay(LiveDisplay):
         reason = "deadline" if facts.reason.startswith(OVERDUE) else facts.reason
         is_routine = reason in self.routine or isinstance(facts, events.ResentEvent)
         if self.verbose or (not is_routine and len(self.shown_reasons[event.event]) < SHOWN_REPEATS):
-            version = (
-                self._label(event.version) if isinstance(facts, events.UnevaluatedEvent) else self._open_version(event)
-            )
+            is_old = isinstance(facts, events.LostEvent) and event.facts.get("base", event.version) < event.version
+            may_be_last = is_old or self.is_on_hold or isinstance(facts, events.UnevaluatedEvent)
+            version = self._label(event.version) if may_be_last else self._open_version(event)
             detail = f" ({facts.detail[:200]})" if facts.detail else ""
             line = f"{version} {event.event} {event.client or facts.task}: {facts.reason}{detail}"
             self._print_once(event.event, facts.reason, line, stays=True)

@@ -29,7 +29,7 @@ from quorate.orchestrator.storage.waiting import save_waiting
 from quorate.schemas.events import KEY_HOLDER
 from quorate.status.live_page import render
 from quorate.status.snapshot import Snapshots
-from tests.support.four_sites import FOUR, images, joint
+from tests.support.four_sites import FOUR, NARROW, images, joint
 from tests.support.hospitals import Trouble
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.small_runs import events
@@ -110,6 +110,20 @@ def test_a_hold_for_a_dead_site_ends_when_it_says(ticking):
     found = watched(ticking, experiment(), 10)
     assert_waits_for_south(found, events(found.events, "finished")[0].at, "finish")
     assert models() == dict.fromkeys(FOUR, "r@4") | {"south": ""}
+
+
+def test_a_site_that_dies_in_masked_fedclip_is_named_once_and_no_version_beyond_the_last(ticking):
+    ticking.troubles = [Crash("south", "train", 1)]
+    made = experiment(method=NARROW, secure_aggregation=True, rounds=ROUNDS | {"versions": 20, "tolerance": 0.99})
+    found, console = watched(ticking, made, 10), Console(file=io.StringIO(), width=400)
+    display = progress_display.ProgressDisplay(made, "r", console, 20, verbose=True)
+    for event in found.events:
+        display.watch(event)
+    text = console.file.getvalue()
+    assert re.search("early model.*south is offline", text) and "lost south" in text, text
+    assert max(map(int, re.findall(r"^v(\d+)", text, re.MULTILINE))) == found.report.version < 20, text
+    named = [event.facts["who"] for event in events(found.events, "waiting")]
+    assert [who for who in named if len(set(who)) < len(who)] == []
 
 
 def test_a_pause_of_masked_logistic_ends_when_it_says_and_the_others_hold_its_model(ticking):

@@ -130,6 +130,14 @@ def test_a_round_names_a_site_that_encodes_although_it_does_not_wait_for_it(disp
         assert "waiting for west (uploading, 7 %)" in shown and f"also at work: late {IN_WORDS}" in shown
 
 
+def test_a_site_that_owes_two_evaluations_is_named_once_with_its_work():
+    state = RunState(Rounds())
+    state.open.update({f"evaluate-south-{n}": task("evaluate", "south", n) for n in range(2)})
+    state.note_activities({"evaluate-south-0": ENCODING}, 2.0)
+    (who,) = waiting(awaited_clients.in_round(state, 2.0)).who
+    assert who.endswith(f"south {IN_WORDS}")
+
+
 def test_a_site_that_has_not_begun_to_join_has_images_to_encode_unless_it_says_otherwise():
     state = beside_late_site()
     state.open["describe-late-0"], state.busy = task("describe", "late", started_at=None), frozenset({"late"})

@@ -65,6 +65,12 @@ def _watch(console: Console, events: list[Event], versions: int = 4, *, verbose:
         return shown
 
 
+def test_the_loss_of_an_earlier_update_announces_no_further_version() -> None:
+    console = _console(terminal=False)
+    _watch(console, [*RUN, _event("lost", 9.5, 1, "bob", base=0, reason="the run is on hold")])
+    assert re.findall(r"v(\d+) +lost bob", _text(console)) == ["1"]
+
+
 def test_names_in_the_simulation_that_nobody_bears_get_a_line() -> None:
     console = _console(terminal=False)
     _watch(console, [_event("described", 5.0, 0, **DESCRIBED, unknown={"presence": ["cem", "dan"]})])
