@@ -335,7 +335,8 @@ def test_new_images_and_a_site_that_has_left_are_said_to_be_exposed(later: dict[
     assert "the images of north have changed" in said["quorate watch february"]
     assert "february: the images of north" in later["north"].type("quorate ledger")
     assert "exposes east" in said["quorate site remove east"]
-    assert all("singles out east" in said[command] for command in ("quorate submit march.yaml", "quorate watch march"))
+    (submitted,) = (text for command, text in said.items() if command.startswith("quorate submit march.yaml"))
+    assert "singles out east" in submitted and "singles out east" in said["quorate watch march"]
 
 
 def test_a_removed_site_says_so_and_stops(later: dict[str, Machine]) -> None:
