@@ -110,7 +110,8 @@ def _for_answers(state: RunState, now: float, needed_until: float | None) -> Eve
     def limit_of(task: OpenTask) -> float:
         if task.site and task.site in state.offline:
             return needed_until or state.roll.status(task.site).until
-        return stragglers.given_up_at(state, task)
+        is_member = state.joint_start and task.site and task.kind == "train"  # a pause may follow its task's limit
+        return inf if is_member else stragglers.given_up_at(state, task)
 
     def end_of(tasks: Iterable[OpenTask]) -> float:
         return max(map(limit_of, tasks), default=now)

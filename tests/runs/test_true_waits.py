@@ -200,3 +200,11 @@ def test_cancel_ends_the_wait_for_the_key_holder(without_key_holder):
         without_key_holder, experiment(**LOGISTIC), 30, lambda: FileState(Path("state")).flag("r", "cancel")
     )
     assert found.report.status == "cancelled" and without_key_holder.clock.now() <= found.at + outages.LONGEST_S
+
+
+def test_the_wait_for_a_member_that_has_just_died_promises_no_limit_that_the_pause_would_break(ticking):
+    ticking.troubles = [Trouble("south", "train", base=1)]
+    found = watched(ticking, experiment(**LOGISTIC, pause_s=600), 0)
+    (finished,), (paused,) = events(found.events, "finished"), events(found.events, "paused")
+    waits = [e for e in events(found.events, "waiting") if e.version and e.at < paused.at and e.facts["sites"]]
+    assert waits and all(e.at + e.facts["left_s"] >= finished.at - 1 for e in waits if e.facts.get("has_limit", True))
