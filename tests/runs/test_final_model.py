@@ -10,11 +10,11 @@ from structlog.testing import capture_logs
 
 from quorate.infra.state_store.state import FileState
 from quorate.orchestrator import run as runs
-from quorate.orchestrator.engine import final_model
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.service import submission
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import kept_versions, run_folder
+from quorate.schemas import releases
 from quorate.schemas.errors import BusError
 from quorate.schemas.experiment import WEEK_S
 from quorate.workers.governance.approvals import Approvals, experiment_hash
@@ -111,7 +111,7 @@ def test_a_resumed_run_replaces_no_result_that_a_late_site_has_made(sites, monke
     connect(sites)
     own = KeptResults(sites.root / "south").read("r", 2)
     with monkeypatch.context() as patch:
-        patch.setattr(final_model, "KEEPS_RESULTS", inf)  # as if its worker were too old
+        patch.setattr(releases, "SECOND_DELIVERY", releases.Since("999.0"))  # as if its worker were too old
         sites.run(joint(**SHORT))
         assert not [task for task in sites.sent if "deliver" in task.task_id]
     sites.run(joint(**SHORT))
