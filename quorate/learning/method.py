@@ -15,6 +15,7 @@ import torch
 from torch import nn
 
 from quorate.compute.tensors import Tensors, generator
+from quorate.learning.captions import Captions
 from quorate.learning.local_steps import LocalSteps
 from quorate.learning.orchestrator_plugins import KEPT, Aggregator, Fold, kept_by  # noqa: F401  methods use KEPT
 from quorate.schemas.base import Choice, Frozen, Plugin
@@ -123,17 +124,19 @@ class Examples:
 
     For a method that is not `cached`, x stands for the preprocessed images: it supports `len(x)`, and `x[indices]`
     gives float32 (B, 3, H, W). With several labels or captions, y is a matrix (see `learning.objectives`).
+    captions: in a run on captions, each of them singly. y has only their mean for each image.
     """
 
     x: torch.Tensor
     y: torch.Tensor
+    captions: Captions | None = None
 
     def __len__(self) -> int:
         return self.y.shape[0]
 
     def to(self, device: torch.device) -> "Examples":
         """The examples on a device."""
-        return Examples(self.x.to(device), self.y.to(device))
+        return Examples(self.x.to(device), self.y.to(device), self.captions)
 
 
 @dataclass(frozen=True)

@@ -219,7 +219,7 @@ class ClientTask(TaskInputs):
         )  # fmt: skip
         if kinds := self.setting.experiment.augment:
             x = augmented(client.train.x, Augmentation(kinds, client.generator("augment")))
-            client = replace(client, train=Examples(x, client.train.y))
+            client = replace(client, train=replace(client.train, x=x))
         if self.method.traits.probes and not client.base:
             features, _ = self.resources.examples_in_chunks(self.setting, owners[0])
             client = replace(client, frozen=select(features, parts[0].train))
@@ -239,7 +239,7 @@ class ClientTask(TaskInputs):
 
     def _selected(self, examples: Examples, part: Indices) -> Examples:
         chosen = select(examples, part).to(self.device)
-        return chosen if self.method._gets_chunks else Examples(dense(chosen.x), chosen.y)
+        return chosen if self.method._gets_chunks else replace(chosen, x=dense(chosen.x))
 
     def _parts_in_training(self, owner: Owner, parts: Parts) -> Parts:
         """Without the validation images that certify an error rate."""

@@ -31,6 +31,7 @@ from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.train_test_split import all_for_testing
 from quorate.infra.disk.file_status import exists
 from quorate.infra.plugins import load
+from quorate.learning.captions import Captions
 from quorate.learning.method import Examples
 from quorate.learning.opening import load_method
 from quorate.learning.setting import Setting, agree
@@ -47,7 +48,7 @@ from quorate.workers.execution.blob_client import BlobClient
 from quorate.workers.execution.example_cache import ExampleCache
 from quorate.workers.execution.run_data import RunData
 from quorate.workers.execution.site import Site
-from quorate.workers.execution.targets import targets
+from quorate.workers.execution.targets import encode_captions, mean_rows, targets
 from quorate.workers.governance import refusals
 from quorate.workers.privacy.weak_units import Promise, WeakUnits
 
@@ -56,6 +57,8 @@ V = TypeVar("V")
 
 MAX_LOGGED = 100
 """File names in one line of the log, at most."""
+
+Labels = tuple[torch.Tensor, Captions | None]
 
 MAX_CACHED = 4
 """Entries that each cache of settings, owners or backbones holds: one per run."""
@@ -82,7 +85,7 @@ class Resources:
         self._public: dict[bytes, Owner] = {}
         self._model: tuple[BlobRef | None, Tensors] = (None, {})
         self._encoded: WeakKeyDictionary[Owner, dict[str, torch.Tensor]] = WeakKeyDictionary()
-        self._labels: WeakKeyDictionary[Owner, tuple[tuple[str, ...], torch.Tensor]] = WeakKeyDictionary()
+        self._labels: WeakKeyDictionary[Owner, tuple[tuple[str, ...], Labels]] = WeakKeyDictionary()
         self._examples = ExampleCache()
 
     def read_setting(self, ref: Ref) -> SentSetting:
@@ -245,20 +248,20 @@ class Resources:
         Raises DataError, StoreError.
         """
         features, encodes = self.features_of(setting, owner)
-        return Examples(dense(features), self._labels_of(setting, owner)), encodes
+        return Examples(dense(features), *self._labels_of(setting, owner)), encodes
 
     def examples_in_chunks(self, setting: Setting, owner: Owner) -> tuple[Examples, int]:
         """As `examples`, but an owner with more than a chunk of images has HalfFeatures in place of a tensor."""
         features, encodes = self.features_of(setting, owner)
         x = cast(torch.Tensor, features) if len(features) > CHUNK else dense(features)
-        return Examples(x, self._labels_of(setting, owner)), encodes
+        return Examples(x, *self._labels_of(setting, owner)), encodes
 
     def image_examples(self, setting: Setting, owner: Owner) -> Examples:
         """All images of an owner as pixels, for a method that is not `cached`. Raises DataError."""
         backbone = self.features(setting.experiment.model.backbone).backbone
         decoded = cache_of(self.cache, setting.experiment.name)
         images = lazy_images.LazyImages(owner.images.paths, backbone, decoded=decoded)
-        return Examples(cast(torch.Tensor, images), self._labels_of(setting, owner))
+        return Examples(cast(torch.Tensor, images), *self._labels_of(setting, owner))
 
     def public(self, setting: Setting, run: str = "") -> tuple[tuple[Path, ...], torch.Tensor, int]:
         """The public images, their features, float32 (N, D), and how many had to be encoded. Labels are not read.
@@ -284,15 +287,12 @@ class Resources:
 
         return self.available(_cached(self._public, canonical([run, choice.model_dump(mode="json")]), read))
 
-    def _labels_of(self, setting: Setting, owner: Owner) -> torch.Tensor:
-        """The owner's labels as indices into the classes of the run, or as `targets` makes them. Raises DataError."""
+    def _labels_of(self, setting: Setting, owner: Owner) -> Labels:
+        """The `y` and the `captions` of the owner's examples. Raises DataError."""
         key = (setting.fingerprint, *setting.classes, *setting.left_out_labels)
-        known, labels = self._labels.get(owner, (None, torch.zeros(0)))
-        if known != key:
-            features = self.features(setting.experiment.model.backbone)
-            labels = targets(owner.images, setting, features) if owner.images.texts else _labels(owner, setting)
-            self._labels[owner] = (key, labels)
-        return labels
+        if owner not in self._labels or self._labels[owner][0] != key:
+            self._labels[owner] = (key, _labels(owner, setting, self.features(setting.experiment.model.backbone)))
+        return self._labels[owner][1]
 
     def features_of(self, setting: Setting, owner: Owner) -> tuple[HalfFeatures, int]:
         """The features in the form that the run's method takes, and how many had to be encoded."""
@@ -315,7 +315,8 @@ class Resources:
 def select(examples: Examples, indices: Indices) -> Examples:
     """The examples at these indices."""
     chosen = torch.from_numpy(indices)
-    return Examples(lazy_images.select(examples.x, chosen), examples.y.index_select(0, chosen))
+    captions = examples.captions and examples.captions.select(chosen)
+    return Examples(lazy_images.select(examples.x, chosen), examples.y.index_select(0, chosen), captions)
 
 
 def concatenate(parts: Sequence[Examples]) -> Examples:
@@ -323,7 +324,8 @@ def concatenate(parts: Sequence[Examples]) -> Examples:
     if len(parts) == 1:
         return parts[0]
     with one_thread():
-        return Examples(lazy_images.concatenate([p.x for p in parts]), torch.cat([p.y for p in parts]))
+        captions = parts[0].captions and Captions.concatenate([p.captions for p in parts if p.captions])
+        return Examples(lazy_images.concatenate([p.x for p in parts]), torch.cat([p.y for p in parts]), captions)
 
 
 def _kind(setting: Setting) -> str:
@@ -340,7 +342,15 @@ def _modified(folder: Path) -> int:
         return 0
 
 
-def _labels(owner: Owner, setting: Setting) -> torch.Tensor:
+def _labels(owner: Owner, setting: Setting, features: Features) -> Labels:
+    images = owner.images
+    if images.objective == "captions":
+        captions = encode_captions(images.texts, features)
+        return mean_rows(images.texts, captions), captions
+    return targets(images, setting, features) if images.texts else _class_indices(owner, setting), None
+
+
+def _class_indices(owner: Owner, setting: Setting) -> torch.Tensor:
     index = {reading(name): i for i, name in enumerate(setting.classes)}
     names = [reading(name) for name in owner.images.classes]
     for label in np.unique(owner.images.labels):

@@ -12,6 +12,7 @@ from quorate.data.encoding.encoding_progress import EncodingRate, Step, progress
 from quorate.data.encoding.features import Features
 from quorate.data.images import Images
 from quorate.data.label_matrix import label_matrix
+from quorate.learning.captions import Captions
 from quorate.learning.setting import Setting
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import DataError
@@ -39,24 +40,37 @@ def _label_rows(images: Images, setting: Setting) -> torch.Tensor:
 
 
 def caption_rows(captions: Sequence[Sequence[str]], features: Features) -> torch.Tensor:
-    """The features of several captions of one image are averaged, like those of several prompts of a class.
+    """The features of several captions of one image are averaged, like those of several prompts of a class."""
+    return mean_rows(captions, encode_captions(captions, features))
 
-    Progress is reported in images, so that it does not show how many captions they have.
-    """
-    rows, rate = torch.zeros(len(captions), features.backbone.dim + 1), EncodingRate()
-    progress = progress_of(len(captions))
+
+def mean_rows(texts: Sequence[Sequence[str]], captions: Captions) -> torch.Tensor:
+    """Return the `y` of images with these captions."""
+    rows = torch.zeros(len(texts), captions.table.shape[1] + 1)
+    for row, own, places in zip(rows, texts, captions.rows.split(captions.counts.tolist()), strict=True):
+        row[:-1] = functional.normalize(captions.table[places].sum(dim=0), dim=0)
+        row[-1] = zlib.crc32("\n".join(map(reading, own)).encode()) % 2**24  # float32 holds 24 bits exactly
+    return rows
+
+
+def encode_captions(captions: Sequence[Sequence[str]], features: Features) -> Captions:
+    """Encode the captions of some images. Progress is reported in images, which hides how many captions they have."""
+    texts = [text for own in captions for text in own]
+    places = {text: place for place, text in enumerate(dict.fromkeys(texts))}
+    table = torch.zeros(len(places), features.backbone.dim)
+    progress, rate = progress_of(len(captions)), EncodingRate()
     for start in range(0, len(captions), CHUNK):
         some, began = captions[start : start + CHUNK], time.monotonic()
         encoded, was_cached = _encode(sorted({text for own in some for text in own}), features)
-        for row, own in zip(rows[start : start + CHUNK], some, strict=True):
-            row[:-1] = functional.normalize(torch.stack([encoded[text] for text in own]).sum(dim=0), dim=0)
-            row[-1] = zlib.crc32("\n".join(map(reading, own)).encode()) % 2**24  # float32 holds 24 bits exactly
+        for text, feature in encoded.items():
+            table[places[text]] = feature
         if not was_cached:
             left = len(captions) - start - len(some)
             step = Step(len(some), time.monotonic() - began, left, is_kept=not features.cache.has_failed)
             progress.add(step)
             report(step, rate)
-    return rows
+    rows = torch.tensor([places[text] for text in texts], dtype=torch.int64)
+    return Captions(table, rows, torch.tensor([len(own) for own in captions], dtype=torch.int64))
 
 
 def _encode(captions: Sequence[str], features: Features) -> tuple[dict[str, torch.Tensor], bool]:
