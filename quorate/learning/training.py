@@ -23,6 +23,7 @@ from quorate.compute.lasting_threads import spare_threads
 from quorate.compute.tensors import Tensors, keep_freed_memory
 from quorate.data.encoding.lazy_images import each_batch, in_batches
 from quorate.learning import conditioning, objectives
+from quorate.learning.captions import embed_texts
 from quorate.learning.local_steps import Batches, LocalSteps
 from quorate.learning.method import Client, Examples, Update
 from quorate.learning.optimiser import Adam, Sgd
@@ -379,7 +380,17 @@ def accuracy(module: nn.Module, examples: Examples) -> float:
 
 def correct(module: nn.Module, examples: Examples) -> torch.Tensor:
     """Of each example, 1 if its largest logit is that of its class, or else 0: float32 (N,)."""
-    return objectives.is_right(logits_of(module, examples), examples.y).float()
+    return objectives.is_right(logits_of(module, examples), targets_of(module, examples)).float()
+
+
+def targets_of(module: nn.Module, examples: Examples) -> torch.Tensor:
+    """The `y` that the model's logits are scored against. Captions pass through its text side."""
+    if examples.captions is None or not len(examples):
+        return examples.y
+    distinct, places = torch.unique(examples.y.cpu(), dim=0, return_inverse=True)  # equal rows must stay equal
+    with one_thread(), torch.no_grad():
+        embedded = torch.cat([embed_texts(module, distinct[:, :-1]), distinct[:, -1:]], dim=1)
+    return embedded[places].to(examples.y.device)
 
 
 def logits_of(module: nn.Module, examples: Examples) -> torch.Tensor:

@@ -172,11 +172,13 @@ class Evaluation:
         """The comparison with the earlier model, if there is one. It covers only the classes that both know."""
         if not (self.earlier and len(self.test.y)):
             return {}
+        if self.test.y.is_floating_point():  # each model has its own embeddings of the captions
+            return {"earlier": self.widened(paired(self.earlier.right, self.test.right, self.test.unit_numbers))}
         y, is_new = self.test.y, self.earlier.logits.isneginf().all(dim=0)
         if y.dim() == 1:
             counts = ~is_new[y]
         else:
-            y = y if y.is_floating_point() else y.to(torch.int8).masked_fill(is_new[:-1], UNKNOWN)
+            y = y.to(torch.int8).masked_fill(is_new[:-1], UNKNOWN)
             counts = torch.ones(len(y), dtype=torch.bool)
         if not counts.any():
             return {}
