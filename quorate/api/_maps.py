@@ -7,9 +7,9 @@ from typing import Any
 from quorate.api.image_inputs import Images, as_files
 from quorate.compute.standard_settings import standard_settings
 from quorate.data.encoding.backbone_input import read_input
-from quorate.learning.inference.classifier import Classifier, Unreadable
+from quorate.learning.inference.classifier import Classifier, readable
 from quorate.learning.inference.heat_maps import Mapper
-from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.validation_errors import shorten
 
 
@@ -22,9 +22,7 @@ def map_rows(model: Classifier, images: Images, of: str | None) -> list[dict[str
     mapper = Mapper(model)
     with TemporaryDirectory(prefix="quorate-") as folder:
         files = list(as_files(images, Path(folder)))
-        for file, found in zip(files, list(model.classify(files)), strict=True):
-            if isinstance(found, Unreadable):
-                raise DataError(found.why)
+        for file, found in zip(files, readable(model.classify(files)), strict=True):
             column = int(found.argmax()) if of is None else classes.index(of)
             made = mapper(read_input(file, model.features.backbone)[1], classes[column])
             answer = {"class": classes[column], "probability": float(found[column])}

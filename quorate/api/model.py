@@ -32,7 +32,10 @@ class Model(nn.Module):
 
     @standard_settings()
     def forward(self, images: torch.Tensor) -> torch.Tensor:
-        """(B, 3, H, W) -> (B, classes), on the CPU. After training on captions: embeddings (B, D)."""
+        """(B, 3, H, W) -> (B, classes), on the CPU. After training on captions: embeddings (B, E).
+
+        Their products with `Result.embed_texts` are the logits.
+        """
         x = self._classifier._image_features.backbone.encode_images(images) if self.adapter.cached else images
         device = self._classifier.device
         with torch.no_grad():

@@ -1,6 +1,6 @@
 """The result of a run, for programs and notebooks. Imports torch only when the model is used."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -22,7 +22,7 @@ from quorate.reports.run_catalog import saved_timeline
 from quorate.reports.verdict import verdicts
 from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.adapter import AdapterFacts
-from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.evaluations import Evaluations, mean
@@ -30,14 +30,17 @@ from quorate.schemas.from_events.short_names import short_names_in, shortened
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event, LedgerEntry
 from quorate.schemas.scores.class_scores import ClassScores
+from quorate.use.predicting.given_images import GivenImages
 
 if TYPE_CHECKING:
     import numpy as np
 
+    from quorate.api.archive import Archive
     from quorate.api.image_inputs import Images
     from quorate.api.model import Model
     from quorate.learning.inference._answer import Answer
     from quorate.learning.inference.classifier import Classifier
+    from quorate.learning.inference.embedder import Embedder, Vectors
     from quorate.reports.html.pictures import Picture
     from quorate.use.open_model import Opened
 
@@ -306,15 +309,36 @@ class Result:
     def _answers(self, images: "Images", texts: Sequence[str]) -> "list[Answer]":
         from quorate.api.image_inputs import as_files  # noqa: PLC0415
         from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
-        from quorate.learning.inference.classifier import Unreadable  # noqa: PLC0415
+        from quorate.learning.inference.classifier import readable  # noqa: PLC0415
 
         with standard_settings(), TemporaryDirectory(prefix="quorate-") as folder:
-            answers, model = [], self._classifier.among(texts)
-            for found in model._answers(list(as_files(images, Path(folder)))):
-                if isinstance(found, Unreadable):
-                    raise DataError(found.why)
-                answers.append(found)
-            return answers
+            return readable(self._classifier.among(texts)._answers(list(as_files(images, Path(folder)))))
+
+    def embed_images(self, images: "Images") -> "Vectors":
+        """A vector for each image, float32 (images, E). Raises DataError.
+
+        Its dot product with a vector of `embed_texts` is the score of `quorate search`. After training on classes, both
+        are those of the untuned backbone.
+        """
+        from quorate.api.archive import embed_images  # noqa: PLC0415
+
+        return embed_images(self._embedder, images)
+
+    def embed_texts(self, texts: str | Iterable[str]) -> "Vectors":
+        """A unit vector for each text, float32 (texts, E). Raises ConfigError."""
+        return self._embedder.texts([texts] if isinstance(texts, str) else list(texts))
+
+    def archive(self, folder: str | Path) -> "Archive":
+        """Load the images below a folder once, for many calls of `search(text)` and `like(image)`. Raises DataError."""
+        from quorate.api.archive import Archive  # noqa: PLC0415
+
+        return Archive(self._embedder, GivenImages((Path(folder).expanduser(),)))
+
+    @cached_property
+    def _embedder(self) -> "Embedder":
+        from quorate.learning.inference.embedder import Embedder  # noqa: PLC0415
+
+        return Embedder(self._classifier)
 
     @cached_property
     def model(self) -> "Model":

@@ -7,7 +7,7 @@ from contextlib import closing, nullcontext
 from dataclasses import dataclass, field, replace
 from itertools import accumulate, islice
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import torch
 from PIL import Image
@@ -48,14 +48,16 @@ from quorate.schemas.validation_errors import error_text, shorten
 TOGETHER = 64
 """Images that the module gets at the same time. With 336 pixels a side they take 87 MB."""
 
+T = TypeVar("T")
+
 
 class Probabilities(nn.Module):
     """Softmax of a method's logits: raw features float32 (B, D) -> probabilities of the classes (B, K).
 
     Features are rounded to half precision first, like those that the adapter was trained on. cached: if false, the
     input is preprocessed images, float32 (B, 3, H, W), which are not rounded. With several labels each class has a
-    probability of its own. With captions there are no classes, and the result is the embedding (B, D) whose product
-    with the unit feature of a text is its logit. temperature: divides the logits of a single label.
+    probability of its own. With captions there are no classes, and the result is the embedding (B, E) whose product
+    with the embedding of a text is its logit. temperature: divides the logits of a single label.
     """
 
     def __init__(
@@ -75,7 +77,7 @@ class Probabilities(nn.Module):
 
 
 class _TextLogits(nn.Module):
-    """Embeddings (B, D) -> logits (B, K) for the unit features of K texts."""
+    """Embeddings (B, E) -> logits (B, K) for the embeddings of K texts."""
 
     texts: torch.Tensor
 
@@ -94,12 +96,23 @@ class Unreadable:
     why: str
 
 
+def readable(results: Iterable[T | Unreadable]) -> list[T]:
+    """The result for each image. Raises DataError at the first image that cannot be read."""
+    found = []
+    for result in results:
+        if isinstance(result, Unreadable):
+            raise DataError(result.why)
+        found.append(result)
+    return found
+
+
 @dataclass(frozen=True)
 class Classifier:
     """An adapter on its backbone. Other images in the same batch change a probability in the last bits at most.
 
     _tuned: with the method `lora`, the module in two parts that are faster: a backbone, and a head on the CPU.
     tuned_tower: the parts of the module for an export, if it has changed the weights of the image tower.
+    text_side: from unit text features to embeddings, if a model of captions has one (see `learning.captions`).
     """
 
     facts: AdapterFacts
@@ -108,6 +121,14 @@ class Classifier:
     _flags: Flags = field(default_factory=lambda: Flags(None, None))
     _tuned: tuple[Clip, Probabilities] | None = None
     tuned_tower: TunedTower | None = None
+    text_side: nn.Module | None = None
+
+    def embed_texts(self, texts: Sequence[str]) -> torch.Tensor:
+        """A unit embedding for each text, float32 (M, E)."""
+        rows = {text: row for row, text in enumerate(dict.fromkeys(texts))}
+        features = self.features.texts(list(rows), ("{}",))[[rows[text] for text in texts]]
+        with one_thread(), torch.no_grad():
+            return features if self.text_side is None else self.text_side(features)
 
     def among(self, texts: Sequence[str]) -> "Classifier":
         """The classifier that chooses among texts. Only one that was trained on captions takes them, and needs them.
@@ -121,7 +142,7 @@ class Classifier:
         if isinstance(texts, str) or len(set(texts)) < max(2, len(texts)):
             message = "this adapter was trained on captions, so it needs two or more different texts to choose from"
             raise ConfigError(message, hint="--text 'a red car' --text 'a boat', or texts=[...] in Python")
-        logits = nn.Sequential(self.module.logits, _TextLogits(self.features.texts(texts, ("{}",))))
+        logits = nn.Sequential(self.module.logits, _TextLogits(self.embed_texts(texts)))
         facts = self.facts.model_copy(update={"classes": tuple(texts)})
         return replace(self, facts=facts, module=Probabilities(logits, cached=self.module.cached).eval())
 
@@ -258,6 +279,7 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
     if contradiction := _contradiction(adapter, method, setting, shared, private):
         raise ConfigError(f"the adapter does not belong to method {facts.method.name}: {contradiction}")
     settled, tower = _settled(facts, method, setting, shared, private)
+    text_side = getattr(settled, "text_side", None)
     if tower and (personal or facts.zero_shot_share):
         tower = replace(tower, head=None)
     settled = with_zero_shot(settled, setting, facts.zero_shot_share)
@@ -269,7 +291,7 @@ def attached(adapter: Adapter, features: Features, allowed: Collection[str] | No
     module = Probabilities(settled, cached=method.traits.cached, objective=facts.objective, temperature=temperature)
     flags = Flags(facts.doubt, distance_of(shared, widths))
     tuned = _in_two_parts(module, features.backbone) if method.traits.probes else None
-    return Classifier(facts, features, module.eval().requires_grad_(False), flags, tuned, tower)
+    return Classifier(facts, features, module.eval().requires_grad_(False), flags, tuned, tower, text_side)
 
 
 def _settled(

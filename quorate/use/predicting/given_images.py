@@ -1,4 +1,4 @@
-"""The images in the files and folders that `quorate predict` is given."""
+"""The images in the files and folders that `quorate predict` or `quorate search` is given."""
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
@@ -26,7 +26,7 @@ AHEAD = 1024
 
 @dataclass
 class GivenImages:
-    """The images in the given files and folders, which are never listed all at once. `answers` fills in the rest.
+    """The images in the given files and folders. `answers` or `listed` fills in the rest.
 
     on_answer: is called with each image that gets an answer.
     """
@@ -45,11 +45,22 @@ class GivenImages:
 
     def width(self) -> int:
         """The width of the column of paths. Raises DataError if there is no image."""
+        if not (width := column_width(map(str, islice(self.walk(), AHEAD)))):
+            raise self._no_image()
+        return width
+
+    def listed(self) -> list[Path]:
+        """All images at once. Raises DataError if there is none."""
+        paths = list(self.walk(lambda other: self.left_out.append(path_text(other))))
+        if not paths:
+            raise self._no_image()
+        self.images = len(paths)
+        return paths
+
+    def _no_image(self) -> DataError:
         from quorate.pixels.decoding import FORMAT_NAMES  # noqa: PLC0415
 
-        if not (width := column_width(map(str, islice(self.walk(), AHEAD)))):
-            raise DataError(f"there is no image in {self.given[0]}", hint=FORMAT_NAMES)
-        return width
+        return DataError(f"there is no image in {self.given[0]}", hint=FORMAT_NAMES)
 
     def answers(self, model: "Classifier") -> Iterator[tuple[Path, "Answer | str"]]:
         """Each image with its answer, or with the reason why it cannot be read."""

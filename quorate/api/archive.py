@@ -1,0 +1,78 @@
+"""Searches the images of a folder by a text or by an example. Each query is compared with every image."""
+
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+import numpy as np
+
+from quorate.api.image_inputs import Images, as_files
+from quorate.compute.standard_settings import standard_settings
+from quorate.infra.terminal.formatting import counted, print_warning
+from quorate.learning.inference.classifier import Unreadable, readable
+from quorate.learning.inference.embedder import Embedder, Vectors
+from quorate.orchestrator.monitoring._encoding_status import status_line
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.use.predicting.given_images import GivenImages
+
+
+class Match(NamedTuple):
+    """An image that a search has found. A higher score is better."""
+
+    image: Path
+    score: float
+
+
+class Archive:
+    """The images of a folder, ready for many searches. It does not notice later changes of the folder.
+
+    paths: of the readable images. vectors: theirs, float32 (images, E). unreadable: the other images, with the reasons.
+    """
+
+    @standard_settings()
+    def __init__(self, embedder: Embedder, files: GivenImages) -> None:
+        """Raises DataError if no image can be read."""
+        self._embedder, self.paths, self.unreadable = embedder, list[Path](), dict[Path, str]()
+        with status_line("listing the images") as status:
+            listed = files.listed()
+            vectors = np.empty((len(listed), embedder.dim), np.float32)
+            for done, (path, found) in enumerate(zip(listed, embedder.images(listed), strict=True), start=1):
+                status.text = f"embedding images: {done:,} of {len(listed):,}"
+                if isinstance(found, Unreadable):
+                    self.unreadable[path] = found.why
+                else:
+                    vectors[len(self.paths)] = found
+                    self.paths.append(path)
+        self.vectors = vectors[: len(self.paths)]
+        if why := next(iter(self.unreadable.values()), None):
+            if not self.paths:
+                raise DataError(f"there is no image to search: {why}")
+            print_warning(f"skipped {counted(len(self.unreadable), 'unreadable file')}; the first: {why}")
+
+    def __repr__(self) -> str:
+        return f"<quorate.Archive of {counted(len(self.paths), 'image')}>"
+
+    def search(self, text: str, *, top: int = 10) -> list[Match]:
+        """The images that match a text best. A score is the dot product of the two vectors. Raises ConfigError."""
+        return self._best(self.vectors @ self._embedder.texts([text])[0], top)
+
+    def like(self, image: Images, *, top: int = 10) -> list[Match]:
+        """The images that are most like this one. A score is the cosine of the two vectors. Raises DataError."""
+        examples = embed_images(self._embedder, image)
+        if len(examples) != 1:
+            raise DataError(f"a search takes one example, not {len(examples):,}")
+        lengths = np.sqrt(np.einsum("ij,ij->i", self.vectors, self.vectors)) * np.linalg.norm(examples)
+        return self._best(self.vectors @ examples[0] / lengths.clip(min=1e-12), top)
+
+    def _best(self, scores: Vectors, top: int) -> list[Match]:
+        if top < 1:
+            raise ConfigError(f"top is {top}, but must be at least 1")
+        return [Match(self.paths[i], float(scores[i])) for i in np.argsort(-scores, kind="stable")[:top]]
+
+
+@standard_settings()
+def embed_images(embedder: Embedder, images: Images) -> Vectors:
+    """A vector for each image (images, E). Raises DataError."""
+    with TemporaryDirectory(prefix="quorate-") as folder:
+        rows = readable(embedder.images(list(as_files(images, Path(folder)))))
+    return np.array(rows, np.float32).reshape(-1, embedder.dim)
