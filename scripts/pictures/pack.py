@@ -15,11 +15,12 @@ from collections import defaultdict
 from pathlib import Path
 from statistics import fmean
 
+import numpy as np
 import torch
 import torch.nn.functional as F
 from PIL import Image
 
-from quorate.data.datasets.icons import toggle_checksums
+from quorate.data.datasets.icons import HEAD
 from quorate.infra.plugins import load
 from quorate.schemas.base import Choice
 from scripts.pictures.bench_things import THINGS
@@ -77,7 +78,7 @@ def main() -> None:
         for number, picture in drawings(data, TEAMS, confused(data), fewest=FEWEST, most=MOST)
     }
     write(dict(sorted(files.items(), key=lambda file: file[0])))
-    print(f"{len(files)} pictures, {PACKED.stat().st_size:,} bytes")
+    print(f"{len(files)} pictures, {PACKED.stat().st_size:,} bytes; if they have changed, change icons.KEY too")
 
 
 def confused(data: Path) -> dict[str, str]:
@@ -108,10 +109,28 @@ def write(files: dict[str, Image.Image]) -> None:
 
 def pack(contents: dict[str, bytes]) -> bytes:
     """The archive that `quorate.data.datasets.icons` reads."""
-    sizes = json.dumps({name: len(content) for name, content in contents.items()})
-    settings = {"id": lzma.FILTER_LZMA2, "lc": 4, "pb": 0, "preset": 6 | lzma.PRESET_EXTREME}  # for unaligned files
-    archive = b"".join([sizes.encode(), b"\n", *contents.values()])
-    return lzma.compress(toggle_checksums(archive), filters=[settings])
+    names = sorted(contents.keys() - {"credits.csv"}, key=lambda name: ("emoji/" in name, name.split("/")[1:], name))
+    palettes = [chunk(contents[name], b"PLTE") for name in names]
+    pixels = [chunk(contents[name], b"IDAT")[2:-4] for name in names]  # without the header and checksum of zlib
+    colours = np.frombuffer(b"".join(palettes), np.uint8).reshape(-1, 3)
+    parts = (
+        json.dumps([contents["credits.csv"].decode(), *names]).encode() + b"\n",
+        bytes(len(palette) // 3 for palette in palettes),
+        np.diff(colours, axis=1, prepend=np.uint8(0)).T.tobytes(),
+        b"".join(stream[:HEAD] for stream in pixels),
+        b"".join(stream[HEAD:] for stream in pixels),
+    )
+    return b"".join(map(compress, parts))
+
+
+def chunk(png: bytes, kind: bytes) -> bytes:
+    start = png.index(kind)
+    return png[start + 4 :][: int.from_bytes(png[start - 4 : start])]
+
+
+def compress(part: bytes) -> bytes:
+    settings = {"id": lzma.FILTER_LZMA2, "pb": 0, "preset": 6 | lzma.PRESET_EXTREME}  # for unaligned data
+    return min((lzma.compress(part, filters=[settings | {"lc": bits}]) for bits in range(5)), key=len)
 
 
 if __name__ == "__main__":

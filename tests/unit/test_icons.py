@@ -1,6 +1,7 @@
 """The icons that ship with the package: who drew them, and that variants of one drawing stay together."""
 
 import csv
+import json
 from collections import defaultdict
 from pathlib import Path
 
@@ -10,6 +11,7 @@ import pytest
 from quorate.data.datasets import icons
 from quorate.data.splitting.owners import Owner, read_owners
 from quorate.data.train_test_split import grouped
+from quorate.schemas.base import digest
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
 
@@ -65,6 +67,13 @@ def test_what_a_cleaner_or_a_crash_has_taken_is_written_again(tmp_path: Path) ->
     again = data.images(tmp_path)
     assert (again.paths, again.clients, again.groups) == (whole.paths, whole.clients, whole.groups)
     assert all(path.read_bytes().endswith(b"IEND\xaeB`\x82") for path in again.paths[:3])
+
+
+def test_the_files_keep_the_bytes_and_the_folder_of_earlier_releases(tmp_path: Path) -> None:
+    files = {path.relative_to(tmp_path).as_posix(): path.read_bytes() for path in icons.unpack(tmp_path)}
+    sizes = {name: len(files[name]) for name in sorted(files)}
+    archive = json.dumps(sizes).encode() + b"\n" + b"".join(files[name] for name in sizes)
+    assert digest(archive)[:16] == icons.KEY == "566e7e06ff34003b"
 
 
 def test_a_full_or_locked_cache_is_named(tmp_path: Path) -> None:

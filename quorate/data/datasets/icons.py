@@ -8,8 +8,8 @@ import functools
 import io
 import json
 import lzma
-import re
 import shutil
+import struct
 import tempfile
 import zlib
 from collections import Counter
@@ -22,10 +22,16 @@ from quorate.data.images import Images, ListedImage, build_images
 from quorate.data.train_test_split import PARTS, grouped
 from quorate.infra.disk.file_status import exists
 from quorate.infra.disk.files import whole_folder, write_whole
-from quorate.schemas.base import Frozen, Plugin, digest
+from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import DataError
 
 PACKED = Path(__file__).with_suffix(".xz")
+KEY = "566e7e06ff34003b"
+"""Names the folder in the cache. Other pictures need another key."""
+
+SIDE = 64
+HEAD = 40
+"""About so many bytes of a picture's compressed pixels are Huffman tables, which resemble those of other pictures."""
 
 
 class Icons(Plugin):
@@ -44,7 +50,7 @@ class Icons(Plugin):
 
     def images(self, cache: Path) -> Images:
         """The files `<cache>/icons/<key>/<domain>/<class>/<team>_<drawing>_<icon>.png`. Raises DataError."""
-        folder = cache / "icons" / digest(_archive())[:16]
+        folder = cache / "icons" / KEY
         paths = [path for path in unpack(folder) if path.suffix == ".png"]
         teams = [path.name.partition("_")[0] for path in paths]
         images = build_images(
@@ -56,28 +62,39 @@ class Icons(Plugin):
 
 
 @functools.cache
-def _archive() -> bytes:
-    """A line of JSON with the size of each file, and then the files.
+def _contents() -> dict[str, bytes]:
+    """The files by name. The archive keeps like parts of the PNGs together, and nothing that follows from them.
 
-    They are compressed as a whole, because small pictures have much in common. The headers of zip would add 4 %.
+    It has a line of JSON, the sizes of the palettes, their colours, the heads of all pixels, and then their tails.
     """
-    return toggle_checksums(lzma.decompress(PACKED.read_bytes()))
+    archive = io.BytesIO(lzma.decompress(PACKED.read_bytes()))
+    credits, *names = json.loads(archive.readline())
+    sizes = list(archive.read(len(names)))
+    steps = np.frombuffer(archive.read(3 * sum(sizes)), np.uint8).reshape(3, -1)  # red, green - red, blue - green
+    palettes = io.BytesIO(steps.cumsum(axis=0, dtype=np.uint8).T.tobytes())
+    heads = [archive.read(HEAD) for _ in names]
+    pngs = (_png(palettes.read(3 * size), _pixels(head, archive)) for size, head in zip(sizes, heads, strict=True))
+    return {"credits.csv": credits.encode(), **dict(zip(names, pngs, strict=True))}
 
 
-def toggle_checksums(archive: bytes) -> bytes:
-    """Replace the checksums of the PNGs' chunks with zeros, which compress well, or put them back. xz has its own."""
-    toggled = bytearray(archive)
-    for chunk in re.finditer(rb"PLTE|IDAT", archive):
-        end = chunk.end() + int.from_bytes(archive[chunk.start() - 4 : chunk.start()])
-        checksum = int.from_bytes(archive[end : end + 4]) ^ zlib.crc32(archive[chunk.start() : end])
-        toggled[end : end + 4] = checksum.to_bytes(4)
-    return bytes(toggled)
+def _pixels(head: bytes, tails: io.BytesIO) -> bytes:
+    """The next picture's zlib stream. It is not compressed again, because builds of zlib give different bytes."""
+    inflater, ahead = zlib.decompressobj(-zlib.MAX_WBITS), head + tails.read(SIDE * SIDE)
+    checksum = zlib.adler32(inflater.decompress(ahead))
+    tails.seek(-len(inflater.unused_data), io.SEEK_CUR)
+    return b"\x78\xda" + ahead.removesuffix(inflater.unused_data) + checksum.to_bytes(4)
+
+
+def _png(palette: bytes, pixels: bytes) -> bytes:
+    depth = next(bits for bits in (1, 2, 4, 8) if len(palette) <= 3 * 2**bits)
+    chunks = (b"IHDR" + struct.pack(">IIBB3x", SIDE, SIDE, depth, 3), b"PLTE" + palette, b"IDAT" + pixels, b"IEND")
+    framed = ((len(chunk) - 4).to_bytes(4) + chunk + zlib.crc32(chunk).to_bytes(4) for chunk in chunks)
+    return b"\x89PNG\r\n\x1a\n" + b"".join(framed)
 
 
 def unpack(folder: Path) -> list[Path]:
     """The packed files in this folder, sorted. Those that are missing or incomplete are written. Raises DataError."""
-    archive = io.BytesIO(_archive())
-    files = {folder / name: archive.read(size) for name, size in json.loads(archive.readline()).items()}
+    files = {folder / name: content for name, content in _contents().items()}
     try:
         for path, content in files.items():
             if not exists(path) or path.stat().st_size != len(content):
