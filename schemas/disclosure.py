@@ -14,6 +14,7 @@ from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
 from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import keeps_scores
+from quorate.schemas.scores.retrieval import LONG_CAPTIONS
 from quorate.schemas.zero_shot_share import ACCURACIES
 
 Model = TypeVar("Model", bound=BaseModel)
@@ -55,6 +56,10 @@ def _has_labels(experiment: ExperimentJson) -> bool:
     return experiment.get("objective") == "multi_label"
 
 
+def _has_captions(experiment: ExperimentJson) -> bool:
+    return experiment.get("objective") == "captions" or "also_captions" in experiment
+
+
 def _sends_moments(experiment: ExperimentJson) -> bool:
     is_narrow = has_narrow_preset(experiment.get("method", {}).get("params", {}))
     return bool(is_narrow or experiment.get("model", {}).get("standardise")) and not experiment.get("privacy")
@@ -93,7 +98,7 @@ COMPARISONS = Disclosure(
     "how the model compares with an owner's own, those of others, an earlier one and a frozen probe",
     {
         "ClientResult": "baselines comparisons",
-        "comparisons": "own_images other_owners personal earlier probe",
+        "comparisons": "own_images other_owners personal earlier recall_earlier probe",
         "Paired": "before after variance cubes images models",
         "Baselines": "zero_shot alone joint personal variance",
     },
@@ -135,6 +140,18 @@ RANKING = Disclosure(
     when="with multi-label data and `evaluate.per_class`",
     is_sent=lambda experiment: _has_labels(experiment) and _sends_per_class(experiment),
     is_allowed=lambda policy: policy.per_class,
+)
+RECALLS = Disclosure(
+    "each owner's recalls of images and captions with their variances, and those of zero-shot and of its own model",
+    {"ClientResult": "recalls", "ReportedRecalls": "images joint variances zero_shot alone"},
+    when=f"with captions, {_WITH_SCORES}",
+    is_sent=lambda experiment: _has_captions(experiment) and _sends_scores(experiment),
+)
+CUT_CAPTIONS = Disclosure(
+    "how many captions are too long for the text encoder, and how many images have one",
+    {"metrics": " ".join(LONG_CAPTIONS)},
+    when="with captions, and never with `privacy`",
+    is_sent=lambda experiment: _has_captions(experiment) and not experiment.get("privacy"),
 )
 DOUBT = Disclosure(
     "for calibration and flags: how confident and how often right the model is on the validation and the test "
@@ -244,6 +261,8 @@ DISCLOSURES = (
     NEAR_COPIES,
     MATRICES,
     RANKING,
+    RECALLS,
+    CUT_CAPTIONS,
     Disclosure(
         "balanced accuracies, changes per class, and histograms of scores, which in a small set show each test image's",
         {
@@ -330,6 +349,7 @@ DISCLOSURES = (
 )
 
 POOL_ONLY = {
+    "ClientResult": "pooled_recalls",
     "Description": "split stacks client_classes",
     "SplitRecord": "keys is_complete keeps_groups had_folds folds labels",
     "SplitChanges": "copied grouped",
@@ -341,6 +361,7 @@ WITHOUT_SCORES = {"ClientResult": "client private failed unreadable", "BlobRef":
 
 MOST_REVEALING: ExperimentJson = {
     "objective": "multi_label",
+    "also_captions": True,  # no real run has two objectives
     "start_from": True,
     "method": {"params": {"preset": "narrow"}},
     "model": {"inner_blocks": True},

@@ -20,6 +20,7 @@ from quorate.schemas.scores._paired import BY_AUC, Asked, Paired
 from quorate.schemas.scores.benefit import Baselines
 from quorate.schemas.scores.class_scores import ClassNumber, Predictions
 from quorate.schemas.scores.noisy import NoisyCounts
+from quorate.schemas.scores.retrieval import ReportedRecalls
 from quorate.schemas.scores.review import ReviewCounts
 from quorate.schemas.scores.thresholds import ThresholdTest
 from quorate.schemas.scores.untested import Gaps
@@ -237,6 +238,7 @@ class ClientResult(Frozen):
     thresholds: with `evaluate.thresholds: auto`, for all clients of the task; only the first client has them.
     noisy_counts: with `evaluate.noisy_scores`, of the last version.
     visitors: by class, what the model for visitors finds at all clients of the task; only the first client has them.
+    recalls: with captions. pooled_recalls: among the images of all simulated clients; only the first has them.
     steps, training_s: if the task has a portion, the local steps that the client took, and their time.
     """
 
@@ -262,6 +264,8 @@ class ClientResult(Frozen):
     thresholds: tuple[ThresholdTest, ...] = Field(default=(), max_length=1 + FOLDS, exclude_if=operator.not_)
     noisy_counts: NoisyCounts | None = Field(default=None, exclude_if=operator.not_)
     visitors: dict[ClassNumber, MixCounts] = Field(default_factory=dict, exclude_if=operator.not_)
+    recalls: ReportedRecalls | None = Field(default=None, exclude_if=operator.not_)
+    pooled_recalls: ReportedRecalls | None = Field(default=None, exclude_if=operator.not_)
     steps: Count = Field(default=0, exclude_if=operator.not_)
     training_s: Seconds = Field(default=0.0, exclude_if=operator.not_)
 
@@ -315,12 +319,15 @@ def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
     new: dict[str, Any] = {}
     of_results: dict[str, Any] = {}
     unknown = {"labels": {"__all__": {"unknown"}}}
+    if not releases.RECALLS.is_known_to(sender) and any(own.recalls for own in getattr(message, "results", ())):
+        by_recall = {"own_images", "other_owners", "recall_earlier"}  # it would take them for accuracies
+        of_results = {"recalls": True, "pooled_recalls": True, "baselines": True, "comparisons": by_recall}
     if not releases.VISITOR_COUNTS.is_known_to(sender):
-        of_results = {"doubt": {"folds"}, "visitors": True}
+        of_results |= {"doubt": {"folds"}, "visitors": True}
     if not releases.UNKNOWN_LABELS.is_known_to(sender):
         counts = ("predictions", "zero_shot_predictions", "validation_predictions", "personal_predictions")
         of_results |= dict.fromkeys(counts, unknown)
-        of_results["comparisons"] = set(BY_AUC.values())
+        of_results.setdefault("comparisons", set(BY_AUC.values()))
     if not releases.GROUPED_DOUBT.is_known_to(sender):
         pairs = {"grouped_pairs"}
         of_results["doubt"] = {"folds": True, "repeats": True, "validation": pairs, "test": pairs}

@@ -58,6 +58,7 @@ TRIAL_SEEDS = Since("0.32")
 FOLD_DOUBT = VISITOR_COUNTS = Since("0.33")
 TIME_LEFT = SITE_RELEASE = Since("0.36")
 POOL_RELEASE = Since("0.37")
+RECALLS = Since("0.38")
 
 # What a stored run has done. The report of an older one stays as it was.
 CONSTANTS_ONCE = Since("0.31")

@@ -20,6 +20,7 @@ from quorate.schemas.scores.class_scores import Cell, ClassScores, Scores
 from quorate.schemas.scores.noisy import NoisyScores
 from quorate.schemas.scores.overall import Overall
 from quorate.schemas.scores.ranking import Ranking
+from quorate.schemas.scores.retrieval import RetrievalScores
 from quorate.schemas.scores.review import Review
 from quorate.schemas.scores.untested import Untested
 from quorate.schemas.scores.visitors import Visitors
@@ -166,6 +167,10 @@ class Report(Frozen):
     untrained_shared: bool = Field(False, exclude_if=operator.not_, description="only the personal models have learned")
     overall: Overall | None = Field(None, exclude_if=operator.not_, description="accuracy over all test images")
     ranking: Ranking | None = Field(None, exclude_if=operator.not_, description="if multi-label: the AUC")
+    retrieval: RetrievalScores | None = Field(None, exclude_if=operator.not_, description="with captions: the recalls")
+    long_captions: NonNegativeInt = Field(
+        0, exclude_if=operator.not_, description="number of captions that the text encoder cut off, if owners tell it"
+    )
     missing: tuple[Absence, ...] = Field((), exclude_if=operator.not_, description="who missed versions or scores")
     pace: tuple[Pace, ...] = Field((), exclude_if=operator.not_, description="if a site cost much time")
     hold: Hold | None = Field(None, exclude_if=operator.not_, description="if the run waited after an early model")

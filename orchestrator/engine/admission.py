@@ -264,7 +264,7 @@ def _scores(result: ClientResult) -> dict[str, object]:
     """The facts of an evaluation: its metrics, and what else the worker reports."""
     names = ("predictions", "zero_shot_predictions", "validation_predictions", "personal_predictions", "baselines")
     parts = {name: getattr(result, name) for name in (*names, "doubt", "margins")} | {"personal_model": result.private}
-    compared = {"comparisons", "class_changes", "thresholds", "noisy_counts", "visitors"}
+    compared = {"comparisons", "class_changes", "thresholds", "noisy_counts", "visitors", "recalls", "pooled_recalls"}
     metrics = {name: value for name, value in result.metrics.items() if name not in {*parts, *compared}}
     dumped = {name: part.model_dump(mode="json") for name, part in parts.items() if part}
     return metrics | dumped | result.model_dump(mode="json", include=compared)

@@ -6,6 +6,7 @@ from math import inf, sqrt
 from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome import weak_classes
 from quorate.orchestrator.outcome._topics import Topic, earlier, topics
+from quorate.schemas.from_events.measure import measure_of
 from quorate.schemas.report import Report
 from quorate.schemas.scores._paired import Difference
 from quorate.schemas.scores.benefit import Change, Gain, Question
@@ -64,6 +65,8 @@ def failures(report: Report) -> Iterator[str]:
 
 def headline(report: Report) -> tuple[float | None, float | None]:
     """The run's score in its measure, without training and with it."""
+    if report.retrieval:
+        return report.retrieval.main.zero_shot.get("mean"), report.retrieval.main.final["mean"].value
     return (report.ranking.zero_shot, report.ranking.auc.value) if report.ranking else report.accuracy.change()
 
 
@@ -80,6 +83,8 @@ def _chance(report: Report, before: float, after: float, units: float) -> float:
     """About two standard errors of the difference."""
     if report.ranking:
         return sqrt(2) * (report.ranking.auc.high - after)
+    if report.retrieval:
+        return sqrt(2) * (report.retrieval.main.final["mean"].high - after)
     if 0 < units < FEWEST_OF_OWNER:
         return 1.0
     return 2 * sqrt((before * (1 - before) + after * (1 - after)) / units) if units else _FAR
@@ -93,13 +98,15 @@ def _worse_than_untrained(report: Report) -> Iterator[str]:
         cure = "correct the labels first"
     elif report.privacy:
         cure = "the noise of privacy may be too strong, so add images or raise privacy.epsilon"
+    elif report.objective == "captions":
+        cure = "check the captions; if the method is not cca, lower its lr or use cca"
     else:
         cure = "check the labels; if the method is not logistic, lower its lr or use logistic"
     yield f"training made the model worse ({_from_to(report, before, after)}): {cure}"
 
 
 def _from_to(report: Report, before: float, after: float) -> str:
-    return f"{'AUC ' if report.ranking else ''}{percent(before, unit='')} to {percent(after)}"
+    return f"{measure_of(report)} {percent(before, unit='')} to {percent(after)}".removeprefix("accuracy ")
 
 
 def _hidden_by_personal_models(report: Report) -> Iterator[str]:
@@ -116,7 +123,8 @@ def joining(report: Report) -> Iterator[str]:
     benefit, owners = report.benefit, len(report.accuracy.final)
     if benefit is None:
         if report.not_compared:
-            yield Detail(f"none of the {'' if report.ranking else 'three '}questions was asked: {report.not_compared}")
+            three = "three " if len(topics(report)) == 3 else ""
+            yield Detail(f"none of the {three}questions was asked: {report.not_compared}")
         return
     if benefit.own_images is None or len(benefit.counting_images) == len(benefit.clients):
         yield "these intervals are of an earlier release, and count images, not patients"
@@ -128,7 +136,7 @@ def joining(report: Report) -> Iterator[str]:
         yield from _answer(topic.joint, subject, topic.words, owners)
         if topic.key != "other_owners":
             yield from _exceptions(topic.joint, subject, topic.words)
-        if not benefit.baseline:
+        if not (benefit.baseline or report.retrieval):
             yield from _advice(topic, benefit.own_images, is_private=report.privacy is not None)
         if topic.personal:
             yield from _answer(topic.personal, "personal models", topic.words, owners, whose="personal models: ")
@@ -210,7 +218,7 @@ def against_earlier(report: Report) -> Iterator[str]:
     yield from _other_classes(report)
     if len(change.owners) > 1 and (losers := _with_sign(change.owners, -1)):
         yield f"worse than the earlier model at {listed(losers, MOST_NAMED)}"
-    if report.ranking is None:
+    if report.ranking is None and report.objective != "captions":
         yield from _changed_classes(change, weak_classes.too_rare(report))
 
 

@@ -30,6 +30,8 @@ class Topic:
 
 def topics(report: Report) -> list[Topic]:
     """The questions in the run's measure. In a mean AUC each label counts the same, so it has only two."""
+    if report.objective == "captions":
+        return [topic for topic in accuracy_topics(report) if topic.key != "equal_classes"]
     if (ranking := report.ranking) is None:
         return accuracy_topics(report)
     asked = [Topic("own_images", ranking.own_images, ranking.personal), Topic("other_owners", ranking.other_owners)]
@@ -38,9 +40,9 @@ def topics(report: Report) -> list[Topic]:
 
 def earlier(report: Report) -> Change | None:
     """With `start_from`: the result against that model, in the run's measure. Only the accuracy has classes."""
-    if report.ranking is None:
+    if (found := report.ranking or report.retrieval) is None:
         return report.change
-    return Change(**dict(report.ranking.earlier)) if report.ranking.earlier else None
+    return Change(**dict(found.earlier)) if found.earlier else None
 
 
 def accuracy_topics(report: Report) -> list[Topic]:

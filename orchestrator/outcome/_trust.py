@@ -15,7 +15,7 @@ MOST_IMAGES = 2**53
 
 NEAR_COPIES = (
     "A near copy is a training image that is much closer to a test image than independent images are to each other, "
-    "such as another frame of the same video. The model may recognise the picture instead of its class."
+    "such as another frame of the same video. The model may recognise the picture instead of its content."
 )
 _COMPARE = "compare a few images of these classes between the owners; quorate review finds single wrong labels"
 

@@ -9,6 +9,7 @@ from quorate.orchestrator.outcome._trust import trust_at
 from quorate.orchestrator.outcome.overall import overall_at
 from quorate.orchestrator.outcome.private_scores import noisy_scores_at
 from quorate.orchestrator.outcome.ranking import ranking_at
+from quorate.orchestrator.outcome.retrieval import long_captions_in, retrieval_at
 from quorate.orchestrator.outcome.reviews import review_at
 from quorate.orchestrator.outcome.untested import untested_in
 from quorate.schemas import events as kinds
@@ -89,6 +90,8 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
         "scored_with": evaluations.scored_with(version),
         "overall": overall_at(evaluations, version),
         "ranking": ranking_at(evaluations, version),
+        "retrieval": retrieval_at(evaluations, version),
+        "long_captions": long_captions_in(evaluations),
         "cross_validated": evaluations.cross_validated,
         "benefit": answers.benefit(),
         "not_compared": answers.why_not_compared(),

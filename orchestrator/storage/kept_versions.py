@@ -23,7 +23,7 @@ LARGEST = 8 * 2**30
 """Bytes of the largest file that a site has kept."""
 COUNTS = {
     "predictions", "zero_shot_predictions", "validation_predictions", "personal_predictions", "baselines",
-    "comparisons", "class_changes", "doubt", "margins", "thresholds", "visitors",
+    "comparisons", "class_changes", "doubt", "margins", "thresholds", "visitors", "recalls",
 }  # fmt: skip
 
 

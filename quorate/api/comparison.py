@@ -28,6 +28,7 @@ class Comparison:
     them and their 95 % intervals (`accuracy_low`, `accuracy_high`). differences: a row for each set after the first,
     with its paired differences from the first. notes: which runs were tested on other images.
     If all runs have AUCs, the rows also have those: `auc` is the mean of the owners, `auc_gain` its gain, and so on.
+    Runs on captions have `recall`, `recall_gain` and so on, for the mean recall.
     """
 
     def __init__(self, found: comparison.Comparison, journals: Mapping[str, Sequence[Event]] | None = None) -> None:
@@ -39,10 +40,10 @@ class Comparison:
         ]
         self.differences = [{"group": d.group, "minus": d.minus, **_columns(d.estimates)} for d in found.differences]
         self.notes = list(found.notes)
-        if found.by_auc:
-            by_auc = Comparison(found.by_auc)
-            _add_aucs([*self.runs, *self.groups], [*by_auc.runs, *by_auc.groups])
-            _add_aucs(self.differences, by_auc.differences)
+        if found.shown is not found:
+            shown = Comparison(found.shown)
+            _add_scores([*self.runs, *self.groups], [*shown.runs, *shown.groups], found.measure)
+            _add_scores(self.differences, shown.differences, found.measure)
 
     def report(self, path: str | Path = "comparison.html") -> Path:
         """Write a page with the curves of all runs, and return its path. Raises ConfigError."""
@@ -58,20 +59,20 @@ class Comparison:
     __repr__ = __str__
 
     def _repr_html_(self) -> str:
-        measures = [_as_auc(name) if self._found.by_auc else name for name in _FIGURES]
+        measures = [_in_measure(name, self._found.measure) for name in _FIGURES]
         parts = [table(self.runs, ("run", "group", "seed", "status", "version", *measures))]
         if len(self.runs) > len(self.groups):
             parts += [paragraph("Means over seeds"), table(self.groups, ("group", "method", "seeds", *measures[1:]))]
         return "".join([*parts, *map(paragraph, self.notes)])
 
 
-def _add_aucs(rows: Sequence[Row], by_auc: Sequence[Row]) -> None:
-    for row, aucs in zip(rows, by_auc, strict=False):
-        row |= {_as_auc(name): value for name, value in aucs.items() if name.startswith(_FIGURES)}
+def _add_scores(rows: Sequence[Row], shown: Sequence[Row], measure: str) -> None:
+    for row, scores in zip(rows, shown, strict=False):
+        row |= {_in_measure(name, measure): value for name, value in scores.items() if name.startswith(_FIGURES)}
 
 
-def _as_auc(column: str) -> str:
-    return f"auc_{column}".replace("_accuracy", "")
+def _in_measure(column: str, measure: str) -> str:
+    return column if measure == "accuracy" else f"{measure.lower()}_{column}".replace("_accuracy", "")
 
 
 def _columns(estimates: Mapping[str, Estimate]) -> Row:

@@ -56,7 +56,7 @@ def _of_cells(head: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
 
 
 def _cell(name: str, value: Any) -> str:
-    is_share = name in SHARES or name.startswith("auc")
+    is_share = name in SHARES or name.startswith(("auc", "recall"))
     return percent(value) if value is None or (is_share and not isinstance(value, str)) else str(value)
 
 
@@ -65,6 +65,7 @@ def in_brief(report: Report) -> str:
     said = f"{measure_of(report)} {' -> '.join(map(percent, headline(report)))}"
     others = {"alone": report.benefit.mean.alone, "personal": report.benefit.mean.personal} if report.benefit else {}
     others = {"mAP": report.scores.average_precision} if report.ranking else others
+    others = {"alone": report.retrieval.main.alone.get("mean")} if report.retrieval else others
     said += "".join(f", {name} {percent(value)}" for name, value in others.items() if value is not None)
     return said + not_counting(report.left_out) + after_review(report.review)
 
@@ -79,7 +80,7 @@ def of_result(report: Report, clients: Sequence[Mapping[str, Any]]) -> str:
     ]
     reason = f" ({report.reason})" if report.reason else ""
     head = f"{report.run}: {report.status}{reason}, version {report.version}. "
-    head += "Mean AUC " if report.ranking else "Accuracy "
+    head += "Mean AUC " if report.ranking else "Mean recall " if report.retrieval else "Accuracy "
     compared = [name for name in COMPARED if not report.ranking and any(row.get(name) is not None for row in clients)]
     lacking = not_counting([*report.left_out, *scores.only_final()])
     parts = [

@@ -7,7 +7,7 @@ import math
 
 import torch
 
-RANKS = (1, 5, 10)
+from quorate.schemas.scores.retrieval import RANKS
 
 PAIRS = 2**22
 """Pairs of image and caption that are compared at the same time, to limit the memory."""
@@ -28,6 +28,18 @@ def recalls(images: torch.Tensor, texts: torch.Tensor, image_of_text: torch.Tens
     of_texts = torch.zeros(len(images), len(RANKS)).index_add(0, own, _hits(texts, own, images, numbers))
     counts = own.bincount(minlength=len(images)).clamp(min=1)
     return torch.cat([_hits(images, numbers, texts, own), of_texts / counts[:, None]], dim=1)
+
+
+def weighted(rates: torch.Tensor, counts: torch.Tensor) -> torch.Tensor:
+    """Weigh `recalls` by each image's number of captions (N,), and add a column with the mean: float64 (N, 7)."""
+    of_images, of_texts = rates.double().chunk(2, dim=1)
+    both = torch.cat([of_images, of_texts * (counts / counts.double().mean())[:, None]], dim=1)
+    return torch.cat([both, both.mean(dim=1, keepdim=True)], dim=1)
+
+
+def totals(hits: torch.Tensor) -> tuple[float, ...]:
+    """Return the six recalls and their mean, from the rows of `weighted`."""
+    return tuple(round(value, 9) for value in hits.mean(dim=0).tolist())
 
 
 def _hits(queries: torch.Tensor, wanted: torch.Tensor, items: torch.Tensor, offered: torch.Tensor) -> torch.Tensor:

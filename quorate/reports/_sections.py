@@ -19,7 +19,7 @@ from quorate.orchestrator.outcome import (
     tuning,
     untested,
 )
-from quorate.reports import _doubt, _labels, _tables, visitors
+from quorate.reports import _doubt, _labels, _tables, retrieval, visitors
 from quorate.reports._tables import Rows
 from quorate.schemas.from_events.measure import measure_of
 from quorate.schemas.report import Report
@@ -70,8 +70,9 @@ SCORED_WITH = {
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
     first = (_exposed, _early, _review, _overall)
-    of_scores = (_missing, _untested, _folds, _distrust, _failures, _private, _each_label, _joining, _earlier)
-    made = (make(report, room) for make in (*first, *of_scores, _tuning, _visitors, _reliability, _pace))
+    of_scores = (_missing, _untested, _folds, _distrust, _failures, _long_captions, _private, _each_label, _retrieval)
+    last = (_joining, _earlier, _tuning, _visitors, _reliability, _pace)
+    made = (make(report, room) for make in (*first, *of_scores, *last))
     return [section for section in made if section.sentences or section.table or section.details]
 
 
@@ -173,6 +174,19 @@ def _private(report: Report, room: Room) -> Section:
 
 def _each_label(report: Report, room: Room) -> Section:
     return labels(report.ranking, room, report.unlearned)
+
+
+def _long_captions(report: Report, room: Room) -> Section:
+    sentences = [_sentences.Answer(retrieval.too_long(report.long_captions))] if report.long_captions else []
+    return Section("long", "Long captions", sentences, note="Shorten such captions, or split each into several.")
+
+
+def _retrieval(report: Report, room: Room) -> Section:
+    key, title, model = "retrieval", "Retrieval", _tables.COLUMNS[report.scored_with]
+    if (found := report.retrieval) is None:
+        return Section(key, title)
+    table = retrieval.table(found.main, retrieval.among(found), model)
+    return Section(key, title, (), table, list(retrieval.details(found, model, room.rows)), retrieval.MEANING)
 
 
 def _visitors(report: Report, room: Room) -> Section:

@@ -22,6 +22,7 @@ _FIGURES = {
     "accuracy": "For the second question, alone is fitted with each class counting the same. For the third, validation "
     "images choose the better of these two fits. Accuracies are in % and gains in points.",
     "AUC": f"The figures are mean AUCs in %, and gains in points. {WITHIN_OWNERS}",
+    "recall": "The figures are mean recalls in % among each owner's test images, and gains in points.",
 }
 
 
@@ -59,8 +60,9 @@ def meaning(report: Report) -> str:
     """How to read the tables of the questions."""
     has_personal = report.benefit and report.benefit.mean.personal is not None
     model = "the model of the run" if report.scored_with == "joint" else "that owner's model of the run"
+    alone = "the method cca" if report.retrieval else "a tuned logistic regression"
     return (
-        f"Alone is a tuned logistic regression on one owner's images, and {_column(report)} is {model}. "
+        f"Alone is {alone} on one owner's images, and {_column(report)} is {model}. "
         f"{_FIGURES[measure_of(report)]} The intervals count patients or other groups, and all of them together have "
         "95 % confidence. A gain is unclear if its interval is too wide to say anything."
         + (
@@ -78,7 +80,7 @@ def questions(report: Report) -> Rows | None:
         rows.append((f"{number}. {topic.words}", *_cells(topic.joint.mean)))
         if topic.personal:
             rows.append(("   the same with personal models", *_cells(topic.personal.mean)))
-    title = "mean AUC in % within each owner" if report.ranking else ""
+    title = f"mean {measure_of(report)} in % within each owner" if report.ranking or report.retrieval else ""
     return Rows(title, ("did joining help?", "alone", _column(report), "gain"), rows) if rows else None
 
 
@@ -106,7 +108,7 @@ def owners(report: Report, most: int, *, with_commonest: bool = False) -> Rows |
 def details(report: Report, most: int, *, with_commonest: bool = False) -> Iterator[Rows]:
     """The owners for each of the three questions that was asked."""
     for topic in topics(report):
-        if report.benefit and not report.ranking and topic.key == first_key(report.benefit):
+        if report.benefit and measure_of(report) == "accuracy" and topic.key == first_key(report.benefit):
             yield from filter(None, [owners(report, most, with_commonest=with_commonest)])
             continue
         title = f"{measure_of(report)} in % {topic.words}"

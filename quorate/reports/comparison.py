@@ -18,12 +18,14 @@ from pydantic import ValidationError
 from quorate.infra.terminal.formatting import dotted
 from quorate.orchestrator.outcome import absences, overall, private_scores, reviews
 from quorate.orchestrator.outcome.confidence_intervals import mean_interval
+from quorate.orchestrator.outcome.retrieval import retrieval_at
+from quorate.reports import retrieval
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Rounds
 from quorate.schemas.from_events._image_sets import ImageSet
 from quorate.schemas.from_events.comparison import ComparedRun, Comparison, Difference, Estimate, SeedGroup
-from quorate.schemas.from_events.measure import measured
+from quorate.schemas.from_events.measure import Measure, measured
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.report import Accuracies
 from quorate.schemas.run_records import Event
@@ -41,7 +43,7 @@ Seeds = dict[str, dict[int, float]]
 class _Run:
     """A run. settings: all that distinguishes its group from others, so neither name nor seed.
 
-    aucs: those of its owners, if it has any.
+    scores: those of its owners, in its measure.
     """
 
     line: ComparedRun
@@ -49,7 +51,8 @@ class _Run:
     settings: dict[str, Any]
     images: ImageSet
     notes: Sequence[str]
-    aucs: Accuracies | None
+    measure: Measure
+    scores: Accuracies
 
 
 def compare(journals: Mapping[str, Sequence[Event]]) -> Comparison:
@@ -58,8 +61,10 @@ def compare(journals: Mapping[str, Sequence[Event]]) -> Comparison:
     if len(objectives := sorted({run.experiment.objective for run in runs})) > 1:
         message = f"accuracy means different things for the objectives {' and '.join(objectives)}"
         raise ConfigError(message, hint="compare the runs of one objective")
-    by_auc = [replace(run, line=run.line.model_copy(update=_figures(run.aucs))) for run in runs if run.aucs]
-    return _compared(runs).model_copy(update={"by_auc": _compared(by_auc) if len(by_auc) == len(runs) else None})
+    if any(run.measure == "accuracy" for run in runs):
+        return _compared(runs)
+    shown = [replace(run, line=run.line.model_copy(update=_figures(run.scores))) for run in runs]
+    return _compared(runs).model_copy(update={f"by_{runs[0].measure.lower()}": _compared(shown)})
 
 
 def _compared(runs: Sequence[_Run]) -> Comparison:
@@ -115,13 +120,16 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
     settings = _numbers(experiment.with_plain_defaults().model_dump(mode="json", exclude={"name", "seed"}))
     settings["code_version"] = totals.started.code_version
     measure, shown = measured(totals.evaluations)
-    aucs = shown.report(totals.version) if measure == "AUC" else None
     warned = reviews.warning(reviews.review_at(totals.evaluations, totals.version), measure)
     pooled = overall.sentences(overall.overall_at(totals.evaluations, totals.version), line.mean)
     notes = [*_absences(name, events, totals), *(f"{name}: {said}" for said in (*warned, *pooled[:1]))]
     if noisy := private_scores.noisy_scores_at(totals.evaluations, totals.version):
         notes.append(f"{name}: {private_scores.headline(noisy)}, from noisy counts")
-    return _Run(line, experiment, settings, ImageSet.of(experiment, events), notes, aucs)
+    if recalls := retrieval_at(totals.evaluations, totals.version):
+        notes.append(f"{name}: {retrieval.headline(recalls)}")
+    return _Run(
+        line, experiment, settings, ImageSet.of(experiment, events), notes, measure, shown.report(totals.version)
+    )
 
 
 def _figures(scores: Accuracies) -> dict[str, Any]:

@@ -24,7 +24,7 @@ IN_EVERY_LINE = ("method.name", "codec.name", "rounds.quorum", "rounds.in_flight
 
 def print_comparison(result: Comparison, console: Console) -> None:
     """Print the runs, the settings of the groups, and how the groups compare."""
-    measure, result = "the owners' AUC" if result.by_auc else "accuracy", result.shown
+    measure, result = "accuracy" if result.shown is result else f"the owners' {result.measure}", result.shown
     print_lines(console, f"{measure} of the last version in %; gain: of the mean over zero-shot")
     console.print(table(*run_rows(result)))
     if any(line.virtual for line in result.runs):

@@ -24,7 +24,7 @@ _COMPARED = {
     "equal_classes": "balanced alone", "other_owners": "other owners' models", "earlier": "earlier model",
     "probe": "frozen probe",
     "auc_own_images": "AUC alone", "auc_other_owners": "AUC of other owners' models",
-    "auc_earlier": "AUC of earlier model",
+    "auc_earlier": "AUC of earlier model", "recall_earlier": "recall of earlier model",
 }  # fmt: skip
 
 
@@ -152,6 +152,8 @@ def _scores(result: dict[str, Any]) -> Iterator[str]:
     if "examples" in metrics:
         yield counted(int(metrics["examples"]), "test image")
     yield from (f"{shown} {percent(metrics[name])}" for name, shown in ACCURACIES.items() if name in metrics)
+    if recalls := result.get("recalls"):
+        yield f"recalls with a mean of {percent(recalls['joint'][-1])}"
     baselines = result.get("baselines", {})
     yield from (f"{name} {percent(baselines[name])}" for name in ("alone", "personal") if name in baselines)
     for asked, pair in result.get("comparisons", {}).items():
@@ -159,7 +161,11 @@ def _scores(result: dict[str, Any]) -> Iterator[str]:
             yield f"{_COMPARED[asked]} {percent(pair['before'])}"
     if metrics.get("near_copies"):
         yield f"{metrics['near_copies']:g} with a near copy"
-    if any(name in result for name in PER_CLASS):
+    if metrics.get("long_captions"):
+        yield counted(int(metrics["long_captions"]), "long caption")
+    if "retrieval" in result.get("predictions", {}):
+        yield "recalls of averaged captions"
+    elif any(name in result for name in PER_CLASS):
         yield "counts and scores per class"
     if result.get("noisy_counts"):
         yield "noisy counts of right and wrong answers"

@@ -35,13 +35,16 @@ def after_run(report: Report, folder: Path, experiment: Mapping[str, Any], file:
             yield Step("try again", f"quorate run --resume {run}")
         return
     yield from _with_missing_sites(report, folder / "experiment.yaml", experiment)
-    yield Step("plots (or --verbose)", f"quorate report {run} --html")
     is_sample, has_classes = data_name(experiment) in ("icons", "shapes"), report.objective != "captions"
+    uses = _uses(report, folder, experiment, is_sample=is_sample)
+    if not has_classes:
+        yield next(uses)
+    yield Step("plots (or --verbose)", f"quorate report {run} --html")
     if is_sample:
         yield Step("use your own images", "quorate init YOUR_FOLDER")
     elif has_classes and experiment.get("data") and (file := file or _file_of(experiment)):
         yield Step("find wrong labels", shlex.join(["quorate", "review", str(file)]))
-    yield from _uses(report, folder, experiment, is_sample=is_sample)
+    yield from uses
 
 
 def while_running(run: RunTimeline, *, is_submitted: bool) -> Iterator[Step]:
@@ -102,13 +105,15 @@ def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sam
     owner = owner_option(report, variants if has_sites else {})
     is_personal = owner and (profile_of(method).has_personal_models or report.scored_with == "personal")
     if is_personal and has_sites:  # a site's personal model never leaves it
-        yield Step("at a site, use its model", f"quorate predict {run} NEW_IMAGES{plugins} --owner OWNER")
+        use = f'search {run} FOLDER "text"' if report.objective == "captions" else f"predict {run} NEW_IMAGES"
+        yield Step("at a site, use its model", f"quorate {use}{plugins} --owner OWNER")
         if has_untrained_shared(report, method):
             return
     scored = f"{plugins} {owner}" if owner and (variants or (is_personal and not has_sites)) else plugins
     # An export has the personal models of all owners, and a new owner has none.
     options = scored if variants or has_untrained_shared(report, method) else plugins
     if report.objective == "captions":
+        yield Step("search by text", f'quorate search {run} FOLDER "text"{scored}')
         yield Step("choose among texts", f"quorate predict {run} NEW_IMAGES --text 'a cat' --text 'a dog'{scored}")
     elif not is_sample:
         yield Step("score new images", f"quorate evaluate {run} NEW_IMAGES{scored}")

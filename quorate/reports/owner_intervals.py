@@ -1,23 +1,28 @@
 """The 95 % interval of one owner's score, which counts a patient or another group once."""
 
 from quorate.orchestrator.outcome.confidence_intervals import _grouped_wilson, auc_interval
+from quorate.orchestrator.outcome.retrieval import mean_recalls
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.from_events.measure import Measure
+from quorate.schemas.from_events.measure import Measure, scores_in
 from quorate.schemas.scores.class_scores import _units
-from quorate.schemas.scores.ranking import AUC, AUC_VARIANCE
+from quorate.schemas.scores.ranking import AUC_VARIANCE
+from quorate.schemas.scores.retrieval import ReportedRecalls
 
 
 def owner_interval(evaluations: Evaluations, version: int, owner: str, measure: Measure) -> tuple[float, float] | None:
     """Return its bounds, or None without a score. That of an AUC is at least as wide as for one common label."""
     images, pairs = evaluations.examples.get(owner), evaluations.grouped_pairs(version, owner)
     facts = evaluations.facts.get(version, {}).get(owner, {})
-    score = facts.get(AUC if measure == "AUC" else "accuracy")
+    score = scores_in(facts, measure)[1]
     if measure == "accuracy" and owner in evaluations.held_out:
         score = evaluations.known_at(version).get(owner)
     if score is None or not images:
         return None
     if measure == "accuracy":
         return _grouped_wilson(score, images, pairs)
+    if measure == "recall":
+        found = mean_recalls([ReportedRecalls(**facts["recalls"])], [_units(max(1, images), pairs)]).final["mean"]
+        return found.low, found.high
     half = max(1.0, _units(images, pairs) / 2)
     found = auc_interval(score, half, half, facts.get(AUC_VARIANCE, 0.0))
     return found.low, found.high

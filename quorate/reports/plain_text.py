@@ -93,6 +93,7 @@ def print_round(round_: TimelineRound, console: Console, *, status: str = "") ->
         "ignored": [f"{count} {reason}" for reason, count in round_.ignored.items()],
         "accuracy in %": [f"{who} {percent(a, unit='')}" for who, a in sorted(round_.accuracy.items())],
         "AUC in %": [f"{who} {percent(a, unit='')}" for who, a in sorted(round_.auc.items())],
+        "mean recall in %": [f"{who} {percent(a, unit='')}" for who, a in sorted(round_.recall.items())],
     }
     for name, parts in details.items():
         if parts:
@@ -219,7 +220,7 @@ def notes(report: Report) -> Iterator[str]:
     """Lines on the best version, queries, the privacy budget and warnings, where there is something to say."""
     if (best := report.best) and best.version != report.version:
         mean = percent(best.mean) + not_counting(best.left_out)
-        score = "a mean top-1 accuracy" if report.ranking else "a mean"
+        score = "a mean top-1 accuracy" if report.ranking or report.retrieval else "a mean"
         yield f"best by validation: version {best.version}, with {score} of {mean} (best.safetensors)"
         if best.score == "accuracy" and report.overall and report.overall.is_mean_swayed:
             yield "small owners sway that choice; evaluate.score: balanced_accuracy pools all images"

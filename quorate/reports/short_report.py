@@ -18,7 +18,7 @@ from quorate.orchestrator.outcome._sentences import (
 )
 from quorate.orchestrator.outcome._topics import topics
 from quorate.orchestrator.outcome.absences import not_counting
-from quorate.reports import _sections
+from quorate.reports import _sections, retrieval
 from quorate.reports._tables import COLUMNS, WITHIN_OWNERS
 from quorate.reports.next_steps import has_untrained_shared
 from quorate.reports.screen import HEIGHT, Step, screen
@@ -44,11 +44,13 @@ _NO_AUC = "The AUC needs scores per class, which evaluate.per_class or the sites
 def lines(report: Report, steps: Sequence[Step], width: int, facts: Sequence[str] = (), method: str = "") -> list[str]:
     """The whole short report. facts: more lines on the result. method: the name of the run's."""
     head = [line for text in (*result(report, method), *facts) for line in wrapped(plain(text), width, "  ")]
+    if report.retrieval:
+        head += ["", *retrieval.short_table(report.retrieval.main, COLUMNS[_scored_with(report, method)])]
     joining = [*_questions(report, method), *(line for text in _legend(report) for line in wrapped(text, width, "  "))]
     doubts, more = worries(report), f"quorate report {report.run} --verbose"
     kept = min(len(report.exposures), _MOST_EXPOSURES) + 1
     whole = screen([head, joining], doubts, steps, width, more, kept=kept)
-    if len(whole) > HEIGHT and any(_over_all_images(report)):  # that figure takes the room of the second step
+    if len(whole) > HEIGHT and (report.retrieval or any(_over_all_images(report))):  # they replace the second step
         return screen([head, joining], doubts, steps[:1], width, more, kept=kept)
     return whole
 
@@ -71,7 +73,8 @@ def result(report: Report, method: str = "") -> Iterator[str]:
             models = "personal models" if kind == "personal" else "variants of the model"
             start = f"{'Result: the' if report.status == 'finished' else 'Its last'} {models} have"
         yield f"{start} {_score(report)}{reviews.after_review(report.review)}."
-        yield from _owners(accuracy, "AUC at" if report.ranking else "Mean of")
+        if not (report.retrieval and report.retrieval.pooled):
+            yield from _owners(accuracy, "AUC at" if report.ranking else "Mean of")
         yield from _over_all_images(report)
     yield from _held_out(accuracy, _model_of_held_out(report, method))
     yield from _chosen(report) if _scored_with(report, method) != "personal" else ()
@@ -121,7 +124,12 @@ def _why_no_score(report: Report) -> str:
 
 def meaning(report: Report) -> Iterator[str]:
     """What the accuracy of several labels or captions means, and their other scores; nothing beside an AUC."""
-    if report.ranking or report.objective not in ACCURACY:
+    if (found := report.retrieval) and found.pooled:
+        mean = percent(found.within_owners.final["mean"].value)
+        yield f"Fewer images raise the recall: {mean} {retrieval.within(found)}."
+    elif found:
+        yield f"{retrieval.FEWER}, so expect less in a larger archive."
+    if found or report.ranking or report.objective not in ACCURACY:
         return
     yield ACCURACY[report.objective]
     if others := ranking_scores(report.scores):
@@ -199,6 +207,8 @@ def ending(report: Report, folder: Path | None) -> str:
 
 def _score(report: Report) -> str:
     before, after = headline(report)
+    if report.retrieval:
+        return f"{retrieval.headline(report.retrieval)}{_zero_shot(before)}{not_counting(report.left_out)}"
     if report.ranking is None:
         lacking = not_counting([*report.left_out, *report.accuracy.only_final()])
         return f"an accuracy of {percent(after)}{_zero_shot(before)}{lacking}"
@@ -237,7 +247,7 @@ def _chosen(report: Report) -> Iterator[str]:
     It does not suit personal models, which are kept only for the last version.
     """
     best = report.best
-    if best and best.held_out and best.version != report.version and not report.ranking:
+    if best and best.held_out and best.version != report.version and measure_of(report) == "accuracy":
         each = listed([f"{name} {percent(accuracy)}" for name, accuracy in best.held_out.items()], MOST_NAMED // 2)
         chosen = f"Version {best.version} did best on the validation images, and --best uses it"
         yield f"These scores are of the last version. {chosen}: {percent(best.mean)}, and held out {each}."
@@ -256,7 +266,9 @@ def _questions(report: Report, method: str) -> Iterator[str]:
         return
     subject = report.benefit.baseline or "joining"
     model = f"{COLUMNS[_scored_with(report, method)]:>7}"
-    title = f"Did {subject} help?" + (" (mean AUC)" if report.ranking else "")
+    title = f"Did {subject} help?" + (
+        " (mean AUC)" if report.ranking else " (within owners)" if report.retrieval else ""
+    )
     yield f"{title:<35} {'answer':<10} {'alone':>7} {model}  gain in points"
     for words, question in _asked(report):
         row = f"  {words:<33} {_answer(question):<10}"

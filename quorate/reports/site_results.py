@@ -5,18 +5,22 @@ from typing import Any
 
 from rich.console import Console
 
-from quorate.infra.terminal.formatting import ago, percent, print_lines, table
+from quorate.infra.terminal.formatting import ago, counted, percent, print_lines, table
 from quorate.orchestrator.outcome import reviews
+from quorate.orchestrator.outcome.retrieval import mean_recalls
 from quorate.orchestrator.storage.kept_versions import (  # noqa: F401 - earlier releases had these names here
     COUNTS,
     early_model,
     evaluations_up_to,
     journal,
 )
+from quorate.reports import retrieval
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ClientResult
+from quorate.schemas.scores.class_scores import _units
 from quorate.schemas.scores.ranking import AUC, ZERO_SHOT_AUC
+from quorate.schemas.scores.retrieval import Recalls
 from quorate.schemas.scores.review import Review, ReviewCounts
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.governance.site_file import site_here
@@ -46,13 +50,14 @@ def own_scores(results: KeptResults) -> Iterator[dict[str, Any]]:
             untrained = before.get(owner, {})
             scores = dict.fromkeys(SCORES)
             scores |= {"zero_shot": untrained.get("zero_shot"), "joint": result.metrics.get("accuracy")}
-            if result.baselines:  # all four are then measured in the same way
+            if result.baselines and not result.recalls:  # all four are then measured in the same way
                 scores = result.baselines.model_dump(include=set(SCORES))
             balanced = bool(result.baselines) and experiment.evaluate.score != "accuracy"
             split = last.clients.get(owner)
             in_folds = {"cross_validated": True} if split and split.cross_validated and not split.test else {}
             whose = {"scored_with": "personal"} if split and last.version and _is_personal(experiment, result) else {}
-            yield facts | {"owner": owner, "balanced": balanced} | scores | whose | in_folds | _aucs(result, untrained)
+            others = _aucs(result, untrained) | _recalls(result)
+            yield facts | {"owner": owner, "balanced": balanced} | scores | whose | in_folds | others
 
 
 def _is_personal(experiment: Experiment, result: ClientResult) -> bool:
@@ -75,12 +80,38 @@ def _aucs(result: ClientResult, untrained: Mapping[str, float]) -> dict[str, Any
     return {"auc": dict(zip(SCORES, aucs, strict=True))}
 
 
+def _recalls(result: ClientResult) -> dict[str, Any]:
+    """With captions: the owner's `Recalls`, and how many captions were too long."""
+    if result.recalls is None:
+        return {}
+    recalls = mean_recalls([result.recalls], [_units(result.recalls.images, result.metrics.get("grouped_pairs", 0))])
+    return {"retrieval": recalls.model_dump(), "long_captions": int(result.metrics.get("long_captions", 0))}
+
+
 def print_scores(rows: Sequence[dict[str, Any]], console: Console) -> None:
-    """Print the rows of `own_scores`: a table of those with an AUC, and one of the others."""
+    """Print the rows of `own_scores`: a table for each measure."""
     if with_auc := [row | row["auc"] | {"balanced": False} for row in rows if "auc" in row]:
         _print_table(with_auc, "mean AUC", console)
-    if others := [row for row in rows if "auc" not in row]:
+    if others := [row for row in rows if row.keys().isdisjoint(("auc", "retrieval"))]:
         _print_table(others, "accuracy", console)
+    if with_recalls := [row | _mean_recalls(Recalls(**row["retrieval"])) for row in rows if "retrieval" in row]:
+        _print_table(with_recalls, "mean recall", console)
+        for row in with_recalls:
+            _print_recalls(row, console)
+        print_lines(console, f"{retrieval.FEWER}.")
+
+
+def _mean_recalls(own: Recalls) -> dict[str, float | None]:
+    return {"zero_shot": own.zero_shot.get("mean"), "alone": own.alone.get("mean"), "joint": own.final["mean"].value}
+
+
+def _print_recalls(row: dict[str, Any], console: Console) -> None:
+    recalls = Recalls(**row["retrieval"])
+    rows = retrieval.table(recalls, f"among {counted(recalls.images, 'test image')}", row.get("scored_with", "joint"))
+    print_lines(console, f"\n{row['run']}, {row['owner']}: {rows.title}", wrap=True)
+    console.print(table(rows.head, rows.rows))
+    if row["long_captions"]:
+        print_lines(console, retrieval.too_long(row["long_captions"]), wrap=True)
 
 
 def _percents(row: dict[str, Any]) -> list[str]:

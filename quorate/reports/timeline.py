@@ -70,8 +70,9 @@ class TimelineBuilder:
                 "left_out": self.evaluations.left_out(version),
                 **{name: mean(facts.get(name, ())) for name in REPORTED},
             }
-            if measure == "AUC":
-                accuracies |= {"auc": shown.known_at(version), "mean_auc": mean(shown.at(version).clients.values())}
+            if measure != "accuracy":
+                key = measure.lower()
+                accuracies |= {key: shown.known_at(version), f"mean_{key}": mean(shown.at(version).clients.values())}
             rounds.append(TimelineRound.model_validate(facts | accuracies))
         return tuple(rounds)
 

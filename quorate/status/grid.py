@@ -75,6 +75,8 @@ class Grid:
     @property
     def measure(self) -> Measure:
         """That of the scores."""
+        if any(round_.recall for round_ in self.rounds):
+            return "recall"
         return "AUC" if any(round_.auc for round_ in self.rounds) else "accuracy"
 
 
@@ -84,7 +86,7 @@ def grid_of(run: RunTimeline) -> Grid:
     rounds = [*run.rounds, run.open] if run.open and is_open else list(run.rounds)
     cells = dict(_cells(rounds, run.open if run.status == "running" else None))
     shown, notes = rounds[-VERSIONS:], _notes(run)
-    scored = {owner: r.version for r in run.rounds for owner in r.auc or r.accuracy}
+    scored = {owner: r.version for r in run.rounds for owner in r.scores}
     paces, rows = {pace.name: pace for pace in run.pace}, []
     for name, site in sorted((run.participants | {site: site for site in run.silent}).items()):
         own = [cells.get((name, r.version), Cell(r.version)) for r in shown]
@@ -93,7 +95,7 @@ def grid_of(run: RunTimeline) -> Grid:
 
 
 def _notes(run: RunTimeline) -> dict[str, str]:
-    notes = {owner: percent(score) for r in run.rounds for owner, score in (r.auc or r.accuracy).items()}
+    notes = {owner: percent(score) for r in run.rounds for owner, score in r.scores.items()}
     troubles = run.waiting.troubles if run.waiting else {}
     for site in run.silent:
         usual = (run.waiting and run.waiting.doing.get(site)) or "has not joined the run"

@@ -80,7 +80,7 @@ def cells(row: Row) -> tuple[str, ...]:
     mean, worst = (("*" if row.is_partial else "") + formatting.percent(score) for score in row.scores)
     if run.report and (noisy := run.report.noisy_scores):
         mean = private_scores.interval(noisy.accuracy)
-    mean = f"AUC {mean}" if row.measure == "AUC" else mean
+    mean = mean if row.measure == "accuracy" else f"{row.measure} {mean}"
     mean = mean if row.scored_version is None else f"v{row.scored_version}: {mean}"
     return run.run, run.status, version, formatting.ago(run.last), mean, worst, row.remark
 
@@ -109,6 +109,8 @@ def score_notes(rows: list[Row]) -> Iterator[str]:
         yield "* of fewer owners"
     if any(row.measure == "AUC" for row in rows):
         yield "AUC: within each owner, in place of the accuracy"
+    if any(row.measure == "recall" for row in rows):
+        yield "recall: the mean at 1, 5 and 10 in both directions, among each owner's test images"
     for row in rows:
         run = row.run
         if row.scored_version is not None and (row.left_out or not row.scored_version):

@@ -184,6 +184,7 @@ def _mean(report: Report, scores: Mapping[str, float], whose: str) -> str:
 
 def _score(report: Report, score: float | None, images: str, *, balanced: bool = False) -> str:
     measure = "a mean AUC" if report.ranking else "a balanced accuracy" if balanced else "an accuracy"
+    measure = "a mean recall" if report.retrieval else measure
     return _NO_SCORE if score is None else f"it has {measure} of {percent(score)} on {images}"
 
 

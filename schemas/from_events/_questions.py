@@ -34,6 +34,7 @@ OTHER_CLASSES = (
 OTHER_SETTINGS = (
     "no site has scored it (it has other settings, so a site needs Quorate 0.25 and a policy that allows its method)"
 )
+NO_RECALLS = "{} has sent no recalls (that needs Quorate 0.38, and enough test images for a site's min_count)"
 NO_TEST = "the owners that train have no test images"
 NO_TIME = "the owners had no time for it; raise rounds.deadline_s"
 NOT_ARRIVED = "the owners' comparisons have not arrived"
@@ -50,7 +51,10 @@ class Answers:
         self.evaluations, self.version, self.by_auc = evaluations, version, by_auc
         self.experiment, self.spec = evaluations.experiment, evaluations.spec
         self.is_balanced = evaluations.score != "accuracy"
-        self.baselines = {owner: Baselines.model_validate(b) for owner, b in self._reported("baselines").items()}
+        self.has_captions = self.experiment.get("objective") == "captions"
+        self.without_recalls = evaluations.without_recalls(version)
+        baselines = {} if self.without_recalls else self._reported("baselines")
+        self.baselines = {owner: Baselines.model_validate(b) for owner, b in baselines.items()}
 
     def benefit(self) -> Benefit | None:
         """The federation against each owner alone; None if nobody has compared them."""
@@ -73,7 +77,7 @@ class Answers:
             never_found=tuple(c.name for c in together if c.images and not c.recall),
             lost={owner: lost for owner in sorted(predictions) if (lost := self._lost(owner, predictions[owner]))},
             own_images=self.question("own_images"),
-            equal_classes=self.question("equal_classes"),
+            equal_classes=None if self.has_captions else self.question("equal_classes"),
             other_owners=self.question("other_owners"),
             personal=personal,
             counting_images=tuple(sorted(self._of_earlier_releases)),
@@ -87,12 +91,12 @@ class Answers:
         classes = enumerate(self.evaluations.classes)
         return tuple(name for c, name in classes if c in worth and has_lost(found[c], before[c], worth[c]))
 
-    def earlier(self) -> Question | None:
+    def earlier(self, asked: Asked = "earlier") -> Question | None:
         """This version against the earlier model; None unless the run has started from another one."""
         if not (self.experiment.get("start_from") and self.version):
             return None
         differs = self.evaluations.start_differs
-        return Question(not_asked=differs) if differs else self.question("earlier")
+        return Question(not_asked=differs) if differs else self.question(asked)
 
     def tuning(self) -> Question | None:
         """This version against the frozen probe; None unless an owner has compared them."""
@@ -120,7 +124,7 @@ class Answers:
             return ""
         reasons = {
             SCORES_KEPT: self.evaluations.keeps_scores,
-            "captions have no classes for a model alone": self.experiment.get("objective") == "captions",
+            NO_RECALLS.format(*self.without_recalls, ""): self.without_recalls,
             "evaluate.alone is false": not (self.spec.get("alone", True) or self.spec.get("personal")),
             "evaluate.final is false": not self.spec.get("final", True),
             NO_TEST: self._has_no_test,
@@ -147,7 +151,7 @@ class Answers:
         reasons[EARLIER_RELEASE] = self.baselines and not is_new
         if self.by_auc and asked != "earlier" and (reason := self.why_not_compared()):
             return reason
-        if asked == "earlier":
+        if asked in ("earlier", "recall_earlier"):
             reasons[NO_TEST] = self._has_no_test
             reasons[OTHER_CLASSES] = self.evaluations.class_changes.has_other_classes and self._reported("accuracy")
             reasons[OTHER_SETTINGS] = self.evaluations.has_other_settings and experiment.get("sites")
@@ -162,6 +166,7 @@ class Answers:
             reasons["this method gives each owner another model"] = self._reported("no_shared_model")
             reasons["the owners have different variants of the model"] = self._has_variants
             reasons["with masks or privacy, no site sends its own model"] = experiment.get("sites") and is_protected
+            reasons["with captions, no site sends its own model"] = experiment.get("sites") and self.has_captions
             reasons[FEW_OWN_MODELS] = experiment.get("sites")
         reasons[NO_TIME] = self._reported("alone_overdue")
         reasons["no two owners have the same joint model"] = asked == "other_owners"

@@ -75,13 +75,16 @@ class Comparison(Frozen):
     by_auc: "Comparison | None" = Field(
         default=None, exclude_if=operator.not_, description="if all runs have AUCs: the same with those as accuracies"
     )
+    by_recall: "Comparison | None" = Field(
+        default=None, exclude_if=operator.not_, description="the same for the mean recalls of runs on captions"
+    )
 
     @property
     def measure(self) -> Measure:
         """The name of the figures of `shown`."""
-        return "AUC" if self.by_auc else "accuracy"
+        return "AUC" if self.by_auc else "recall" if self.by_recall else "accuracy"
 
     @property
     def shown(self) -> "Comparison":
         """The comparison in the measure of its runs."""
-        return self.by_auc or self
+        return self.by_auc or self.by_recall or self

@@ -317,6 +317,16 @@ class Evaluations:
         owners = self.facts.get(version, {})
         return {owner: facts[fact] for owner, facts in owners.items() if owner in self.clients and fact in facts}
 
+    def without_recalls(self, version: int) -> list[str]:
+        """In a run on captions, the training clients that have reported only an accuracy."""
+        scored = self.reported(version, "accuracy") if self.experiment.get("objective") == "captions" else {}
+        return sorted(scored.keys() - self.reported(version, "recalls").keys())
+
+    def has_recalls(self, version: int) -> bool:
+        """Whether all scored training clients have reported recalls."""
+        recalls = self.reported(version, "recalls")
+        return bool(recalls) and recalls.keys() == self.reported(version, "accuracy").keys()
+
     def _predictions(self, version: int, fact: str) -> list[Predictions]:
         return [Predictions.model_validate(p) for p in self.reported(version, fact).values()]
 

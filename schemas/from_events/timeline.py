@@ -81,6 +81,10 @@ class TimelineRound(Frozen):
         default={}, exclude_if=operator.not_, description="if multi-label: as `accuracy`, the mean AUC"
     )
     mean_auc: OptionalShare = Field(default=None, description="its mean over the training owners, 0 to 1")
+    recall: dict[Name, float] = Field(
+        default={}, exclude_if=operator.not_, description="with captions: as `accuracy`, the mean recall"
+    )
+    mean_recall: OptionalShare = Field(default=None, description="its mean over the training owners, 0 to 1")
     left_out: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_, description="who is missing from `mean`")
     loss: float | None = Field(default=None, description="training loss, mean over the updates that arrived")
     validation: float | None = Field(
@@ -91,7 +95,12 @@ class TimelineRound(Frozen):
     @property
     def score(self) -> float | None:
         """The mean of the owners in the run's measure."""
-        return self.mean_auc if self.auc else self.mean
+        return self.mean_auc if self.auc else self.mean_recall if self.recall else self.mean
+
+    @property
+    def scores(self) -> dict[str, float]:
+        """Those of the owners in the run's measure."""
+        return self.auc or self.recall or self.accuracy
 
 
 class RunOwner(Frozen):

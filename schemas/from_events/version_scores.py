@@ -7,9 +7,8 @@ from statistics import fmean
 
 from quorate.schemas.base import Frozen
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.from_events.measure import Measure
+from quorate.schemas.from_events.measure import Measure, measure_at, scores_in
 from quorate.schemas.run_records import Event
-from quorate.schemas.scores.ranking import AUC
 
 
 class VersionScores(Frozen):
@@ -33,10 +32,10 @@ class VersionScores(Frozen):
 
 def scores_of(evaluations: Evaluations, version: int) -> VersionScores | None:
     """Return the scores of a version; None if no training owner has reported one."""
-    aucs = evaluations.reported(version, AUC)
-    if not (owners := aucs or dict(evaluations.at(version).clients)):
+    measure, facts = measure_at(evaluations, version), evaluations.facts.get(version, {})
+    scores = {owner: scores_in(facts[owner], measure)[1] for owner in sorted(facts) if owner in evaluations.clients}
+    if not (owners := {owner: score for owner, score in scores.items() if score is not None}):
         return None
-    measure: Measure = "AUC" if aucs else "accuracy"
     return VersionScores(version=version, measure=measure, owners=owners, left_out=evaluations.left_out(version))
 
 

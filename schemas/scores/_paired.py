@@ -17,10 +17,10 @@ from quorate.schemas.scores.class_scores import ImageCount, Share
 
 Asked = Literal[
     "own_images", "equal_classes", "other_owners", "personal", "earlier", "probe",
-    "auc_own_images", "auc_other_owners", "auc_personal", "auc_earlier",
+    "auc_own_images", "auc_other_owners", "auc_personal", "auc_earlier", "recall_earlier",
 ]  # fmt: skip
 """What an owner can be asked: the three questions, and the gains of its personal model, since `start_from`, and over
-a frozen probe."""
+a frozen probe. With captions, `earlier` compares accuracies, and the others compare mean recalls."""
 
 BY_AUC: dict[Asked, Asked] = {
     "own_images": "auc_own_images",

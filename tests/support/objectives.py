@@ -33,10 +33,10 @@ def command(*arguments):
 class RecordedSite:
     """A bus to one site. sent: all that its worker has written to the stores, also what a run deletes later."""
 
-    def __init__(self, folder, data):
+    def __init__(self, folder, data, **keys):
         self.folder, self.clock, self.sent = folder, VirtualClock(), set()
         self.stream, self.state = FileStream(folder / "state", self.clock), FileState(folder / "state")
-        site = Site("clinic", SiteData(data=data))
+        site = Site("clinic", SiteData(data=data, **keys))
         self.worker = Worker(name="w", stream=self.stream, state=self.state, cache=Path("cache"), site=site)
 
     def send(self, task, site):

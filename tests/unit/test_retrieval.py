@@ -1,4 +1,4 @@
-"""Recall of retrieval against plain sorting, and models with a text side of their own."""
+"""Recall of retrieval against plain sorting, its intervals, and what a site says of it."""
 
 import math
 
@@ -11,6 +11,12 @@ from quorate.learning.captions import Captions
 from quorate.learning.method import Examples
 from quorate.learning.retrieval import recalls
 from quorate.learning.training import accuracy
+from quorate.orchestrator.outcome.retrieval import mean_recalls
+from quorate.schemas.messages import ClientResult, Manifest, to_loop
+from quorate.schemas.policy import Policy
+from quorate.schemas.scores.retrieval import LONG_CAPTIONS
+from quorate.workers.governance.withheld_scores import allowed_part
+from quorate.workers.scoring.owner_scores import Scored
 
 
 def by_sorting(scores, of):
@@ -55,3 +61,53 @@ def test_accuracy_uses_the_text_side_of_a_model():
     texts = torch.eye(3).flip(0)
     captions = Captions(texts, torch.arange(3), torch.ones(3, dtype=torch.int64))
     assert accuracy(model, Examples(torch.eye(3), torch.cat([texts, torch.arange(3)[:, None]], dim=1), captions)) == 1
+
+
+def reported(seed=0, copies=1, units=None):
+    images, noise = torch.randn(2, 60, 8, generator=torch.Generator().manual_seed(seed))
+    counts = copies * (1 + torch.arange(60) % 4)
+    captions = Captions(images + 1.5 * noise, torch.repeat_interleave(counts), counts)
+    return Scored(images, images, units, captions=captions).recalls(None)
+
+
+def test_the_intervals_cover_the_recall_of_other_samples():
+    found = [mean_recalls([reported(seed)], [60]).final for seed in range(400)]
+    for name in found[0]:
+        true = sum(one[name].value for one in found) / len(found)
+        assert 0.92 < sum(one[name].low < true < one[name].high for one in found) / len(found) < 0.995, name
+
+
+def test_more_captions_do_not_narrow_an_interval_and_one_patient_widens_it():
+    assert reported(copies=5).variances[3:6] == pytest.approx(reported().variances[3:6], rel=1e-4)
+    mean = mean_recalls([reported(units=torch.zeros(60, dtype=torch.int64))], [1]).final["mean"]
+    assert mean.high - mean.low > 0.8
+
+
+def evaluated(long=(9, 9, 90), **metrics):
+    metrics = {"examples": 60, **dict(zip(LONG_CAPTIONS, long, strict=True)), **metrics}
+    baselines = dict.fromkeys(("zero_shot", "alone", "joint", "variance"), 0.1)
+    return ClientResult(client="a", metrics=metrics, recalls=reported(), pooled_recalls=reported(), baselines=baselines)
+
+
+@pytest.mark.parametrize(
+    ("counts", "privacy", "has_recalls", "has_long"),
+    [
+        ({}, None, True, True),
+        ({"examples": 4}, None, False, True),
+        ({"grouped_pairs": 870}, None, False, True),
+        ({"long": (9, 2, 97)}, None, True, False),
+        ({"long": (97, 97, 2)}, None, True, False),
+        ({}, {"unit": "client"}, True, False),
+        ({}, {"unit": "image"}, False, False),
+    ],
+)
+def test_small_counts_and_private_scores_stay_at_a_site(counts, privacy, has_recalls, has_long):
+    sent = allowed_part(evaluated(**counts), Policy(min_count=5), {"objective": "captions", "privacy": privacy})
+    assert bool(sent.recalls) == bool(sent.baselines) == has_recalls and not sent.pooled_recalls
+    assert [name in sent.metrics for name in LONG_CAPTIONS] == [has_long] * 3
+
+
+@pytest.mark.parametrize("loop", ["0.18.0", "0.37.0", "0.38.0"])
+def test_an_older_loop_gets_no_recalls(loop):
+    sent = to_loop(Manifest(run="r", task_id="t", attempt=1, worker="w", seconds=0, results=[evaluated()]), loop)
+    assert ("recalls" in sent) == ("baselines" in sent) == (loop == "0.38.0")

@@ -47,7 +47,7 @@ def caption_rows(captions: Sequence[Sequence[str]], features: Features) -> torch
 def mean_rows(texts: Sequence[Sequence[str]], captions: Captions) -> torch.Tensor:
     """Return the `y` of images with these captions."""
     rows = torch.zeros(len(texts), captions.table.shape[1] + 1)
-    for row, own, places in zip(rows, texts, captions.rows.split(captions.counts.tolist()), strict=True):
+    for row, own, places in zip(rows, texts, torch.split(captions.rows, captions.counts.tolist()), strict=True):
         row[:-1] = functional.normalize(captions.table[places].sum(dim=0), dim=0)
         row[-1] = zlib.crc32("\n".join(map(reading, own)).encode()) % 2**24  # float32 holds 24 bits exactly
     return rows

@@ -15,6 +15,7 @@ from quorate.schemas.privacy import keeps_scores
 from quorate.schemas.scores._trust import FOUND, SEARCHED
 from quorate.schemas.scores.class_scores import Predictions, _by_number, _units
 from quorate.schemas.scores.ranking import AUC
+from quorate.schemas.scores.retrieval import LONG_CAPTIONS
 
 Message = TypeVar("Message", Description, Manifest, TaskFailure)
 
@@ -74,6 +75,9 @@ def _rows_with_small_counts(result: ClientResult, policy: Policy) -> list[Disclo
         (disclosure.NEAR_COPIES, [found, searched - found]),
         (disclosure.MATRICES, [count for matrix in _matrices(result) for count in _cells(matrix)]),
         (disclosure.RANKING, [_groups(result), *_sides(result.predictions)]),
+        (disclosure.RECALLS, [images, _groups(result)]),
+        (disclosure.CUT_CAPTIONS, [result.metrics.get(name, 0) for name in LONG_CAPTIONS]),
+        (disclosure.COMPARISONS, [images] if result.recalls else []),
         (disclosure.COMPARISONS, [_groups(result)]),  # every interval shows about how many groups there are
     )
     return [row for row, counts in shown if any(map(policy.is_too_few, counts))]

@@ -40,6 +40,7 @@ from quorate.workers.scoring._doubt_sums import with_doubt
 from quorate.workers.scoring._questions import Questions
 from quorate.workers.scoring.earlier_model import earlier_scorer
 from quorate.workers.scoring.owner_scores import Evaluation, Scored, joined, pooled
+from quorate.workers.scoring.recalls import CaptionQuestions, long_captions
 from quorate.workers.scoring.scorer import Scorer
 from quorate.workers.scoring.visitor_counts import VisitorCounts
 
@@ -115,10 +116,12 @@ class Evaluator:
 
     def _result(self, slot: ClientSlot, found: Evaluation, metrics: dict[str, float], encodes: int) -> ClientResult:
         per_class = self._experiment.evaluate.per_class
+        if self._experiment.objective == "captions":
+            metrics = metrics | long_captions(found.owner, self.inputs.setting)
         return ClientResult(
             client=slot.client, metrics=finite(found.metrics()) | metrics, encodes=encodes,
             comparisons=found.change() | self._against_probe(found), noisy_counts=self.noisy_counts(slot, found),
-            predictions=found.test.predictions if per_class else None,
+            predictions=found.test.predictions if per_class else None, recalls=found.test.recalls(found.zero_shot),
             zero_shot_predictions=found.zero_shot.predictions if per_class and found.zero_shot else None,
         )  # fmt: skip
 
@@ -141,12 +144,12 @@ class Evaluator:
         """Add to the results what needs several clients. The first client's result carries the sums over all."""
         inputs, experiment = self.inputs, self._experiment
         has_classes = experiment.objective != "captions"
-        clients = {name: found for name, found in evaluated.items() if has_classes and name in inputs.owners.clients}
-        if first := next(iter(clients), None):
+        clients = {name: found for name, found in evaluated.items() if name in inputs.owners.clients}
+        if has_classes and (first := next(iter(clients), None)):
             results[first] = pooled(results[first], list(clients.values()), experiment.evaluate)
             results[first] = self._with_thresholds(results[first], clients)
             results[first] = self._with_visitors(results[first], clients)
-        if self._measures_doubt:
+        if has_classes and self._measures_doubt:
             results.update(with_doubt(results, clients, inputs.owners, experiment))
         self._compare(clients, results)
         if self._may_be_last:
@@ -155,9 +158,11 @@ class Evaluator:
     def _compare(self, clients: dict[str, Evaluation], results: dict[str, ClientResult]) -> None:
         """Add to the results what the verdict needs, and the personal models."""
         inputs, spec = self.inputs, self._experiment.evaluate
-        questions = Questions(
+        questions = (CaptionQuestions if self._experiment.objective == "captions" else Questions)(
             inputs.task, inputs.setting, inputs.method, inputs.resources, inputs.private, inputs.blobs, clients, results
         )
+        if self._may_be_last and isinstance(questions, CaptionQuestions):
+            questions.pool()
         if self._may_be_last and (spec.alone or spec.personal):
             if any(len(found.train) for found in clients.values()):
                 self.on_scores(list(results.values()))

@@ -7,18 +7,25 @@ from itertools import accumulate
 from typing import Any
 
 import torch
+from torch import nn
 
+from quorate.compute.device import CPU
 from quorate.data.splitting.owners import Owner
 from quorate.data.train_test_split import CHECKING_FOLD, Parts
+from quorate.learning.captions import Captions, embed_texts
 from quorate.learning.linear.own_model import image_weights
+from quorate.learning.method import Examples
 from quorate.learning.objectives import is_right, log_odds
 from quorate.learning.rare_classes import rare_classes
+from quorate.learning.retrieval import recalls, totals, weighted
+from quorate.learning.training import logits_of, targets_of
 from quorate.schemas.experiment import Evaluate
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.objective import PRESENT, UNKNOWN
 from quorate.schemas.scores._paired import BY_AUC, FOLD_FACTOR, Asked, Paired, of_folds
 from quorate.schemas.scores.class_scores import Predictions
 from quorate.schemas.scores.ranking import AUC, AUC_VARIANCE, ZERO_SHOT_AUC
+from quorate.schemas.scores.retrieval import ReportedRecalls
 from quorate.workers.scoring._pairing import grouped_pairs, paired
 from quorate.workers.scoring.predictions import count_predictions, histograms
 from quorate.workers.scoring.ranking import MeanAuc, mean_auc, mean_of_models, paired_auc
@@ -30,12 +37,39 @@ class Scored:
 
     units: (N,), numbers below N that images of one group, and copies, share. None: each image stands by itself.
     _distances: (N,), from the training images, if the model has their outline.
+    captions: those of the images, as the model embeds them. The logits are then the embeddings of the images.
     """
 
     logits: torch.Tensor
     y: torch.Tensor
     units: torch.Tensor | None = None
     _distances: torch.Tensor | None = None
+    captions: Captions | None = None
+
+    @staticmethod
+    @torch.no_grad()
+    def of(model: nn.Module, examples: Examples, device: torch.device = CPU) -> "Scored":
+        """Apply a model that is on this device."""
+        if captions := examples.captions if len(examples) else None:
+            distinct, rows = torch.unique(captions.rows, return_inverse=True)
+            captions = Captions(embed_texts(model, captions.table[distinct]), rows, captions.counts)
+        return Scored(logits_of(model, examples.to(device)).cpu(), targets_of(model, examples), captions=captions)
+
+    @cached_property
+    def hits(self) -> torch.Tensor:
+        """With captions: what each image adds to the six recalls and to their mean (N, 7)."""
+        assert self.captions is not None
+        return weighted(recalls(self.logits, self.captions.features, self.captions.images), self.captions.counts)
+
+    def recalls(self, zero_shot: "Scored | None") -> ReportedRecalls | None:
+        """Return those among these images; None without captions. The variances take units as independent."""
+        if self.captions is None:
+            return None
+        expected = weighted(self.hits[:, :-1].mean(dim=0).expand(len(self.y), -1), self.captions.counts)
+        errors = (self.hits - expected) / len(self.y)
+        variances = tuple(round(float(self.unit_numbers.bincount(own).square().sum()), 9) for own in errors.T)
+        before = totals(zero_shot.hits) if zero_shot else None
+        return ReportedRecalls(images=len(self.y), joint=totals(self.hits), variances=variances, zero_shot=before)
 
     def _take(self, places: torch.Tensor) -> "Scored":
         """The logits and the labels of some of the images."""
@@ -126,6 +160,10 @@ class Evaluation:
         """Two models on the test images. before, after: whether each gets an image right."""
         return self.widened(paired(before, after, self.test.unit_numbers, image_weights(self.test.y, balanced)))
 
+    def paired_recalls(self, before: torch.Tensor) -> Paired:
+        """The mean recalls of another model and of this one. before: the other's `hits`."""
+        return paired(before[:, -1], self.test.hits[:, -1], self.test.unit_numbers)
+
     def widened(self, pair: Paired) -> Paired:
         """The pair with a variance that also holds if folds were tested."""
         return of_folds(pair) if self.turns[1:] else pair
@@ -172,8 +210,9 @@ class Evaluation:
         """The comparison with the earlier model, if there is one. It covers only the classes that both know."""
         if not (self.earlier and len(self.test.y)):
             return {}
-        if self.test.y.is_floating_point():  # each model has its own embeddings of the captions
-            return {"earlier": self.widened(paired(self.earlier.right, self.test.right, self.test.unit_numbers))}
+        if self.test.captions:  # each model has its own embeddings of the captions
+            pair = paired(self.earlier.right, self.test.right, self.test.unit_numbers)
+            return {"earlier": pair, "recall_earlier": self.paired_recalls(self.earlier.hits)}
         y, is_new = self.test.y, self.earlier.logits.isneginf().all(dim=0)
         if y.dim() == 1:
             counts = ~is_new[y]
@@ -228,7 +267,8 @@ def joined(parts: Sequence[Scored | None]) -> Scored | None:
         return None
     starts = accumulate((len(p.y) for p in filled), initial=0)
     units = torch.cat([p.unit_numbers + start for p, start in zip(filled, starts, strict=False)])
-    return Scored(torch.cat([p.logits for p in filled]), torch.cat([p.y for p in filled]), units)
+    captions = filled[0].captions and Captions.concatenate([p.captions for p in filled if p.captions])
+    return Scored(torch.cat([p.logits for p in filled]), torch.cat([p.y for p in filled]), units, captions=captions)
 
 
 def _is_rare(test: torch.Tensor, train: torch.Tensor) -> torch.Tensor:

@@ -18,7 +18,7 @@ from quorate.learning.linear.visitors import OnEmbedding, visitors_model
 from quorate.learning.method import Examples, Method
 from quorate.learning.readout import WithZeroShot
 from quorate.learning.setting import Setting
-from quorate.learning.training import logits_of, one_thread, targets_of
+from quorate.learning.training import logits_of, one_thread
 from quorate.schemas.zero_shot_share import ACCURACIES, may_unmix, shares
 from quorate.workers.execution.resources import select
 from quorate.workers.scoring._pairing import units_in
@@ -54,8 +54,7 @@ class Scorer:
     @one_thread()
     def logits(self, model: nn.Module, examples: Examples, part: Indices) -> Scored:
         """What a model makes of some of the examples."""
-        chosen = select(examples, part)
-        return Scored(logits_of(model, chosen.to(self.setting.texts.device)).cpu(), targets_of(model, chosen))
+        return Scored.of(model, select(examples, part), self.setting.texts.device)
 
     @one_thread()
     def scored(self, model: nn.Module, owner: Owner, examples: Examples, part: Indices) -> Scored:

@@ -27,7 +27,7 @@ def render(comparison: Comparison, journals: Mapping[str, Sequence[Event]]) -> s
     name, comparison = comparison.measure, comparison.shown
     for run, events in journals.items():
         evaluations = Evaluations(events)
-        for measure, version, value in _points(measured(evaluations)[1] if name == "AUC" else evaluations):
+        for measure, version, value in _points(measured(evaluations)[1] if name != "accuracy" else evaluations):
             curves.setdefault(measure, {}).setdefault(run, {})[version] = value
     charts = {
         measure: Markup(svg(measure, partial(_draw, comparison=comparison, curves=of_runs, measure=name), HALF, 3.0))

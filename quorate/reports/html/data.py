@@ -10,6 +10,7 @@ from typing import Any
 
 from quorate.orchestrator.outcome import summary
 from quorate.orchestrator.outcome.ranking import ranking_at
+from quorate.orchestrator.outcome.retrieval import retrieval_at
 from quorate.reports.owner_intervals import owner_interval
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import AskedEvent, ClosedEvent, Problem, facts_of, of_type
@@ -23,6 +24,7 @@ from quorate.schemas.report import Accuracies
 from quorate.schemas.run_records import Event, LedgerEntry
 from quorate.schemas.scores.class_scores import Cell, ClassScores, Scores
 from quorate.schemas.scores.ranking import Ranking
+from quorate.schemas.scores.retrieval import RetrievalScores
 
 OUTCOMES = ("counted", "late", "rejected", "lost", "without")
 """What can become of a client in a round, as TimelineRound calls it. If several are true, the first one is shown."""
@@ -76,7 +78,7 @@ class PageData:
     training and before it. loss: the mean over the updates of a version. lags: {lag: updates}. bytes_up,
     bytes_down: per round, and at the end what came after the last round. privacy: the spent budget by version.
     left_out: who is missing from the mean, for the versions that lack somebody.
-    measure: of `accuracy`, the clients and their curves. ranking, early: of the version `evaluated`.
+    measure: of `accuracy`, the clients and their curves. ranking, retrieval, early: of the version `evaluated`.
     first_version: from which the training has started anew; 0 if it has not.
     """
 
@@ -109,6 +111,7 @@ class PageData:
     ranking: Ranking | None = None
     early: EarlyModel | None = None
     first_version: int = 0
+    retrieval: RetrievalScores | None = None
 
     @property
     def shared_domains(self) -> bool:
@@ -152,6 +155,7 @@ def page_data(timeline: RunTimeline, events: Sequence[Event]) -> PageData:
         seconds=events[-1].at - events[0].at if events else 0.0,
         measure=measure,
         ranking=ranking_at(totals.evaluations, latest or 0),
+        retrieval=retrieval_at(totals.evaluations, latest or 0),
         early=evaluations.early_start.model_at(latest or 0),
         first_version=evaluations.early_start.first_version,
     )

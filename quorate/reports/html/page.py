@@ -16,7 +16,7 @@ from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome import private_scores
 from quorate.orchestrator.outcome._sentences import Detail
 from quorate.orchestrator.outcome.absences import not_counting
-from quorate.reports import _sections
+from quorate.reports import _sections, retrieval
 from quorate.reports._sections import Section
 from quorate.reports.html import run_tables, templates
 from quorate.reports.html.charts import NAMED, charts
@@ -41,7 +41,7 @@ HELD_OUT = 4
 _WARNINGS = 20
 NOTE_LENGTH = 120
 """The most characters of a note. Longer lists of names become a count."""
-_WORRIES = ("early", "review", "missing", "untested", "trust", "failures", "pace")
+_WORRIES = ("early", "review", "missing", "untested", "trust", "failures", "long", "pace")
 """The sections that stand right below the scores."""
 
 
@@ -106,6 +106,8 @@ def _standing(data: PageData, experiment: Mapping[str, Any]) -> str:
 
 
 def _meaning(data: PageData, experiment: Mapping[str, Any]) -> str:
+    if data.retrieval:
+        return f"The mean recall is that at 1, 5 and 10 in both directions. {retrieval.FEWER}."
     if data.ranking is None:
         return ACCURACY.get(experiment.get("objective", ""), "")
     low, high = percent(data.ranking.auc.low, ""), percent(data.ranking.auc.high)
@@ -132,13 +134,17 @@ def _scores(data: PageData) -> Iterator[tuple[str, float | None, float | None]]:
     unscored, lacking = not_counting(left_out), not_counting([*left_out, *accuracy.only_final()])
     if data.ranking:
         yield f"AUC, mean{unscored}", data.ranking.zero_shot, data.ranking.auc.value
+    elif found := data.retrieval:
+        tests = {retrieval.among(found): found.main, retrieval.within(found): found.within_owners}
+        for images, own in tests.items():
+            yield f"mean recall {images}{unscored}", own.zero_shot.get("mean"), own.final["mean"].value
     else:
         yield f"accuracy{', mean' if len(accuracy.final) > 1 else ''}{lacking}", *accuracy.change()
     if (report := data.timeline.report) and report.overall and report.overall.is_mean_swayed:
         yield f"accuracy, all images{unscored}", report.overall.zero_shot, report.overall.accuracy.value
     if len(accuracy.final) > 1:
         yield f"worst owner{lacking}", *accuracy.change(min)
-    for name, value in ranking_scores(data.scores).items():
+    for name, value in () if data.retrieval else ranking_scores(data.scores).items():
         yield name + unscored, ranking_scores(data.zero_shot_scores).get(name), value
     if data.classes and not data.ranking:
         yield f"F1, mean{unscored}", data.zero_shot_scores.f1, data.scores.f1

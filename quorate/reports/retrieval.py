@@ -1,0 +1,80 @@
+"""The recalls of a run on captions, as words and tables."""
+
+from collections.abc import Iterator
+
+from quorate.infra.terminal.formatting import counted, percent
+from quorate.reports._tables import Rows, first_rows
+from quorate.schemas.scores._scored import Estimate
+from quorate.schemas.scores.retrieval import RANKS, RECALLS, Recalls, RetrievalScores
+
+FEWER = "Recall is higher among fewer images"
+MEANING = (
+    "Recall@K is the share of queries with a match among the first K results. Each caption counts singly, and matches "
+    "only its own image. Equal captions tie, and count as in a random order. Alone is a model of one owner's images, "
+    f"averaged over the owners. The 95 % intervals count images or their groups, not captions. {FEWER}."
+)
+
+
+def among(scores: RetrievalScores) -> str:
+    """Return the words for the images that the main recalls have searched."""
+    if scores.pooled is None:
+        return within(scores)
+    images = sum(own.images for own in scores.owners.values())
+    return f"among {'all' if scores.pooled.images == images else f'{scores.pooled.images:,} of'} {images:,} test images"
+
+
+def within(scores: RetrievalScores) -> str:
+    """Return the same for the recalls of single owners."""
+    sizes = sorted(own.images for own in scores.owners.values())
+    whose, fewest = "each owner's " if sizes[1:] else "", f"{sizes[0]:,} to " if sizes[0] < sizes[-1] else ""
+    return f"among {whose}{fewest}{counted(sizes[-1], 'test image')}"
+
+
+def headline(scores: RetrievalScores) -> str:
+    """Return the mean recall with its interval and its images."""
+    return f"a mean recall of {_figure(scores.main.final['mean'], ' %')} {among(scores)}"
+
+
+def too_long(captions: int) -> str:
+    """Return the sentence about captions that were cut off."""
+    return f"the text encoder read only the start of {counted(captions, 'long caption')}"
+
+
+def short_table(recalls: Recalls, model: str) -> Iterator[str]:
+    """Yield a line for each model. model: the name of the run's."""
+    final = {name: own.value for name, own in recalls.final.items()}
+    yield f"{'Recall in % at ' + ', '.join(map(str, RANKS)):<24}{'image to text':>20}{'text to image':>21}{'mean':>9}"
+    for name, own in (("zero-shot", recalls.zero_shot), ("alone", recalls.alone), (model, final)):
+        if own:
+            cells = (percent(own[key], "").rjust(6 if i % len(RANKS) else 9) for i, key in enumerate(RECALLS))
+            yield f"  {name:<21}{''.join(cells)}"
+
+
+def table(recalls: Recalls, images: str, model: str = "joint") -> Rows:
+    """Return a row for each recall. images: the words for those that were searched."""
+    names = [f"{way} recall@{rank}" for way in ("image-to-text", "text-to-image") for rank in RANKS]
+    rows = [(name, *_cells(recalls, key)) for name, key in zip([*names, "mean"], RECALLS, strict=True)]
+    return Rows(f"recall in % {images}", ("score", *_head(model)), rows, by="direction")
+
+
+def details(scores: RetrievalScores, model: str, most: int) -> Iterator[Rows]:
+    """Yield the tables of the recalls within owners."""
+    if scores.pooled:
+        yield table(scores.within_owners, within(scores), model)
+    owners = scores.owners | {f"{name} (held out)": own for name, own in scores.held_out.items()}
+    weakest = sorted(owners, key=lambda name: owners[name].final["mean"].value)
+    rows = [(name, f"{owners[name].images:,}", *_cells(owners[name], "mean")) for name in weakest]
+    if len(rows) > 1:
+        yield Rows("mean recall in %", ("owner", "test images", *_head(model)), first_rows(rows, most))
+
+
+def _head(model: str) -> tuple[str, ...]:
+    return "zero-shot", "alone", f"{model} (95 % interval)"
+
+
+def _cells(recalls: Recalls, key: str) -> tuple[str, ...]:
+    return percent(recalls.zero_shot.get(key), ""), percent(recalls.alone.get(key), ""), _figure(recalls.final[key])
+
+
+def _figure(share: Estimate, unit: str = "") -> str:
+    return f"{percent(share.value, unit)} ({percent(share.low, '')}-{percent(share.high, '')})"

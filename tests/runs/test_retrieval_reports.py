@@ -1,0 +1,117 @@
+"""What runs on captions report, in a simulation and at a site."""
+
+import csv
+import json
+import re
+from pathlib import Path
+
+import pytest
+import torch
+from torch.nn.functional import normalize
+
+import quorate
+from quorate.data.encoding.features import Features
+from quorate.infra.object_store.blobs import FileBlobs
+from quorate.infra.plugins import load
+from quorate.infra.runtime import Runtime
+from quorate.infra.terminal.formatting import percent, stdout
+from quorate.learning.retrieval import recalls
+from quorate.orchestrator import run as runs
+from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.outcome import retrieval, summary
+from quorate.orchestrator.storage.journal import read_journal
+from quorate.reports import short_report, site_results
+from quorate.schemas.experiment import Experiment
+from quorate.workers.governance.kept_results import KeptResults
+from quorate.workers.scoring import recalls as scoring
+from tests.support.embedded import ignore
+from tests.support.objectives import RecordedSite, command
+from tests.support.scenes import draw_scenes, scenes_experiment
+
+LONG = 7
+
+
+@pytest.fixture(scope="module")
+def experiment(tmp_path_factory):
+    """Three owners with 12 test images each. The first images have a second, long caption."""
+    folder = tmp_path_factory.mktemp("scenes")
+    table = draw_scenes(folder, 144)
+    lines = table.read_text(encoding="utf-8").splitlines()
+    lines += [line.replace(",a ", f",{'a star and ' * 40}a ") for line in lines[1 : 1 + LONG]]
+    table.write_text("\n".join(lines), encoding="utf-8")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(folder)
+        patch.setenv("QUORATE_CACHE", str(folder / "cache"))
+        yield scenes_experiment(table, "captions", versions=2, lr=0.01)
+
+
+@pytest.fixture(scope="module")
+def result(experiment):
+    return quorate.run(experiment)
+
+
+def test_a_simulation_searches_the_test_images_of_all_owners(result, experiment):
+    rows = csv.DictReader(Path("images.csv").read_text(encoding="utf-8").splitlines())
+    paths, texts = zip(*((Path(row["path"]), row["caption"]) for row in rows if row["split"] == "test"), strict=True)
+    backbone, files = load("quorate.models", Experiment.model_validate(experiment).model.backbone), sorted(set(paths))
+    images, of = Features(backbone, Path("cache")).images(files).features, torch.tensor([*map(files.index, paths)])
+    rates = recalls(normalize(images), normalize(backbone.encode_texts(texts)), of)
+    expected, found = torch.cat([rates[:, :3].mean(dim=0), rates[of, 3:].mean(dim=0)]), result.details.retrieval
+    assert [*found.pooled.zero_shot.values()] == pytest.approx([*expected.tolist(), float(expected.mean())])
+    assert (found.pooled.images, found.within_owners.images, len(texts)) == (36, 12, 37)
+
+
+def test_a_large_test_is_pooled_as_a_sample(experiment, monkeypatch):
+    for module in (scoring, retrieval):
+        monkeypatch.setattr(module, "MOST_POOLED", 20)
+    assert "20 of 36" in next(short_report.result(quorate.run(experiment).details))
+
+
+def test_personal_models_are_not_pooled(experiment):
+    report = quorate.run(experiment | {"method": "local_only"}).details
+    assert report.retrieval.pooled is None
+
+
+def test_reports_have_the_recalls_and_say_nothing_of_classes(result):
+    page = re.sub(r"(?s)<(style|pre).*?</\1>|<.*?>", " ", result.report().read_text(encoding="utf-8"))
+    short, pooled = command("report", result.name), result.details.retrieval.pooled
+    figures = [*pooled.zero_shot.values(), *pooled.alone.values(), *(own.value for own in pooled.final.values())]
+    for text in (short, command("report", result.name, "--verbose"), page):
+        words = " ".join(text.split())
+        assert all(percent(value, "") in words for value in (*figures, pooled.final["mean"].low))
+        assert "all 36 test images" in words and f"{LONG} long captions" in words and "class" not in words
+    assert f"quorate search {result.name} " in short
+
+
+def test_lists_of_runs_and_the_earlier_model_go_by_the_recall(result, experiment):
+    later, mean = quorate.run(experiment | {"start_from": result.name}), result.details.retrieval.within_owners.final
+    assert later.details.retrieval.earlier.mean.before == pytest.approx(mean["mean"].value)
+    assert "class" not in command("report", later.name, "--verbose")
+    compared = json.loads(command("compare", result.name, later.name, "--json"))
+    assert compared["by_recall"]["runs"][0]["mean"] == pytest.approx(mean["mean"].value)
+    assert compared["runs"][0]["mean"] == result.accuracy
+    assert f"recall {percent(mean['mean'].value)}" in command("runs")
+
+
+def test_an_owner_of_an_earlier_release_leaves_the_accuracy_as_the_result(result):
+    events = read_journal(Path("runs", result.name))
+    for event in events:
+        for fact in ("recalls", "baselines", "comparisons") if event.client == "owner-1" else ():
+            event.facts.pop(fact, None)
+    report = summary.build_report(result.name, events, None)
+    assert (report.retrieval, report.benefit) == (None, None) and "owner-1" in report.not_compared
+    assert percent(result.accuracy) in next(short_report.result(report))
+
+
+def test_a_site_sends_and_sees_the_recalls_of_its_owners(result, experiment, tmp_path, capsys):
+    at_site = experiment | {"sites": ["clinic"]}
+    bus = RecordedSite(tmp_path, at_site.pop("data"), private=tmp_path / "private")
+    runtime = Runtime(blobs=FileBlobs(tmp_path / "blobs"), state=bus.state, stream=bus.stream, bus=bus)
+    report = runs.execute(plan(Experiment.model_validate(at_site)), runtime, "r", ignore).report
+    assert report.retrieval.pooled is None and report.long_captions == LONG
+    assert report.retrieval.within_owners.alone == pytest.approx(result.details.retrieval.within_owners.alone)
+    rows = list(site_results.own_scores(KeptResults(tmp_path / "private")))
+    assert {row["owner"]: row["retrieval"] for row in rows} == report.retrieval.model_dump()["owners"]
+    site_results.print_scores(rows, stdout())
+    shown = capsys.readouterr().out
+    assert shown.count("text-to-image recall@10") == shown.count("long captions") == 3
