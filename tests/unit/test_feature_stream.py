@@ -1,5 +1,6 @@
 """Features and pixels for `predict` and `evaluate`: in order, decoded ahead, and without padding of a lone image."""
 
+import os
 import threading
 from contextlib import closing
 from itertools import cycle, islice
@@ -9,7 +10,7 @@ import pytest
 import torch
 from PIL import Image
 
-from quorate.data.encoding import features
+from quorate.data.encoding import features, known_files
 from quorate.data.encoding.features import Features
 from quorate.data.encoding.lazy_images import pixel_stream
 from quorate.data.encoding.prefetch import prefetch
@@ -168,3 +169,25 @@ def test_a_thread_that_the_stream_waits_for_can_close_it():
     next(stream)
     paused.set()
     assert waited.get()
+
+
+def test_a_long_stream_reads_only_the_files_that_may_have_changed(paths, tmp_path, monkeypatch):
+    def streamed():
+        seen.clear()
+        return torch.stack(list(toy(tmp_path).stream(paths)))
+
+    seen, read = [], features.read
+    monkeypatch.setattr(features, "read", lambda path: seen.append(path) or read(path))
+    monkeypatch.setattr(features, "MAX_CHUNK", 4)
+    monkeypatch.setattr(known_files, "SETTLED_S", 10**6)
+    before = streamed()
+    monkeypatch.setattr(known_files, "SETTLED_S", -10)
+    assert torch.equal(streamed(), before) and set(seen) == set(paths)  # they were too new to be remembered
+    assert torch.equal(streamed(), before) and not seen
+
+    status = paths[0].stat()
+    paths[0].write_bytes(paths[-1].read_bytes())
+    os.utime(paths[0], ns=(status.st_atime_ns, status.st_mtime_ns))  # as `cp -p` may
+    assert torch.equal(streamed()[0], before[-1]) and seen == paths[:1]
+    paths[1].unlink()
+    assert isinstance(list(toy(tmp_path).stream(paths))[1], DataError)

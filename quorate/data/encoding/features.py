@@ -24,6 +24,7 @@ import torch
 
 from quorate.data.encoding.backbone_input import min_side, read_input
 from quorate.data.encoding.encoding_progress import EncodingRate, Step, progress_of, report
+from quorate.data.encoding.known_files import Keys, remembered_keys
 from quorate.data.encoding.prefetch import decoder_count, decoders, prefetch, run_to_end
 from quorate.data.feature_cache.backbone_cache import BackboneCache
 from quorate.data.feature_cache.cache import IMAGE, FeatureCache, image_key
@@ -148,7 +149,8 @@ class Features:
     def stream(self, paths: Iterable[Path]) -> Generator[torch.Tensor | DataError]:
         """For each file, in order, its feature float32 (D,), or why it has none. Memory holds two chunks.
 
-        It claims no images, because other processes would then wait for as long as the caller pauses.
+        It claims no images, because other processes would then wait for as long as the caller pauses. Of more than
+        MAX_CHUNK files, it reads only those that are new or have changed.
         """
         paths, count = counted(paths)
         with closing(self._encoded_chunks(paths, count, None)) as chunks:
@@ -256,7 +258,10 @@ class Features:
             decode: Decode = partial(pool.map, pixels if claims else partial(or_error, pixels))
             while some := list(islice(rest, MAX_CHUNK)):
                 each = pool.map if len(some) > FEW_FILES else map  # which starts no threads
-                files = list(zip(each(self._key if claims else self._key_or_name, some), some, strict=True))
+                keys_of: Keys = partial(each, self._key if claims else self._key_or_name)
+                if not claims and count > MAX_CHUNK:
+                    keys_of = partial(remembered_keys, keys_of, self._image_cache, min_side(self.backbone))
+                files = list(zip(keys_of(some), some, strict=True))
                 known = cached({k for k, _ in files} - seen, 2 * self.backbone.dim)
                 missing = {k: path for k, path in files if k not in known and k not in seen}
                 known |= self._image_cache.adopt_legacy(missing, 2 * self.backbone.dim, cached, pool)
