@@ -5,11 +5,12 @@ The model has the features of the class texts, but no text tower. LoRA is merged
 
 import logging
 import warnings
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from importlib.util import find_spec
 from pathlib import Path
 
+import numpy as np
 import torch
 from PIL import Image
 from torch import nn
@@ -25,6 +26,9 @@ from quorate.schemas.errors import ConfigError
 
 LIBRARIES = ("onnx", "onnxscript", "onnxruntime")
 OPSET = 18
+
+TEXT_SIDE = "text_side.onnx"
+"""The file with the text side of a model of captions, beside the model."""
 
 TOLERANCE = 5e-3
 """The largest difference of a probability. Features are rounded to half precision, which onnxruntime may skip."""
@@ -62,8 +66,12 @@ def write(classifier: Classifier, path: Path, *, single_output: bool = False) ->
     drawn = (generator.image(0, style, thing, 0) for style, thing in zip(PAINTERS, THINGS, strict=False))
     images = torch.stack([backbone.preprocess(Image.fromarray(pixels)) for pixels in drawn])
     try:
-        _save(model, images[:2], [first] if single_output else [first, *classifier._flags.names], path)
+        _save(model, "images", images[:2], [first] if single_output else [first, *classifier._flags.names], path)
         difference = _difference(model, images, path)
+        if (side := classifier.text_side) is not None:
+            features, file = classifier.features.texts(list(THINGS)[:4], ("{}",)), path.with_name(TEXT_SIDE)
+            _save(side, "features", features[:2], ["embeddings"], file)
+            difference = float(np.maximum(difference, _difference(lambda x: [side(x)], features, file)))  # keeps NaN
     except OSError:
         raise
     except Exception as e:  # torch and onnxruntime raise dozens of kinds
@@ -75,12 +83,12 @@ def write(classifier: Classifier, path: Path, *, single_output: bool = False) ->
     return difference
 
 
-def _save(model: nn.Module, images: torch.Tensor, outputs: list[str], path: Path) -> None:
+def _save(model: nn.Module, name: str, example: torch.Tensor, outputs: list[str], path: Path) -> None:
     from onnx_ir.passes.common import ClearMetadataAndDocStringPass  # noqa: PLC0415
 
     with _quiet():
         program = torch.onnx.export(
-            model, (images,), input_names=["images"], output_names=outputs, dynamic_shapes=({0: "batch"},),
+            model, (example,), input_names=[name], output_names=outputs, dynamic_shapes=({0: "batch"},),
             opset_version=OPSET, dynamo=True, verbose=False,
         )  # fmt: skip
         if program is None:
@@ -90,15 +98,16 @@ def _save(model: nn.Module, images: torch.Tensor, outputs: list[str], path: Path
 
 
 @torch.no_grad()
-def _difference(model: nn.Module, images: torch.Tensor, path: Path) -> float:
+def _difference(model: Callable[[torch.Tensor], Sequence[torch.Tensor]], inputs: torch.Tensor, path: Path) -> float:
     """Compares batches of other sizes than the exported one. Embeddings count relative to their largest value."""
     import onnxruntime  # noqa: PLC0415
 
     options = onnxruntime.SessionOptions()
     options.intra_op_num_threads = usable_cores()
     session = onnxruntime.InferenceSession(path, options, providers=["CPUExecutionProvider"])
-    found = [torch.from_numpy(session.run(None, {"images": x.numpy()})[0]) for x in (images[:1], images[1:])]
-    expected = model(images)[0]
+    name = session.get_inputs()[0].name
+    found = [torch.from_numpy(session.run(None, {name: x.numpy()})[0]) for x in (inputs[:1], inputs[1:])]
+    expected = model(inputs)[0]
     return float((torch.cat(found) - expected).abs().max() / expected.abs().max().clamp(min=1))
 
 

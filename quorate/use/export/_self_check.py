@@ -1,7 +1,7 @@
 """Runs the load.py of an export on drawn pictures, and compares its answers with those of `quorate predict`.
 
-It does the same with the model card's code for a tuned tower in open_clip. With `precision: bf16` or `fp16`, it only
-checks that the program runs. It does not run those in `visitors/` and `clients/`.
+It does the same with vectors.py, and with the model card's code for a tuned tower in open_clip. With `precision: bf16`
+or `fp16`, it only checks that the programs run. It does not run those in `visitors/` and `clients/`.
 """
 
 import io
@@ -35,6 +35,7 @@ PICTURES = 3
 TEXTS = ("a drawing", "a photograph")
 """What a model that was trained on captions chooses from."""
 
+VECTORS = "vectors.py"
 TUNED = "the tuned tower in open_clip"
 
 COPIED = ("decoding", "encoder", "towers")
@@ -50,6 +51,9 @@ def check(folder: Path, model: Classifier) -> None:
         files = _draw(Path(temporary))
         expected = _expected(model.among(texts), files)
         _compare("load.py", _answers(folder / "load.py", files, texts), expected, model)
+        if texts:
+            vectors = torch.cat([_expected(model, files) / model.features.scale(), model.embed_texts(texts)])
+            _compare(VECTORS, _vectors(folder / VECTORS, files, texts), vectors, model)
         if code := tuned_files.program(model):
             _compare(TUNED, _answer_of_card(code, folder, files[0]), expected[:1], model)
 
@@ -58,7 +62,7 @@ def _compare(program: str, found: torch.Tensor, expected: torch.Tensor, model: C
     difference = float((found - expected).abs().max())
     backbone: Any = model.features.backbone
     if backbone.checkpoint.precision == "fp32" and not difference <= TOLERANCE:  # others compute in another precision
-        how = f"by {difference:.2g} in a probability"
+        how = f"by {difference:.2g} in a {'vector' if program == VECTORS else 'probability'}"
         message = f"{program} differs from `quorate predict` {how}, so nothing is exported"
         raise ConfigError(message, hint="an export needs a backbone that prepares and encodes images as open_clip does")
 
@@ -84,11 +88,23 @@ def _draw(folder: Path) -> list[Path]:
 
 def _answers(program: Path, files: list[Path], texts: tuple[str, ...]) -> torch.Tensor:
     """The program's probabilities for each file. It runs in this process, because a new one needs ten seconds."""
-    names: dict[str, Any] = {"__file__": str(program), "__name__": "load"}
     options = [word for text in texts for word in ("--text", text)]
     with _as_a_program(program.name, [str(program), str(files[0]), *options]):
-        exec(compile(program.read_text(encoding="utf-8"), program.name, "exec"), names)
-        return torch.tensor([names["classify"](file) for file in files])
+        classify = _run(program)["classify"]
+        return torch.tensor([classify(file) for file in files])
+
+
+def _vectors(program: Path, files: list[Path], texts: tuple[str, ...]) -> torch.Tensor:
+    """The program's vectors of the files, and then those of the texts."""
+    with _as_a_program(program.name, [""]):
+        names = _run(program)
+        return torch.cat([torch.tensor(names["embed_images"](files)), torch.tensor(names["embed_texts"](texts))])
+
+
+def _run(program: Path) -> dict[str, Any]:
+    names: dict[str, Any] = {"__file__": str(program), "__name__": program.stem}
+    exec(compile(program.read_text(encoding="utf-8"), program.name, "exec"), names)
+    return names
 
 
 @torch.no_grad()

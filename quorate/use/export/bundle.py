@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
+import torch
 from pydantic import ValidationError
 
 from quorate.compute.standard_settings import standard_settings
@@ -124,6 +125,42 @@ with torch.no_grad():
 """
 """The part of load.py that reads the texts to choose from, for a model that was trained on captions."""
 
+VECTORS = '''"""Vectors of images and texts. Their dot products are the scores of a search."""
+import json, os, pathlib, sys
+
+os.environ.setdefault("HF_HUB_DISABLE_TELEMETRY", "1")  # open_clip loads the hub's client
+import open_clip, torch
+
+here = pathlib.Path(__file__).resolve().parent
+sys.path.insert(0, str(here))
+from decoding import decode
+from encoder import encode
+
+config = json.loads((here / "config.json").read_text(encoding="utf-8"))
+clip, preprocess = open_clip.create_model_from_pretrained({backbone}){activation}
+tokenizer = open_clip.get_tokenizer({name})
+adapter = torch.export.load(here / "adapter.pt2").module()
+text_side = {text_side}
+
+def embed_images(files):
+    """A vector for each image file, float32 (files, {dim})."""
+    def embed(batch):
+        image = torch.stack([preprocess(decode(pathlib.Path(file).read_bytes())) for file in batch])
+        return adapter({argument}) / config["logit_scale"]
+    return in_batches(embed, files)
+
+def embed_texts(texts):
+    """A unit vector for each text, float32 (texts, {dim}). The tokenizer cuts texts that are too long."""
+    return in_batches(lambda batch: text_side(clip.eval().encode_text(tokenizer(batch), normalize=True)), texts)
+
+@torch.no_grad()
+def in_batches(embed, items, size=32):
+    items = [items] if isinstance(items, (str, os.PathLike)) else list(items)
+    batches = [embed(items[start : start + size]) for start in range(0, len(items), size)]
+    return torch.cat([torch.zeros(0, {dim}), *batches]).numpy()
+'''
+"""vectors.py, a module in the export of a model that was trained on captions."""
+
 INPUT = {
     True: ("raw features", "encode(clip.eval(), image, config['inner_block_numbers'])"),
     False: ("images", "image"),
@@ -198,7 +235,7 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
             is_for_visitors=wanted.group == VISITORS and not adapter.facts.group,
             onnx_flags=() if single_output else model._flags.names,
             needs_transformers=_export.needs_transformers(model.features.backbone), description=opened.description,
-            tuned_files=tuple(tuned_files.rows(model)),
+            tuned_files=tuple(tuned_files.rows(model)), has_text_side=model.text_side is not None,
             in_other_libraries=tuple(tuned_files.section(model, _shown(adapter.facts))),
         )  # fmt: skip
         (part / "README.md").write_text(model_card.write(card), encoding="utf-8")
@@ -262,31 +299,41 @@ def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str, mo
     (folder / "adapter.pt2").write_bytes(model.program())
     if model._flags.names:
         (folder / "flags.pt2").write_bytes(model._flags_program())
+    if model.text_side is not None:
+        features = torch.eye(2, model.features.backbone.dim)
+        (folder / "text_side.pt2").write_bytes(model._exported(model.text_side, features))
     (folder / run_folder.ADAPTER).write_bytes(adapter_file.serialise(facts, adapter.tensors))
     (folder / CONFIG).write_text(json.dumps(config, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
-    program = _program(model, arguments)
+    programs = _programs(model, arguments)
     if _export.needs_towers(model.features.backbone) and not _export.tag(adapter.facts.backbone):
         shutil.copyfile(_towers.__file__, folder / "towers.py")
-        program = program.replace("from decoding", "import towers\nfrom decoding")
-        program = program.replace("open_clip.create_model", "towers.create_model")
-    (folder / "load.py").write_text(program, encoding="utf-8")
+        programs = {name: _with_towers(program) for name, program in programs.items()}
+    for name, program in programs.items():
+        (folder / name).write_text(program, encoding="utf-8")
     shutil.copyfile(_block_statistics.__file__, folder / "encoder.py")
     decoding_copy.write(folder, min_side(model.features.backbone))
 
 
-def _program(model: Classifier, arguments: str) -> str:
-    """The text of load.py."""
+def _with_towers(program: str) -> str:
+    program = program.replace("from decoding", "import towers\nfrom decoding")
+    return program.replace("open_clip.create_model", "towers.create_model")
+
+
+def _programs(model: Classifier, arguments: str) -> dict[str, str]:
+    """The text of load.py, and for a model of captions that of vectors.py."""
     content, argument = INPUT[model.module.cached]
-    parts = {"usage": "", "output": "probabilities", "texts": "", "result": "adapter(x)"}
-    if model.facts.objective == "captions":
-        parts = {
-            "usage": model_card.TEXTS_USAGE,
-            "output": "embeddings",
-            "texts": TEXTS.format(name=arguments.partition(", pretrained=")[0]),
-            "result": "(adapter(x) @ texts.T).softmax(dim=1)",
-        }
     activation = TANH if _export.needs_tanh(model.features.backbone) else ""
-    return LOAD.format(backbone=arguments, activation=activation, input=content, argument=argument, **parts)
+    parts = {"backbone": arguments, "activation": activation, "input": content, "argument": argument}
+    if model.facts.objective != "captions":
+        return {"load.py": LOAD.format(usage="", output="probabilities", texts="", result="adapter(x)", **parts)}
+    name = arguments.partition(", pretrained=")[0]
+    side = "torch.nn.Identity()" if model.text_side is None else 'torch.export.load(here / "text_side.pt2").module()'
+    texts = TEXTS.format(name=name) + ("" if model.text_side is None else f"    texts = {side}(texts)\n")
+    result = "(adapter(x) @ texts.T).softmax(dim=1)"
+    return {
+        "load.py": LOAD.format(usage=model_card.TEXTS_USAGE, output="embeddings", texts=texts, result=result, **parts),
+        "vectors.py": VECTORS.format(name=name, text_side=side, dim=model.embed_texts([]).shape[1], **parts),
+    }
 
 
 def _shown(facts: AdapterFacts) -> AdapterFacts:

@@ -4,6 +4,7 @@ import shutil
 from pathlib import Path
 
 from quorate.infra.disk.file_status import exists, is_dir, is_file, resolve
+from quorate.learning.inference.onnx_model import TEXT_SIDE
 from quorate.models import _folder
 from quorate.models._model_files import TOKENIZER
 from quorate.orchestrator.storage import run_folder
@@ -17,7 +18,7 @@ from quorate.use.open_model import Opened
 CARD = "README.md"
 PARTS = (
     *(CARD, "load.py", "config.json", run_folder.ADAPTER, "adapter.pt2", "flags.pt2", "encoder.py"),
-    *("towers.py", "decoding", "backbone", "visitors", "clients"),
+    *("vectors.py", "text_side.pt2", "towers.py", "decoding", "backbone", "visitors", "clients"),
 )
 """What an export may hold. Other files in its folder are the user's, and must not be passed on with it."""
 TUNED_PARTS = (
@@ -25,7 +26,7 @@ TUNED_PARTS = (
     *("vocab.txt", "merges.txt", "added_tokens.json", "special_tokens_map.json", "sentencepiece.bpe.model"),
 )
 """The further parts of an export with a tuned tower. The last ones are those of other tokenizers."""
-ONNX_PARTS = (ONNX, f"{ONNX}.data")
+ONNX_PARTS = (ONNX, f"{ONNX}.data", TEXT_SIDE)
 ONNX_ROW = f"| `{ONNX}` |"
 
 

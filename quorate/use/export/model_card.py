@@ -57,6 +57,12 @@ LIBRARIES = ("torch", "open_clip_torch")
 
 TEXTS_USAGE = " --text TEXT --text TEXT..."
 
+VECTORS = (
+    "`embed_images(files)` and `embed_texts(texts)` return vectors whose dot products are the scores of a search; an "
+    "image's vector is its embedding divided by `logit_scale` of `config.json`"
+)
+TEXT_SIDE = "unit text `features` of the CLIP to `embeddings`; compare images only with these"
+
 TRUST_THE_PROGRAM = "torch may unpickle parts of `adapter.pt2`, so load it only if you trust its source."
 
 PURPOSE = {
@@ -104,6 +110,7 @@ class CardData:
     onnx_flags: the further outputs of the ONNX model. needs_transformers: for the text tower.
     description: which model this is and its score, if its run has several.
     tuned_files, in_other_libraries: the rows and the paragraphs for a tuned tower in the formats of other libraries.
+    has_text_side: whether the model also maps the features of texts.
     """
 
     facts: AdapterFacts
@@ -122,6 +129,7 @@ class CardData:
     description: Description | None = None
     tuned_files: Sequence[tuple[str, str]] = ()
     in_other_libraries: Sequence[str] = ()
+    has_text_side: bool = False
 
     @property
     def site(self) -> str:
@@ -223,6 +231,8 @@ def _use(card: CardData, *, has_held_out: bool) -> list[str]:
         ("`config.json`", "classes in the order of the probabilities, prompts, method, backbone, preprocessing"),
         ("`decoding/`", f"reads images exactly as in training; {DECODING_NEEDS}"),
         ("`encoder.py`", ENCODER[card.is_cached]),
+        *([] if card.facts.classes else [("`vectors.py`", VECTORS)]),
+        *([("`text_side.*`", TEXT_SIDE)] if card.has_text_side else []),
         *card.tuned_files,
     ]
     if (doubt := card.facts.doubt) and (doubt.unfamiliar_from is not None or doubt.error_rate):
