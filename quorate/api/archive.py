@@ -67,7 +67,8 @@ class Archive:
     def _best(self, scores: Vectors, top: int) -> list[Match]:
         if top < 1:
             raise ConfigError(f"top is {top}, but must be at least 1")
-        return [Match(self.paths[i], float(scores[i])) for i in np.argsort(-scores, kind="stable")[:top]]
+        best = np.flatnonzero(scores >= np.sort(scores)[-top:][0])  # a stable sort of all would take far longer
+        return [Match(self.paths[i], float(scores[i])) for i in best[np.argsort(-scores[best], kind="stable")[:top]]]
 
 
 @standard_settings()

@@ -30,7 +30,6 @@ from quorate.schemas.from_events.short_names import short_names_in, shortened
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event, LedgerEntry
 from quorate.schemas.scores.class_scores import ClassScores
-from quorate.use.predicting.given_images import GivenImages
 
 if TYPE_CHECKING:
     import numpy as np
@@ -331,6 +330,7 @@ class Result:
     def archive(self, folder: str | Path) -> "Archive":
         """Load the images below a folder once, for many calls of `search(text)` and `like(image)`. Raises DataError."""
         from quorate.api.archive import Archive  # noqa: PLC0415
+        from quorate.use.predicting.given_images import GivenImages  # noqa: PLC0415
 
         return Archive(self._embedder, GivenImages((Path(folder).expanduser(),)))
 

@@ -37,6 +37,7 @@ COMMANDS = {
     "review": "Find the images whose labels are probably wrong.",
     "adapt": "Adapt a model to a new owner with a few labelled images.",
     "predict": "Classify images with the result of a run.",
+    "search": "Find images in a folder by a text or an example.",
     "export": "Write the result of a run for open_clip, with a model card.",
     "serve": "Serve a model over HTTP, with a page to try it on.",
     "data": "Plot the data of an experiment, or draw example images.",
@@ -61,7 +62,7 @@ COMMANDS = {
 _GROUPS = {
     "Train": ("demo", "init", "check", "run", "list"),
     "Read the results": ("runs", "report", "compare", "evaluate", "review"),
-    "Use a model": ("adapt", "predict", "serve", "export"),
+    "Use a model": ("adapt", "predict", "search", "serve", "export"),
     "Coordinate sites": ("up", "site", "submit", "watch", "finish", "cancel"),
     "At a site": ("join", "approve", "ledger"),
     "On your own servers": ("worker", "service", "gateway", "relay", "flower", "keys", "key-holder"),
@@ -180,7 +181,7 @@ def _show_host_commands() -> None:
     given = [*(word.split("=", 1)[-1] for word in sys.argv[1:]), os.getenv("HOST_FOLDER", "")]
     commands = HostCommands.parse(settings.host_commands(), COMMANDS, given)
     sys.stderr = HostStream(sys.stderr, commands)
-    if "--json" not in sys.argv and sys.argv[1:2] != ["predict"]:
+    if "--json" not in sys.argv and sys.argv[1:2] not in (["predict"], ["search"]):
         sys.stdout = HostStream(sys.stdout, commands)
 
 

@@ -1,6 +1,5 @@
 """`quorate predict`: the likeliest classes of image files, by the result of a run."""
 
-import os
 import sys
 from contextlib import nullcontext
 from pathlib import Path
@@ -11,11 +10,10 @@ import click
 from quorate.api.starting_message import print_starting
 from quorate.cli._prediction_output import print_csv, print_group_text, print_json, print_text
 from quorate.cli.options import FILE
-from quorate.cli.result_options import MODEL, MODEL_NAME, opened_model
+from quorate.cli.result_options import MODEL, MODEL_NAME, check_page, opened_model
 from quorate.infra import logs
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.schemas.errors import ConfigError
 from quorate.use.predicting.given_images import MAX_NAMED, WIDEST_PATH, GivenImages
 
 __all__ = ["MAX_NAMED", "WIDEST_PATH", "predict"]
@@ -32,15 +30,7 @@ def _check_options(*, as_json: bool, as_csv: bool, per: str | None, table: Path 
     if table and not per:
         raise click.UsageError("--table needs --per with the name of a column")
     if maps:
-        _check_page(maps)
-
-
-def _check_page(file: Path) -> None:
-    """Refuse at once what would fail after the last image, or would replace an image. Raises ConfigError."""
-    if file.suffix.lower() not in (".html", ".htm"):
-        raise ConfigError(f"--maps writes a page, but {file} does not end with .html", hint="--maps maps.html")
-    if os.path.isdir(file) or not (os.path.isdir(file.parent) and os.access(file.parent, os.W_OK)):
-        raise ConfigError(f"cannot write {file}", hint="name a file in a folder that exists and that you may write to")
+        check_page(maps, "--maps")
 
 
 @click.command(epilog=_EPILOG)

@@ -1,5 +1,6 @@
 """How the commands that use a model choose it."""
 
+import os
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,6 +14,7 @@ from quorate.cli.options import BEST, CLIENT, GROUP, PLUGIN, SITE, WEIGHTS, toge
 from quorate.infra.libraries import loading_torch
 from quorate.infra.terminal.formatting import print_note
 from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.schemas.errors import ConfigError
 from quorate.use.result_lookup import Found, find_result
 
 if TYPE_CHECKING:
@@ -31,6 +33,14 @@ MODEL_NAME = click.Path(readable=False)
 """The type of a model's name. It stays text, because a Path would drop the `./` that tells a folder from a run."""
 
 
+def check_page(file: Path, option: str) -> None:
+    """Refuse at once what would fail after the last image, or would replace an image. Raises ConfigError."""
+    if file.suffix.lower() not in (".html", ".htm"):
+        raise ConfigError(f"{option} writes a page, but {file} does not end with .html", hint=f"{option} page.html")
+    if os.path.isdir(file) or not (os.path.isdir(file.parent) and os.access(file.parent, os.W_OK)):
+        raise ConfigError(f"cannot write {file}", hint="name a file in a folder that exists and that you may write to")
+
+
 @contextmanager
 def result_folder(wanted: Wanted) -> Iterator[Found]:
     """The result, in a temporary folder unless it has one. Says on stderr which version that is."""
@@ -42,10 +52,11 @@ def result_folder(wanted: Wanted) -> Iterator[Found]:
 
 
 @contextmanager
-def opened_model(wanted: Wanted, *, against: "Opened | None" = None) -> Iterator["Opened"]:
+def opened_model(wanted: Wanted, *, against: "Opened | None" = None, classifies: bool = True) -> Iterator["Opened"]:
     """The model that the options of MODEL choose. Prints its notes on stderr.
 
     against: the first model, if this is that of --against. The notes then name its options, and omit advice on its use.
+    classifies: if false, they omit that advice too.
     """
     with loading_torch():
         from quorate.compute.device import use_exact_arithmetic  # noqa: PLC0415
@@ -53,6 +64,6 @@ def opened_model(wanted: Wanted, *, against: "Opened | None" = None) -> Iterator
 
     use_exact_arithmetic()
     with open_other(wanted, against) if against else open_model(wanted) as opened:
-        for note in opened.notes_on_choice if against else opened.notes:
+        for note in opened.notes_on_choice if against or not classifies else opened.notes:
             print_note("--against: " + re.sub(r"--(owner|variant)\b", r"--against-\1", note) if against else note)
         yield opened

@@ -186,7 +186,7 @@ def threshold_notes(facts: AdapterFacts, wanted: Wanted) -> Iterator[str]:
 
 def _notes(model: Classifier, wanted: Wanted, file: Path) -> Iterator[str]:
     facts = model.facts
-    if facts.adaptations:
+    if facts.adaptations or facts.objective == "captions":
         return
     if facts.has_visitors and not facts.visitors_get and wanted.group != VISITORS:
         cure = (

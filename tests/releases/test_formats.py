@@ -62,7 +62,7 @@ PREDICTIONS = [f"predict {run} new{per}" for run in ("plain", "flags", "labels")
 PREDICTIONS += ["predict captions new --text amber --text blue"]
 LISTS = ["list", "runs", "runs --owner a"]
 AT_A_SITE = ["runs", "compare joint", "ledger"]
-WITH_OWN_TEST = ["ledger joint", "evaluate --at", "site list"]
+WITH_OWN_TEST = ["ledger joint", "evaluate --at", "site list", "search"]
 
 
 def with_json(group: click.Group, *words: str) -> Iterator[tuple[str, ...]]:
@@ -123,6 +123,16 @@ def test_a_prediction_keeps_its_keys_types_and_columns(line: str) -> None:
     document, table = (printed(f"{line} {form} --plugin {TOY}", code=1) for form in ("--json", "--csv"))
     assert_recorded("commands.txt", f"{line} --json", shape_of(json.loads(document)))
     assert_recorded("commands.txt", f"{line} --csv", [header_of(table)])
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("runs")
+def test_a_search_keeps_its_keys_and_types() -> None:
+    by_text = json.loads(printed(f"search captions new amber --json --plugin {TOY}", code=1))
+    example = by_text["images"][0]["image"]
+    by_example = json.loads(printed(f"search plain new --like {example} --json --plugin {TOY}", code=1))
+    assert_recorded("commands.txt", "search captions new amber --json", shape_of(by_text))
+    assert_recorded("commands.txt", "search plain new --like IMAGE --json", shape_of(by_example))
 
 
 def header_of(table: str) -> str:

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from itertools import chain, islice
 from pathlib import Path
-from typing import TypeVar
+from typing import TypeVar, cast
 
 import numpy as np
 import torch
@@ -258,7 +258,7 @@ class Features:
             decode: Decode = partial(pool.map, pixels if claims else partial(or_error, pixels))
             while some := list(islice(rest, MAX_CHUNK)):
                 each = pool.map if len(some) > FEW_FILES else map  # which starts no threads
-                keys_of: Keys = partial(each, self._key if claims else self._key_or_name)
+                keys_of = cast(Keys, partial(each, self._key if claims else self._key_or_name))
                 if not claims and count > MAX_CHUNK:
                     keys_of = partial(remembered_keys, keys_of, self._image_cache, min_side(self.backbone))
                 files = list(zip(keys_of(some), some, strict=True))
