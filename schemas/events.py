@@ -11,7 +11,6 @@ from typing import Any, Literal, Self, TypeVar
 from pydantic import ValidationError
 
 from quorate.schemas import releases
-from quorate.schemas._lineage import Ancestor
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.exposure import Exposure
@@ -69,6 +68,22 @@ class Update(Facts):
     base: int = 0
     group: str = ALL
     bytes: int = 0
+
+
+class Ancestor(Frozen, extra="ignore"):
+    """A run whose result a later run took over.
+
+    version: the one that was taken over; null at a site, which is not told.
+    owners: the clients that trained in it. Null if that is not on record; its own ancestors are then unknown too.
+    """
+
+    run: str
+    version: int | None = None
+    owners: tuple[str, ...] | None = None
+
+    def has_owner(self, name: str) -> bool:
+        """Whether this client, or a client of this site, trained in the run."""
+        return any(owner == name or owner.startswith(f"{name}.") for owner in self.owners or ())
 
 
 class StartedEvent(Facts):

@@ -11,11 +11,13 @@ import secrets
 import shutil
 import stat
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
 from quorate.infra.disk.file_locks import wait_for_lock
+from quorate.infra.disk.file_status import is_dir
 from quorate.schemas.errors import QuorateError, StoreError
 
 NO_WAIT = sum(getattr(os, name, 0) for name in ("O_NONBLOCK", "O_CLOEXEC", "O_BINARY"))
@@ -119,6 +121,29 @@ def lines(path: Path, longest: int) -> Iterator[bytes]:
             if len(line) > longest:
                 raise OSError(errno.EFBIG, f"line {number} is longer than {longest} bytes")
             yield line
+
+
+def is_folder(path: Path) -> bool:
+    """Whether this is a folder itself, and not a link to one."""
+    return is_dir(path) and not path.is_symlink()
+
+
+def files_in(path: Path) -> Iterator[Path]:
+    """The files and links below a folder, sorted. Of a file or a link, only that path. Raises OSError."""
+    if is_folder(path):
+        for child in sorted(path.iterdir()):
+            yield from files_in(child)
+    elif os.path.lexists(path):
+        yield path
+
+
+def remove_empty_folders(path: Path) -> None:
+    """Delete the folders at and below a path that hold no file."""
+    if is_folder(path):
+        with suppress(OSError):  # something else is in it, and stays
+            for child in path.iterdir():
+                remove_empty_folders(child)
+            path.rmdir()
 
 
 @contextlib.contextmanager

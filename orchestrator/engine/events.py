@@ -10,9 +10,9 @@ from quorate.learning.method import Method
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.orchestrator.experiment import vote_rules
-from quorate.orchestrator.experiment.owner_count_rules import owner_count_warnings
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.starting_model import split_warnings
+from quorate.orchestrator.experiment.unused_keys import owner_count_warnings
 from quorate.orchestrator.privacy.budget import group_epsilon
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.journal import Journal

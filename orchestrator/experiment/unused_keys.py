@@ -11,7 +11,7 @@ from quorate.learning.pipeline import Transform
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.adjustments import Adjustment
 from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Draft, leaves, with_rounds, with_unset
-from quorate.orchestrator.experiment.plan import load_plugin
+from quorate.orchestrator.experiment.plan import Plan, load_plugin
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.presets import is_narrow, lacking
 from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy, gains_by_restart
@@ -125,3 +125,16 @@ def _for_settings(e: Experiment) -> Iterator[_Unused]:
         yield _Unused("evaluate.tuning_images", "owners make no models of their own")
     if e.rounds.refill == "at_arrival":
         yield _Unused("rounds.grace_s", "with at_arrival a round closes as soon as it has its quorum")
+
+
+def owner_count_warnings(plan: Plan, owners: int) -> Iterator[str]:
+    """Warn of settings without effect if so many owners train. A site that has not joined yet counts as one."""
+    experiment = plan.experiment
+    owners = max(owners, len(experiment.sites or ()))
+    if not (plan.versions and owners):
+        return
+    if ":" not in experiment.selector.name:
+        yield from plan.selector.owner_count_warnings(owners, experiment.rounds.in_flight)
+    key = experiment.method_profile.variants_param
+    if isinstance(count := experiment.method.params.get(key), int) and count > owners:
+        yield f"method.params.{key} is {count}, but there cannot be more {key} than owners (set {owners} or fewer)"

@@ -10,7 +10,7 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from quorate.data.image_list_cache import ImageListCache
-from quorate.data.splitting._changed_labels import changed_labels
+from quorate.data.splitting.label_records import changed_labels
 from quorate.data.splitting.owners import read_images
 from quorate.infra.object_store.blobs import BlobStore
 from quorate.infra.settings import Settings

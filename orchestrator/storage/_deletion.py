@@ -11,8 +11,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from quorate.infra.disk._removal import files_in, is_folder, remove_empty_folders
 from quorate.infra.disk.file_status import exists, matching
+from quorate.infra.disk.files import files_in, is_folder, remove_empty_folders
 from quorate.infra.object_store.blobs import BlobStore, FileBlobs
 from quorate.infra.runtime import Runtime
 from quorate.orchestrator.storage import keys, run_folder

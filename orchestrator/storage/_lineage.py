@@ -15,10 +15,9 @@ from quorate.infra.disk.files import read_whole
 from quorate.orchestrator.storage import keys, run_folder
 from quorate.orchestrator.storage.commits import LARGEST
 from quorate.orchestrator.storage.journal import read_journal
-from quorate.schemas._lineage import Ancestor
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.events import ContinuedEvent, StartedEvent, first
+from quorate.schemas.events import Ancestor, ContinuedEvent, StartedEvent, first
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.run_records import Event
 

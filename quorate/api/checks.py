@@ -6,16 +6,17 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from quorate.api import training_time, untested_warnings
-from quorate.api._site_weights import check_copies
-from quorate.api.earlier_run_check import after_earlier_run
 from quorate.api.encoding_time import encoding_time
 from quorate.api.findings import Findings
 from quorate.data.encoding._statistics import image_features
 from quorate.data.encoding.features import Features
+from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
 from quorate.data.images import UNREADABLE_HINT, Images
 from quorate.data.public_images import about_public, public_warnings
+from quorate.data.splitting.label_records import with_relabelled
 from quorate.data.splitting.owners import Owner, Owners, owners_of, read_images
+from quorate.data.splitting.run_split import Splitter
 from quorate.discovery.check.data_warnings import data_warnings
 from quorate.discovery.check.image_shapes import describe_shapes
 from quorate.discovery.check.leak_checks import leak_warnings
@@ -24,15 +25,17 @@ from quorate.infra.settings import Settings
 from quorate.infra.terminal.formatting import counted, listed, path_text
 from quorate.infra.terminal.status_line import LOADING_S, Status
 from quorate.learning.class_texts import name_warnings
+from quorate.models import _local_copies
 from quorate.models._base import Backbone
-from quorate.orchestrator.experiment import capacity, preflight, starting_model, vote_rules
+from quorate.orchestrator.experiment import _earlier_classes, capacity, preflight, starting_model, vote_rules
 from quorate.orchestrator.experiment.adjustments import Resolved
-from quorate.orchestrator.experiment.owner_count_rules import owner_count_warnings
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_price import expected_price, private_data_warnings
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
-from quorate.orchestrator.experiment.start_differences import start_warnings
+from quorate.orchestrator.experiment.renamed_classes import Holding, Renames
+from quorate.orchestrator.experiment.start_differences import Differences, start_warnings
 from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
+from quorate.orchestrator.experiment.unused_keys import owner_count_warnings
 from quorate.orchestrator.monitoring.progress_display import backbone_name
 from quorate.pixels import image_files
 from quorate.schemas.disclosure import disclosures
@@ -42,6 +45,8 @@ from quorate.schemas.no_effect import NoEffect
 from quorate.schemas.objective import FEWEST_CLASSES, IN_WORDS
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import unit_word
+from quorate.schemas.scores.class_changes import EarlierClasses
+from quorate.schemas.splits import EarlierRun
 from quorate.workers.execution.site import shared_domains
 from quorate.workers.execution.site_result import split_of
 from quorate.workers.governance import _announcement, _exposure, refusals
@@ -52,6 +57,8 @@ BATCH = 256
 USUAL_EPSILON = 3
 _MOST_NAMED = 4
 """Classes that the summary names."""
+
+NO_COPY = "a run may download its backbone from the Hugging Face hub; without internet, see `quorate weights --help`"
 
 
 def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> None:
@@ -349,3 +356,38 @@ def _check_shapes(paths: Sequence[Path], backbone: Backbone | None, findings: Fi
     notes = describe_shapes(paths, backbone)
     findings.facts += notes.facts
     findings.warnings += notes.warnings
+
+
+def check_copies(root: Path, findings: Findings) -> None:
+    """Compare each copy with its hashes, and note which backbones need no download."""
+    folders = list(_local_copies.folders_in(root))
+    if not folders:
+        findings.add_fact(NO_COPY)
+    for folder in folders:
+        with findings.step("checking the copy of the weights"):
+            copy = _local_copies.Copy.read(folder)
+            copy.check(contents=True)
+            findings.facts.append(f"{copy.name} needs no download: its copy in {root} is complete")
+
+
+def after_earlier_run(
+    plan: Plan, earlier: EarlierRun, images: Images, findings: Findings
+) -> tuple[Owners, tuple[str, ...]]:
+    """With `start_from`: return the owners with the split that they will have, and the classes of the run."""
+    experiment, images = plan.experiment, with_contents(images)
+    assert experiment.data is not None, "it is a simulation"
+    splitter = Splitter.of(experiment, experiment.data)
+    before = earlier.split or splitter.as_in(earlier).guess(images)
+    record, changes = splitter.decide(images, [before])
+    findings.warnings += starting_model.split_warnings(changes)
+    adapter = starting_model.read(str(experiment.start_from))
+    owners, known = splitter.owners(images, record), adapter.facts.classes
+    changes = changes and with_relabelled(changes, images, before, known)
+    renames = Renames(experiment, known, [Holding(owners.classes, changes)])
+    classes = starting_model.classes_of(experiment, owners.classes, renames.clear)
+    class_changes = EarlierClasses.among(classes, known, renames.clear).changes(classes)
+    for sentence in class_changes.sentences():
+        findings.add_fact(sentence, is_main=True)
+    findings.warnings += Differences(adapter, experiment, plan.method).renamed_texts(class_changes)
+    findings.warnings += _earlier_classes.warnings(earlier.run, renames, plan.method)
+    return owners, classes

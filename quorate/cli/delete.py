@@ -12,8 +12,8 @@ import click
 
 from quorate.cli.options import SITE
 from quorate.infra import settings
-from quorate.infra.disk._removal import is_folder
 from quorate.infra.disk.file_status import exists, is_dir, resolve
+from quorate.infra.disk.files import is_folder
 from quorate.infra.local.own_servers import OwnServers, has_own_store
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.runtime import Runtime, connect, connect_blobs

@@ -1,17 +1,21 @@
 """`quorate gateway`: TLS on one public port, in front of the Redis and the S3 of the settings."""
 
 import os
+import shutil
+import sys
+import textwrap
 from collections.abc import Callable
 from pathlib import Path
 
 import click
 
-from quorate.cli._gateway_state import certificate_state, print_warnings
 from quorate.cli.keys import key_folder
 from quorate.cli.options import F, together
 from quorate.infra.local.local_servers import ACCESS_KEY
 from quorate.infra.network.redis_urls import server_of
 from quorate.infra.settings import read
+from quorate.infra.sites._expiry import expiry_warning, served_until, validity
+from quorate.infra.sites._moves import move_warning
 from quorate.infra.sites.address import HostPort
 from quorate.infra.sites.gateway import Gateway, moving_target
 from quorate.schemas.errors import ConfigError, SettingsError
@@ -60,6 +64,20 @@ def gateway(public: str | None, listen: str | None, certificate: Path | None, ke
     click.echo(f"the certificate {certificate_state(folder.path)}")
     print_warnings(folder.path, _KNOWN_KEY if settings.s3_access_key == ACCESS_KEY else "")
     os.execv(command[0], command)
+
+
+def certificate_state(keys: Path) -> str:
+    """When the certificate ends, as the rest of a sentence about it; empty without a gateway."""
+    end = served_until(keys)
+    return validity(end) if end else ""
+
+
+def print_warnings(keys: Path, *others: str) -> None:
+    """Warn on stderr of a certificate that ends soon, and of sites that need a new invitation."""
+    width = shutil.get_terminal_size().columns if sys.stderr.isatty() else sys.maxsize
+    for warning in (*others, expiry_warning(keys), move_warning(keys)):
+        for line in warning.splitlines():
+            click.echo(textwrap.fill(line, width, break_long_words=False, break_on_hyphens=False), err=True)
 
 
 def _address(option: str, text: str, *default_port: int) -> HostPort:

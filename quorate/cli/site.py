@@ -6,8 +6,8 @@ from dataclasses import asdict
 
 import click
 
-from quorate.cli._gateway_state import certificate_state, print_warnings
 from quorate.cli.actions import coordinator_actions, print_actions
+from quorate.cli.gateway import certificate_state, print_warnings
 from quorate.cli.keys import folder_and_users, key_folder, operator_settings
 from quorate.cli.options import JSON, SiteName
 from quorate.infra.access.keyring import Role

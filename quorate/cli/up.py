@@ -23,8 +23,7 @@ from typing import IO
 import click
 from rich.console import Console
 
-from quorate.cli._gateway_state import certificate_state, print_warnings
-from quorate.cli.gateway import gateway_options
+from quorate.cli.gateway import certificate_state, gateway_options, print_warnings
 from quorate.cli.options import SiteName
 from quorate.cli.up_sites import Federation, key_holder_option
 from quorate.infra.access.key_folder import KeyFolder

@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from quorate.orchestrator.storage._lineage import lineage
 from quorate.reports.run_catalog import RunCatalog
-from quorate.schemas._lineage import Ancestor
 from quorate.schemas.errors import QuorateError
+from quorate.schemas.events import Ancestor
 from quorate.schemas.from_events.short_names import owner_id
 
 Lineages = Mapping[str, Sequence[Ancestor]]

@@ -6,8 +6,8 @@ from safetensors.torch import load_file
 
 import quorate
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.experiment.owner_count_rules import owner_count_warnings
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.unused_keys import owner_count_warnings
 from quorate.schemas.experiment import Setting
 from quorate.workers.execution.resources import Resources
 from tests.support.site_federation import Federation

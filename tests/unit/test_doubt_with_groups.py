@@ -9,7 +9,7 @@ import torch
 from pydantic import ValidationError
 
 from quorate.compute.tensors import generator
-from quorate.data.splitting._shared_groups import Overlap, overlaps
+from quorate.data.splitting.group_split import Overlap, overlaps
 from quorate.learning.linear.personal_model import adapt
 from quorate.orchestrator.engine.update_checks import _impossible_doubt
 from quorate.reports._doubt import details, sentences

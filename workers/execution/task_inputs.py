@@ -1,25 +1,33 @@
-"""Reads what training and evaluation both need: a client's owner, examples and private state."""
+"""Reads what a task needs: its document, each client's examples and private state, or the models to merge."""
 
+import time
+from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
 import structlog
 import torch
+from pydantic import ValidationError
 
-from quorate.compute.tensors import Tensors
+from quorate.compute.tensors import Tensors, unpack
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.learning.method import Examples, Method
+from quorate.learning.pipeline import Codec, open_update
 from quorate.learning.setting import Setting
-from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError
+from quorate.schemas.errors import BlobCorrupt, BlobMissing, CodecError, ConfigError
 from quorate.schemas.experiment import Setting as SentSetting
-from quorate.schemas.messages import ClientSlot, Task
+from quorate.schemas.messages import ClientSlot, Ref, Task, TaskReference
+from quorate.schemas.validation_errors import error_text
 from quorate.workers.execution.blob_client import BlobClient
 from quorate.workers.execution.failures import redact_urls
 from quorate.workers.execution.private_state import PrivateStore
 from quorate.workers.execution.resources import Resources
 
 log = structlog.get_logger()
+
+MAX_DOCUMENT = 256 * 1024 * 1024
+"""Bytes of the largest task document that is read: some 100,000 clients."""
 
 
 @dataclass(frozen=True)
@@ -96,3 +104,42 @@ class TaskInputs:
     def _modified(self) -> dict[Path, int]:
         """When folders of images were last modified, looked up once for all clients of the task."""
         return {}
+
+
+def client_models(inputs: Mapping[str, Ref], blobs: BlobClient, codec: Codec) -> tuple[Tensors, ...]:
+    """The model of each counted client, its base plus its update, in client order.
+
+    inputs: `base/<version>` and `update/<version>/<client>`. Raises BlobError, CodecError, GrantRefused.
+    """
+    bases = {name: unpack(blobs.get(ref)) for name, ref in inputs.items() if name.startswith("base/")}
+    updates = {tuple(reversed(name.split("/"))): ref for name, ref in inputs.items() if name.startswith("update/")}
+    return tuple(
+        _add(bases[f"base/{base}"], open_update(blobs.get(ref), codec)[0])
+        for (_, base, _), ref in sorted(updates.items(), key=lambda item: (item[0][0], int(item[0][1])))
+    )
+
+
+def _add(base: Tensors, update: Tensors) -> Tensors:
+    return {name: t + update[name] if name in update else t for name, t in base.items()}
+
+
+def fetch_task(message: Task | TaskReference, blobs: BlobClient) -> Task:
+    """The task of a message. A `TaskReference` only refers to it, because the task is too large for the queue.
+
+    Raises ConfigError, GrantRefused, BlobMissing, BlobCorrupt, BlobError.
+    """
+    if isinstance(message, Task):
+        grant = message.setting.grant
+        if grant is not None and grant.expires < time.time():  # this clock may be wrong, so let the store decide
+            blobs.get(message.setting)
+        return message
+    size = message.document.blob.size
+    if size > MAX_DOCUMENT:
+        raise ConfigError(f"the task's document has {size} bytes, but at most {MAX_DOCUMENT} are read")
+    try:
+        task = Task.model_validate_json(blobs.get(message.document))
+    except ValidationError as e:
+        raise ConfigError(f"the task's document is not understood: {error_text(e, Task)}") from None
+    if (task.run, task.attempt_id) != (message.run, message.attempt_id):
+        raise ConfigError("the document belongs to another task")
+    return task

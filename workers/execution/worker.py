@@ -8,7 +8,7 @@ import contextlib
 import socket
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
@@ -40,6 +40,7 @@ from quorate.schemas.errors import BlobError, ConfigError, ConnectionTooSlow, Da
 from quorate.schemas.messages import (
     STARTING,
     Address,
+    BlobRef,
     ClientResult,
     ClientSlot,
     Manifest,
@@ -59,22 +60,44 @@ from quorate.workers.execution.failures import machine_fault, redact_urls, task_
 from quorate.workers.execution.freed_memory import returning_freed_memory
 from quorate.workers.execution.gpu_watch import GpuWatch
 from quorate.workers.execution.heartbeat import StallDetector, beating, report
-from quorate.workers.execution.merge_inputs import client_models
 from quorate.workers.execution.needed_features import needs_of
 from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, PrivateStore
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.site_capacity import check_capacity
 from quorate.workers.execution.site_result import is_delivery, keep_delivered, keep_early_result, keep_result
-from quorate.workers.execution.task_document import MAX_DOCUMENT as MAX_DOCUMENT  # noqa: PLC0414  a released name
-from quorate.workers.execution.task_document import fetch_task as fetch_task  # noqa: PLC0414
-from quorate.workers.execution.task_output import TaskOutput as TaskOutput  # noqa: PLC0414
+from quorate.workers.execution.task_inputs import MAX_DOCUMENT as MAX_DOCUMENT  # noqa: PLC0414  a released name
+from quorate.workers.execution.task_inputs import client_models
+from quorate.workers.execution.task_inputs import fetch_task as fetch_task  # noqa: PLC0414
 from quorate.workers.execution.withdrawal import Withdrawal
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.site_file import own_model_hint
 from quorate.workers.governance.withheld_scores import Message
 
 log = structlog.get_logger()
+
+
+@dataclass(frozen=True)
+class TaskOutput:
+    """What a task produced, for each client and as a whole.
+
+    encodes: images encoded besides those of the clients. device: where it trained, evaluated or merged.
+    exact: the results of an evaluation again, for programs of earlier releases. The gate has not reduced either yet.
+    image_variant: that of the backbone whose features the clients used.
+    """
+
+    results: tuple[ClientResult, ...] = ()
+    outputs: dict[str, BlobRef] = field(default_factory=dict)
+    encodes: int = 0
+    device: torch.device = device.CPU
+    exact: tuple[ClientResult, ...] = ()
+    image_variant: str = ""
+
+    @property
+    def device_name(self) -> str:
+        """What the run records of the device and the variant."""
+        name = device.name(self.device)
+        return f"{name} with {self.image_variant} features" if self.image_variant else name
 
 
 class Worker:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from math import ceil
 from pathlib import Path
 
-from quorate.infra.disk._removal import files_in
+from quorate.infra.disk.files import files_in
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.site_records import SentRecord
 from quorate.workers.governance.kept_results import KeptResults

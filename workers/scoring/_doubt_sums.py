@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import torch
 
-from quorate.data.splitting._shared_groups import Overlap
+from quorate.data.splitting.group_split import Overlap
 from quorate.data.splitting.owners import Owners
 from quorate.learning.inference._temperature import confidence
 from quorate.schemas.experiment import Experiment

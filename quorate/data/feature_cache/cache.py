@@ -9,8 +9,7 @@ from typing import TypeVar
 import structlog
 
 from quorate.data.feature_cache.claims import CLAIMS, EncodingClaims
-from quorate.data.feature_cache.legacy_features import is_reusable, legacy_key
-from quorate.data.feature_cache.no_data import depends_on_no_data
+from quorate.data.feature_cache.legacy_features import depends_on_no_data, is_reusable, legacy_key
 from quorate.data.feature_cache.sqlite_store import Read, SqliteStore
 from quorate.pixels import jpeg_reduction
 from quorate.schemas.base import digest

@@ -1,22 +1,31 @@
-"""Features cached by releases that ignored transparency, orientation and all bits beyond the eighth.
+"""Tells which features in the cache of an early release are still right. Most are.
 
-Most images had the same pixels then, so their features are still right.
+The first releases ignored transparency, orientation and all bits beyond the eighth. Those up to 0.11 let a value that a
+file declares as "no data" count for the brightness.
 """
 
 import io
+import re
 from pathlib import Path
 
 import numpy as np
 from PIL import Image
 
-from quorate.pixels.decoding import is_plain, open_image
+from quorate.pixels import bit_depth, dicom
+from quorate.pixels.decoding import START, is_plain, open_image
 from quorate.pixels.image_files import decode, read
 from quorate.schemas.base import digest
 from quorate.schemas.errors import DataError
 
+_PADDING_TAG = re.compile(rb"\x28\0[\x21-\x23]\x01")
+"""DICOM's tags for a range of padding, and for the padding of floats."""
+
+_OTHER_SYNTAX = re.compile(rb"1\.2\.840\.10008\.1\.2\.(2|1\.99)")
+"""Big-endian and deflated DICOM, whose tags have other bytes."""
+
 
 def legacy_key(content_digest: str) -> str:
-    """The key under which those releases cached the feature of an image."""
+    """The key under which the first releases cached the feature of an image."""
     return f"image:{content_digest}"
 
 
@@ -35,3 +44,32 @@ def _legacy_rgb(image: Image.Image) -> Image.Image:
     if image.mode.startswith("I;16"):
         image = Image.fromarray((np.asarray(image).astype(np.uint16) >> 8).astype(np.uint8))
     return image.convert("RGB")
+
+
+def depends_on_no_data(data: bytes) -> bool:
+    """Whether a file had other pixels up to release 0.11. Of DICOM only the header is read. Never raises."""
+    if not _may_declare(data):
+        return False
+    try:
+        with open_image(io.BytesIO(data)) as image:
+            if isinstance(image, dicom.DicomImage):
+                return image.depends_on_other_padding()
+            if not bit_depth.is_deep(image) or bit_depth.declared_no_data(image) is None:
+                return False
+        return not np.array_equal(_pixels(data, heeds_no_data=True), _pixels(data, heeds_no_data=False))
+    except Exception:  # decoders raise all kinds of errors, which are reported when the image is encoded
+        return False
+
+
+def _may_declare(data: bytes) -> bool:
+    """A quick test of the bytes, because each look into the cache asks."""
+    if dicom.is_dicom(data[:START]):
+        return bool(_PADDING_TAG.search(data) or _OTHER_SYNTAX.search(data[: 2 * START]))
+    if data.startswith(b"\x89PNG"):
+        return data[24:25] == b"\x10" and b"tRNS" in data
+    return data.startswith((b"II", b"MM"))
+
+
+def _pixels(data: bytes, *, heeds_no_data: bool) -> np.ndarray:
+    with open_image(io.BytesIO(data)) as image:
+        return np.asarray(bit_depth.eight_bits(image, data, open_image, heeds_no_data=heeds_no_data))

@@ -5,7 +5,8 @@ that each class comes close to its shares. Here the shares are unequal, and they
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 import numpy as np
@@ -13,6 +14,7 @@ import numpy as np
 from quorate.data.disjoint_sets import DisjointSets
 from quorate.data.images import Images, Indices, Part
 from quorate.data.train_test_split import PARTS, Parts
+from quorate.schemas.base import derive
 
 SHARES: Mapping[Part, float] = {"train": 0.6, "test": 0.2, "val": 0.2}
 SHARES_WITHOUT_TEST: Mapping[Part, float] = {"train": 0.8, "val": 0.2}
@@ -27,6 +29,9 @@ Sizes = Counter[Stratum]
 
 P = TypeVar("P", bound=Hashable)
 """A part, or a fold."""
+
+GROUP = " group "
+"""Sorts before every content, so a unit is named after its group, whichever images it has."""
 
 
 def units_of(images: Images) -> list[str]:
@@ -121,3 +126,51 @@ class _Tally(Generic[P]):
         for stratum, count in unit.items():  # `sum` rounds differently in different versions of Python
             cost += count * (2 * have[stratum] + count) / self._total[stratum]
         return cost / self._shares[part]
+
+
+@dataclass(frozen=True)
+class Overlap:
+    """Of an owner with the owners before it. groups: those that it shares. pairs: of its image and theirs in one."""
+
+    groups: int
+    pairs: int
+
+
+def overlaps(groups: Mapping[str, Iterable[str]]) -> dict[str, Overlap]:
+    """The overlap of each owner. Their sum counts each pair once, however the owners are divided among tasks.
+
+    groups: by owner, the group of each image; empty for an image without one.
+    """
+    earlier, found = Counter[str](), {}
+    for owner in sorted(groups):
+        own = Counter(filter(None, groups[owner]))
+        pairs = [count * earlier[group] for group, count in own.items() if group in earlier]
+        found[owner] = Overlap(len(pairs), sum(pairs))
+        earlier.update(own)
+    return found
+
+
+@dataclass(frozen=True)
+class ValidationUnits:
+    """unit_of: by the content of each validation image.
+
+    drawn: the client and the content of one random image of each unit. A unit with a training image has none.
+    """
+
+    unit_of: dict[str, str]
+    drawn: dict[str, tuple[str, str]]
+
+
+def validation_units(clients: Mapping[str, tuple[Images, Parts]]) -> ValidationUnits:
+    """Find the validation images that belong together, over all clients in one place: a group, or equal files.
+
+    The images need their `contents`. Near copies do not count, because not every worker knows them.
+    """
+    pairs = (pair for images, _ in clients.values() for pair in zip(images.contents, images.groups, strict=False))
+    sets = DisjointSets((content, GROUP + group) for content, group in pairs if group)
+    trained = {sets.root(images.contents[i]) for images, parts in clients.values() for i in parts.train}
+    validated = [(name, images.contents[i]) for name, (images, parts) in clients.items() for i in parts.val]
+    unit_of = {content: sets.root(content) for _, content in validated}
+    shuffled = sorted(validated, key=lambda pair: derive(0, "order", *pair))
+    drawn = {unit: (name, content) for name, content in shuffled if (unit := unit_of[content]) not in trained}
+    return ValidationUnits(unit_of, drawn)

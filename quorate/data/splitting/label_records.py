@@ -1,14 +1,14 @@
-"""Records the class of each image, so that a later run notices when the images of a class have another name.
+"""Notices labels that have changed: those corrected during a run, and classes that a later run finds renamed.
 
-All functions need images `with_contents`.
+The functions for records need images `with_contents`.
 """
 
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 
+from quorate.data.image_contents import with_contents
 from quorate.data.images import Images
 from quorate.data.new_names import MOST, are_enough, new_name
-from quorate.data.splitting._changed_labels import labels_by_content
 from quorate.data.splitting.split_records import _name, _Uses, key_set
 from quorate.schemas.names import matching_name
 from quorate.schemas.splits import Relabelled, SplitChanges, SplitRecord
@@ -107,3 +107,18 @@ def _by_folders(images: Images, record: SplitRecord, known: Sequence[str]) -> Me
         for name in folders:
             members[name].add(content)
     return members
+
+
+def changed_labels(before: Images, now: Images) -> int:
+    """How many images of a run have other labels or captions now. An image is known by its content."""
+    old, new = labels_by_content(before), labels_by_content(now)
+    return sum(labels != new[content] for content, labels in old.items() if content in new)
+
+
+def labels_by_content(images: Images) -> dict[str, set[str]]:
+    """The labels or captions of each image, together with those of its copies."""
+    found: dict[str, set[str]] = defaultdict(set)
+    texts = images.texts or [(images.classes[label],) for label in images.labels.tolist()]
+    for content, own in zip(with_contents(images).contents, texts, strict=True):
+        found[content].update(own)
+    return found

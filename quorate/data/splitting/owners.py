@@ -13,10 +13,15 @@ from quorate.data.image_copies import with_copies
 from quorate.data.images import NO_DOMAIN, Images, Indices
 from quorate.data.reading.corrections import Corrections
 from quorate.data.reading.review_tables import unlisted_images, with_listed_review
-from quorate.data.splitting._shared_groups import Overlap, overlaps
-from quorate.data.splitting._validation_units import ValidationUnits, validation_units
 from quorate.data.splitting.group_partition import partition_groups
-from quorate.data.splitting.group_split import kept_together, units_of
+from quorate.data.splitting.group_split import (
+    Overlap,
+    ValidationUnits,
+    kept_together,
+    overlaps,
+    units_of,
+    validation_units,
+)
 from quorate.data.splitting.owner_names import owner_names
 from quorate.data.train_test_split import (
     Parts,
