@@ -187,11 +187,6 @@ def is_extension(known: Experiment, asked: Experiment) -> bool:
     return more_versions.is_extension(normalised(known), normalised(asked.continuing(known)))
 
 
-def conflict_error(run: str, known: Experiment, asked: Experiment) -> ConfigError:
-    """The error for an experiment that the run cannot go on with. It names the keys that prevent this."""
-    return refused_changes.refusal(run, known, asked)
-
-
 def spent_so_far(commits: Commits) -> PrivacySpent | None:
     """The privacy budget that the run's versions have spent; None without privacy, or before version 1."""
     spent = summary.privacy(commits.journal())

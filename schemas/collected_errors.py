@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
+from quorate.schemas.base import set_to
 from quorate.schemas.errors import DataError
 
 MOST = 100
@@ -20,11 +21,8 @@ _COLLECTED: ContextVar[list[DataError] | None] = ContextVar("collected", default
 def collect_errors() -> Iterator[list[DataError]]:
     """In this block, checks add their errors to the list instead of raising them, and use the valid items."""
     errors: list[DataError] = []
-    token = _COLLECTED.set(errors)
-    try:
+    with set_to(_COLLECTED, errors):
         yield errors
-    finally:
-        _COLLECTED.reset(token)
 
 
 class ErrorCollector:

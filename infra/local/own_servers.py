@@ -65,9 +65,9 @@ class OwnServers:
         return RunningWeed.model_validate_json(file.read_bytes())
 
 
-def has_own_store(folder: Path = UP_FOLDER) -> bool:
+def has_own_store() -> bool:
     """Whether `quorate up` has kept objects in this folder."""
-    return any(os.path.exists(folder / name) for name in ("s3", "minio"))
+    return any(os.path.exists(UP_FOLDER / name) for name in ("s3", "minio"))
 
 
 def _empty(folder: Path) -> None:

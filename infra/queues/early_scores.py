@@ -4,26 +4,22 @@ They travel as an `early` manifest in the stream. A loop in the worker's own pro
 task has ended, so it listens here.
 """
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, suppress
 from contextvars import ContextVar
 
 from quorate.infra.state_store.stream import StreamWriter
 from quorate.schemas import releases
+from quorate.schemas.base import set_to
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.messages import ClientResult, Manifest, Task, to_loop
 
 _listener: ContextVar[Callable[[Manifest], None] | None] = ContextVar("early_scores_listener", default=None)
 
 
-@contextmanager
-def early_scores_to(listener: Callable[[Manifest], None]) -> Iterator[None]:
+def early_scores_to(listener: Callable[[Manifest], None]) -> AbstractContextManager[None]:
     """Pass on the early manifests of the tasks that this thread executes in the block."""
-    token = _listener.set(listener)
-    try:
-        yield
-    finally:
-        _listener.reset(token)
+    return set_to(_listener, listener)
 
 
 def early_manifest(task: Task, worker: str, results: Sequence[ClientResult]) -> Manifest:

@@ -49,7 +49,7 @@ def one_line(text: object, longest: int = 2000) -> str:
     return plain(" ".join(str(text).split()))[:longest]
 
 
-def path_text(path: Path) -> str:
+def path_text(path: Path | str) -> str:
     """A file name on one line. Bytes that are not text, as in names from old archives, are shown as `\\xfc`."""
     return plain(os.fsencode(path).decode(errors="backslashreplace"))
 

@@ -95,9 +95,8 @@ def _source(plugin: About) -> list[str]:
 def _parameters(family: str, name: str) -> list[str]:
     """The parameters as a table. What a method shares with `fedavg` stands only there."""
     params = plugin_class(FAMILIES[family], name).Params
-    known = (
-        parameters(plugin_class(FAMILIES["method"], "fedavg").Params) if (family, name) != ("method", "fedavg") else ()
-    )
+    shared = plugin_class(FAMILIES["method"], "fedavg").Params
+    known = () if params is shared else parameters(shared)
     own = [p for p in parameters(params) if p not in known]
     same = [f"`{p.name}`" for p in parameters(params) if p in known]
     lines = [*parameter_table(own), ""] if own else []

@@ -1,7 +1,7 @@
 """How the orchestrator reaches the key holder."""
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from http import HTTPStatus
 from math import ceil
@@ -11,7 +11,7 @@ import urllib3
 from quorate.infra.network import tls
 from quorate.infra.settings import folder, read
 from quorate.orchestrator.privacy.key_holder import KeyHolder
-from quorate.schemas.base import canonical
+from quorate.schemas.base import canonical, set_to
 from quorate.schemas.errors import ConfigError, KeyHolderUnavailable, MaskRefused, SettingsError, StoreUnavailable
 from quorate.schemas.privacy import MaskRequest, Terms
 
@@ -24,17 +24,12 @@ WIDTH_QUESTION = canonical(MaskRequest(terms=Terms(run="any", length=0, threshol
 _LISTENER: ContextVar[Callable[[bool], None]] = ContextVar("listener", default=lambda _: None)
 
 
-@contextmanager
-def waits_announced_to(listener: Callable[[bool], None]) -> Iterator[None]:
+def waits_announced_to(listener: Callable[[bool], None]) -> AbstractContextManager[None]:
     """In this block and this thread, call the listener with True when a long wait begins, and with False when it ends.
 
     A sum of masks may take minutes. A key holder that does not answer begins a wait too, which has no end here.
     """
-    token = _LISTENER.set(listener)
-    try:
-        yield
-    finally:
-        _LISTENER.reset(token)
+    return set_to(_LISTENER, listener)
 
 
 class RemoteKeyHolder:

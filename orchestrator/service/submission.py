@@ -11,7 +11,7 @@ from quorate.infra import settings
 from quorate.infra.disk.file_status import exists
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator import run as runs
-from quorate.orchestrator.experiment import preflight
+from quorate.orchestrator.experiment import preflight, refused_changes
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.refused_changes import cost_of_repeating
 from quorate.orchestrator.launching.run_names import numbered
@@ -114,7 +114,7 @@ def _choose(spool: Spool, experiment: Experiment, name: str | None, need: Need |
             if status in ("open", "stopped") or (is_named and status == "finished"):
                 return job
         elif is_named and known and status in ("open", "finished"):
-            raise runs.conflict_error(job.name, known, experiment)
+            raise refused_changes.refusal(job.name, known, experiment)
         elif is_named and not known and status != "over":
             return job  # only the store knows its experiment, so its loop compares them
     raise AssertionError  # `numbered` has raised

@@ -116,6 +116,11 @@ def unflatten(vector: torch.Tensor, form: Tensors) -> Tensors:
     return {name: part.reshape(form[name].shape) for name, part in zip(names, parts, strict=True)}
 
 
+def prefixed(prefix: str, tensors: Tensors) -> Tensors:
+    """The tensors with the prefix before each name. `below` undoes that."""
+    return {prefix + name: t for name, t in tensors.items()}
+
+
 def below(prefix: str, tensors: Tensors) -> Tensors:
     """The tensors whose names begin with the prefix, by the rest of their names."""
     return {name.removeprefix(prefix): t for name, t in tensors.items() if name.startswith(prefix)}

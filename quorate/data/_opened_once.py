@@ -6,6 +6,8 @@ from contextvars import ContextVar
 from functools import wraps
 from typing import Any, TypeVar, cast
 
+from quorate.schemas.base import set_to
+
 K = TypeVar("K")
 T = TypeVar("T")
 
@@ -16,11 +18,8 @@ _RESULTS: ContextVar[dict[tuple[object, str], Any] | None] = ContextVar("results
 def remembering_files() -> Iterator[None]:
     """In this block, files are assumed not to change."""
     outer = _RESULTS.get()
-    token = _RESULTS.set({} if outer is None else outer)
-    try:
+    with set_to(_RESULTS, {} if outer is None else outer):
         yield
-    finally:
-        _RESULTS.reset(token)
 
 
 def remembered(read: Callable[[K], T]) -> Callable[[K], T]:

@@ -1,8 +1,10 @@
 """Tells a site's gate of the images that a method is about to send to a black box."""
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
+
+from quorate.schemas.base import set_to
 
 Listener = Callable[[str, bytes, int], None]
 """Gets the URL, the body of the request and its number of images. It may raise to prevent the request."""
@@ -10,14 +12,9 @@ Listener = Callable[[str, bytes, int], None]
 _listener: ContextVar[Listener | None] = ContextVar("black_box_listener", default=None)
 
 
-@contextmanager
-def queries_announced_to(listener: Listener | None) -> Iterator[None]:
+def queries_announced_to(listener: Listener | None) -> AbstractContextManager[None]:
     """Pass the requests of the block to a listener first."""
-    token = _listener.set(listener)
-    try:
-        yield
-    finally:
-        _listener.reset(token)
+    return set_to(_listener, listener)
 
 
 def announce_query(url: str, body: bytes, images: int) -> None:

@@ -43,8 +43,6 @@ KEPT_IN_FP32 = ("blocks.0.mlp.fc2", "blocks.0.mlp.c_proj")
 SMALLEST_STEP = 1e-20
 """For a token or an output whose numbers are all zero."""
 
-USUAL_TOKENS = 196
-"""Those of SigLIP."""
 
 _CONVOLUTION = ([1, 1], [0, 0], [1, 1], 1)
 """Stride, padding, dilation and groups. On AVX2, oneDNN's 1 x 1 convolution is faster than its matrix product, which

@@ -1,7 +1,7 @@
 """Runs rows through a tower so that the bits of each depend neither on the others nor on the number of threads."""
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
@@ -15,6 +15,7 @@ from quorate.compute.lasting_threads import run_all
 from quorate.compute.standard_settings import exact_arithmetic
 from quorate.infra import activity
 from quorate.models._any_batch import AnyBatch
+from quorate.schemas.base import set_to
 
 _THREAD_SETTING = Lock()
 """Held while the process's number of torch threads is changed."""
@@ -45,18 +46,13 @@ class Room:
     rows: int = 0
 
 
-@contextmanager
-def one_by_one() -> Iterator[None]:
+def one_by_one() -> AbstractContextManager[None]:
     """In this context a GPU computes each row by itself, without padding. A CPU computes as always.
 
     The bits of a row still do not depend on the others, but they may differ from those in a batch. Do not cache them.
     The difference should be larger in bf16, but has not been measured on a real GPU.
     """
-    token = _ONE_BY_ONE.set(True)
-    try:
-        yield
-    finally:
-        _ONE_BY_ONE.reset(token)
+    return set_to(_ONE_BY_ONE, True)
 
 
 def batch_size(device: torch.device, cpu_batch: int) -> int:

@@ -134,8 +134,8 @@ def test_the_plain_accuracy_of_the_check_is_the_share_of_right_answers():
     check = checked(labels, NOBODY, labels.y.bincount() / len(labels.y))[0]
     for score, logits in (
         (check.plain_given.before, labels.logits),
-        (check.plain_given.after, few_labels.left_out_answers(labels)),
-        (check.plain_alone.before, few_labels.left_out_answers(labels, 0.0)),
+        (check.plain_given.after, few_labels.left_out_by_trust(labels, [few_labels.TRUST])[0]),
+        (check.plain_alone.before, few_labels.left_out_by_trust(labels, [0.0])[0]),
     ):
         assert score == pytest.approx(float((logits.argmax(dim=1) == labels.y).float().mean()))
     assert check.given == checked(labels, NOBODY)[0].given
@@ -143,7 +143,7 @@ def test_the_plain_accuracy_of_the_check_is_the_share_of_right_answers():
 
 def test_the_folds_answer_like_fits_with_shares_and_a_class_without_labels_keeps_its_probability():
     labels, shares = site(10, classes=[0, 1, 3], noise=2.0), torch.tensor([0.8, 0.15, 0.0, 0.05])
-    left_out, is_first = few_labels.left_out_answers(labels), few_labels._folds(labels) == 0
+    left_out, is_first = few_labels.left_out_by_trust(labels, [few_labels.TRUST])[0], few_labels._folds(labels) == 0
     temperature = few_labels.cautious_temperature(left_out[~is_first], labels.take(~is_first))
     tensors = fit(labels.take(~is_first), temperature=temperature, shares=shares)
     found = few_labels.with_shares(left_out, labels, shares).softmax(dim=1)

@@ -32,7 +32,6 @@ class Computing(FederatedLora):
 BY_NAME = {
     "api.functions": "programs for release 0.3",
     "cli._init_for_sites": "the method that `init` itself has chosen",
-    "orchestrator.experiment.plugin_list": "the page that explains the shared parameters",
     "orchestrator.storage.sum_members": "what earlier releases stored",
     "schemas.events": "what earlier releases stored",
     "workers.governance._exposure": "a policy lists names",

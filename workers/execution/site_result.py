@@ -8,7 +8,7 @@ from typing import Any
 import structlog
 
 from quorate import __version__
-from quorate.compute.tensors import Tensors, pack
+from quorate.compute.tensors import Tensors, pack, prefixed
 from quorate.data.splitting.owners import Owner, read_images
 from quorate.data.splitting.split_gaps import site_test
 from quorate.infra.plugins import load
@@ -83,7 +83,7 @@ def _keep(task: Task, resources: Resources, site: Site, results: Sequence[Client
         run=task.run, site=site.name, version=task.base, group=task.group, time=time.time(), code_version=__version__,
         setting=setting, model=model.blob.sha256, results=tuple(results), split_numbers=is_split, **of_owners,
     )  # fmt: skip
-    tensors = _named(MODEL, resources.model(model)) | _of_clients(task, results, PrivateFiles(site.data.private))
+    tensors = prefixed(MODEL, resources.model(model)) | _of_clients(task, results, PrivateFiles(site.data.private))
     KeptResults(site.data.private).write(kept, pack(tensors, {FACTS: kept.model_dump_json()}))
 
 
@@ -113,13 +113,9 @@ def _of_clients(task: Task, results: Sequence[ClientResult], files: PrivateFiles
     tensors: Tensors = {}
     for slot in task.clients:
         with suppress(BlobError, CodecError):  # the evaluation has reported the loss
-            tensors |= _named(PRIVATE.format(slot.client), of_method(files.read(task.run, slot)))
+            tensors |= prefixed(PRIVATE.format(slot.client), of_method(files.read(task.run, slot)))
     for result in results:
         if result.private:
             personal = files.find(task.run, folder_name(result.client, task.base), result.private.sha256)
-            tensors |= _named(PERSONAL.format(result.client), personal)
+            tensors |= prefixed(PERSONAL.format(result.client), personal)
     return tensors
-
-
-def _named(prefix: str, tensors: Tensors) -> Tensors:
-    return {prefix + name: tensor for name, tensor in tensors.items()}

@@ -4,13 +4,14 @@
 """
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 
 import structlog
 
 from quorate.infra import activity
+from quorate.schemas.base import set_to
 
 REPORT_EVERY_S = 10.0
 """Seconds of encoding between two reports that are written down."""
@@ -37,14 +38,9 @@ Listener = Callable[[Step], None]
 _LISTENER: ContextVar[Listener | None] = ContextVar("listener", default=None)
 
 
-@contextmanager
-def reporting_to(listener: Listener) -> Iterator[None]:
+def reporting_to(listener: Listener) -> AbstractContextManager[None]:
     """In this block and this thread, send progress to `listener` instead of the log."""
-    token = _LISTENER.set(listener)
-    try:
-        yield
-    finally:
-        _LISTENER.reset(token)
+    return set_to(_LISTENER, listener)
 
 
 class Progress:
@@ -99,11 +95,9 @@ _WHOLE: ContextVar[Progress | None] = ContextVar("whole", default=None)
 @contextmanager
 def as_part_of(whole: Progress, later: int) -> Iterator[None]:
     """In this block and this thread, encoding is part of a larger work, of which `later` files follow."""
-    whole.later, token = later, _WHOLE.set(whole)
-    try:
+    whole.later = later
+    with set_to(_WHOLE, whole):
         yield
-    finally:
-        _WHOLE.reset(token)
 
 
 def progress_of(files: int) -> Progress:

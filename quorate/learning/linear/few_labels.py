@@ -81,13 +81,11 @@ def answers(tensors: Tensors, labels: Labels) -> torch.Tensor:
     return PersonalModel(nn.Identity(), tensors).blend(labels.logits, labels.x)
 
 
-def left_out_answers(labels: Labels, trust: float = TRUST) -> torch.Tensor:
-    """For each image, the logits of a model that has seen neither it nor its group. It needs two or more groups."""
-    return left_out_by_trust(labels, [trust])[0]
-
-
 def left_out_by_trust(labels: Labels, trusts: Sequence[float]) -> torch.Tensor:
-    """The `left_out_answers` for each trust, (T, N, classes). They take no longer than those for one."""
+    """For each trust and image, the logits of a model that has seen neither it nor its group: (T, N, classes).
+
+    It needs two or more groups. Several trusts take no longer than one.
+    """
     folds, found = _folds(labels), torch.empty(len(trusts), len(labels.y), labels.classes)
     for fold in set(folds.tolist()):
         left_out = labels.take(folds == fold)
@@ -121,7 +119,7 @@ def cautious_temperature(left_out: torch.Tensor, labels: Labels) -> float:
 
 
 def with_shares(left_out: torch.Tensor, labels: Labels, shares: torch.Tensor) -> torch.Tensor:
-    """The `left_out_answers` of fits with these shares. The other folds choose the temperature for each image."""
+    """The left-out logits of fits with these shares. The other folds choose the temperature for each image."""
     folds, logits = _folds(labels), left_out[:, shares > 0]
     others = (folds != fold for fold in range(FOLDS))
     temperatures = torch.tensor([cautious_temperature(left_out[used], labels.take(used)) for used in others])

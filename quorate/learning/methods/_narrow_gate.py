@@ -24,7 +24,7 @@ import torch
 from torch import nn
 from torch.nn import functional
 
-from quorate.compute.tensors import Tensors, below
+from quorate.compute.tensors import Tensors, below, prefixed
 from quorate.learning.layers import random_linear
 from quorate.learning.linear.folds import FOLDS_BEGUN, NO_FOLD, learns, models_without, next_fold
 from quorate.learning.linear.model_tensors import ModelTensors
@@ -122,13 +122,13 @@ class NarrowGates:
         """Version 0. The members of the folds begin as copies of the delivered ones."""
         tensors: Tensors = {}
         for prefix in self._prefixes:
-            tensors |= _named(prefix, self.gate(prefix, generator).state_dict())
+            tensors |= prefixed(prefix, self.gate(prefix, generator).state_dict())
             if self.setting.constants_once:
                 tensors[_moments(prefix)] = torch.zeros(2, sum(self._widths(prefix)))
         if self.setting.experiment.use_all_labels:
             own = self._prefixes[-1]
             for fold in range(FOLDS):
-                tensors |= _named(f"{SOLVER}{own}folds.{fold}.", below(_member(own, fold), tensors))
+                tensors |= prefixed(f"{SOLVER}{own}folds.{fold}.", below(_member(own, fold), tensors))
             tensors[f"{SOLVER}{own}{FOLDS_BEGUN}"] = torch.zeros(1)
         return {name: tensor.detach().clone() for name, tensor in tensors.items()}
 
@@ -146,14 +146,14 @@ class NarrowGates:
         is_once = self.setting.constants_once
         for prefix in self._prefixes:
             moments, examples = self._prepared(client, prefix)
-            trained |= _first_moments(client, prefix, moments) if is_once else _named(prefix, moments)
+            trained |= _first_moments(client, prefix, moments) if is_once else prefixed(prefix, moments)
             for name, start, chosen in self._members(client, prefix):
                 member = Member(self.setting, len(moments["mean"]), self.hidden, None)
                 member.to(examples.x.device).load_state_dict(start)
                 own = Examples(examples.x[chosen], examples.y[chosen])
                 found = _fit_member(member, own, recipe, client, name) if len(own) else 0.0
                 loss = loss if name.startswith(SOLVER) else found
-                trained |= _named(name, member.state_dict())
+                trained |= prefixed(name, member.state_dict())
         return trained | {name: t + 1 for name, t in model.items() if name.endswith(FOLDS_BEGUN)}, loss
 
     @property
@@ -209,8 +209,8 @@ def with_fixed_moments(state: State) -> State:
     model, fixed = dict(state.tensors[ALL]), below(FIXED, state.server)
     for prefix in ("", INNER):
         if (moments := model.pop(_moments(prefix), None)) is not None and moments.any():
-            fixed |= _named(prefix, {"mean": moments[0].clone(), "deviation": variance_of(moments).sqrt()})
-    return replace(state, tensors=state.tensors | {ALL: model | fixed}, server=state.server | _named(FIXED, fixed))
+            fixed |= prefixed(prefix, {"mean": moments[0].clone(), "deviation": variance_of(moments).sqrt()})
+    return replace(state, tensors=state.tensors | {ALL: model | fixed}, server=state.server | prefixed(FIXED, fixed))
 
 
 def without(model: Tensors, folds: Sequence[int]) -> Tensors:
@@ -223,7 +223,7 @@ def without(model: Tensors, folds: Sequence[int]) -> Tensors:
     numbers, tensors = models_without(folds), dict(model)
     for place in range(MEMBERS):
         fold = numbers[place % len(numbers)] - 1
-        tensors |= _named(_member(prefix, place), below(f"{SOLVER}{prefix}folds.{fold}.", model))
+        tensors |= prefixed(_member(prefix, place), below(f"{SOLVER}{prefix}folds.{fold}.", model))
     return tensors
 
 
@@ -245,7 +245,3 @@ def _member(prefix: str, number: int) -> str:
 def _moments(prefix: str) -> str:
     """The name of the tensor (2, inputs) with a gate's mean and mean square."""
     return f"{ONCE}{prefix}moments"
-
-
-def _named(prefix: str, tensors: Tensors) -> Tensors:
-    return {prefix + name: tensor for name, tensor in tensors.items()}

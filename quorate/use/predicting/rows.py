@@ -4,11 +4,10 @@ Memory holds the names in the current folders, those of unreadable and skipped f
 `--table` also keeps the table and all paths. Groups are printed at the end.
 """
 
-import os
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from quorate.infra.terminal.formatting import counted, path_text, plain, print_note
+from quorate.infra.terminal.formatting import counted, path_text, print_note
 from quorate.learning.inference.classifier import Classifier
 from quorate.schemas._prediction import Prediction
 from quorate.use.predicting.given_images import GivenImages
@@ -42,9 +41,4 @@ def group_rows(model: Classifier, files: GivenImages, group_of: GroupOf, top: in
     if alone := sum(not name for name, _ in groups):
         print_note(f"found no group for {counted(alone, 'image')}: each has an answer of its own")
     for (name, image), group in groups.items():
-        yield Row(_shown(name or image), group.prediction(model, top))
-
-
-def _shown(name: str) -> str:
-    """A name on one line, like `path_text`, which would drop a slash at the end of a patient's id."""
-    return plain(os.fsencode(name).decode(errors="backslashreplace"))
+        yield Row(path_text(name or image), group.prediction(model, top))
