@@ -68,7 +68,7 @@ class AdapterFacts(Frozen):
     def has_visitors(self) -> bool:
         """Whether this is the main model of a run, from which another one for new owners follows."""
         is_main = not (self.client or self.adaptations or self.zero_shot_share or self.visitors_get == "this")
-        has_two = self.inner_blocks and not self.standardised
+        has_two = self.inner_blocks and not self.standardised and self.objective != "captions"
         return is_main and bool(has_two or self.zero_shot_for_visitors or self.visitors_get)
 
     @property

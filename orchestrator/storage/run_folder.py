@@ -138,6 +138,7 @@ def adapter_file(
     evaluations = Evaluations(events)
     classes = evaluations.class_scores(version.number) if experiment.get("evaluate", {}).get("thresholds") else ()
     has_inner_blocks = bool(experiment["model"].get("inner_blocks")) and ModelTensors(tensors).has_inner_blocks
+    has_wide_input = ModelTensors(tensors).has_wider_image_side or any(n.endswith(OF_INNER_BLOCKS) for n in tensors)
     visitors = VisitorsChoice(evaluations, version.number)
     facts = AdapterFacts(
         **_chosen_in(experiment),
@@ -151,7 +152,7 @@ def adapter_file(
         groups=version.assignment,
         sha256=fingerprint(tensors),
         thresholds=tuple(c.threshold.probability for c in classes if c.threshold),
-        inner_blocks=has_inner_blocks or any(name.endswith(OF_INNER_BLOCKS) for name in tensors),
+        inner_blocks=has_inner_blocks or has_wide_input,
         standardised=bool(experiment["model"].get("standardise")),
         zero_shot_for_visitors=visitors.share,
         visitors_get="main" if visitors.is_main_model(has_inner_blocks=has_inner_blocks) else None,

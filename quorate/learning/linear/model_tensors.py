@@ -46,6 +46,11 @@ class ModelTensors:
         return self.has_inner_blocks and bool(ModelTensors(self.on_embedding()).learned())
 
     @property
+    def has_wider_image_side(self) -> bool:
+        """Whether it matches images with texts, and takes statistics. It has no tensors of their own for them."""
+        return len(self.all.get("image_side.mean", ())) > len(self.all.get("text_side.mean", ()))
+
+    @property
     def has_outline(self) -> bool:
         """Whether it has room for an outline of the training images."""
         return any(name.startswith(_FAMILIAR) for name in self.all)

@@ -28,6 +28,6 @@ def for_whom(facts: AdapterFacts, *, is_for_visitors: bool, has_held_out: bool =
             f" Zero-shot has a share of {facts.zero_shot_share:g} in its logits." if facts.zero_shot_share else ""
         )
         return [FOR_VISITORS.format(embedding=embedding, zero_shot=zero_shot) + held_out]
-    if (facts.inner_blocks and not facts.standardised) or facts.has_visitors:
+    if (facts.inner_blocks and facts.classes and not facts.standardised) or facts.has_visitors:
         return [FOR_OWNERS.format(inner_blocks=INNER_BLOCKS if facts.inner_blocks else "") + held_out]
     return []
