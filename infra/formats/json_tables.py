@@ -29,7 +29,7 @@ Record = dict[str, str]
 def as_csv(file: Path, data: bytes) -> bytes:
     """The rows of a JSON file as CSV in UTF-8, with a header. Raises DataError."""
     try:
-        records = list(_records(_parsed(data)))
+        records = list(_records(parse(data)))
     except (ValueError, RecursionError) as e:
         raise DataError(f"cannot read {file} as JSON: {e}") from None
     header = list(dict.fromkeys(name for record in records for name in record))
@@ -52,13 +52,20 @@ def _add_single_choices(records: list[Record], column: str) -> None:
             record.setdefault(column, json.dumps({"choices": [choice]}, ensure_ascii=False))
 
 
-def _parsed(data: bytes) -> Any:
+def parse(data: bytes) -> Any:
+    """The value of JSON, or the list of JSON Lines. Raises ValueError."""
     try:
         return json.loads(data)
     except json.JSONDecodeError as e:
         if e.msg != "Extra data":
             raise
-    return [json.loads(line) for line in data.splitlines() if line.strip()]
+    values = []
+    for number, line in enumerate(data.splitlines(), start=1):
+        try:
+            values += [json.loads(line)] if line.strip() else []
+        except json.JSONDecodeError as e:
+            raise ValueError(f"{e.msg}: line {number} column {e.colno}") from None
+    return values
 
 
 def _records(value: Any, key: str = "key") -> Iterator[Record]:

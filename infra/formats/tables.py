@@ -8,7 +8,7 @@ import io
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from itertools import islice
 from pathlib import Path
 
@@ -37,6 +37,8 @@ EVERY_SPACE = "  "
 ALL_SEPARATORS = (*SEPARATORS, "|", " ", EVERY_SPACE)
 
 _FILE_NAME = re.compile(r".*\.[a-zA-Z][a-zA-Z0-9]{2,4}")
+_CAPTIONS = re.compile(rb"(?i)(?!.*(label|class))(.*\t)?(title|caption)[\t\r\n]")
+_BARE_QUOTE = re.compile(rb'[\t\n]"(?!(?:[^"\r\n]|"")*+"(?:[\t\r\n]|$))')
 
 Row = tuple[int, list[str]]
 """The number of a row, as a spreadsheet counts, and its cells without surrounding blanks."""
@@ -68,7 +70,10 @@ class Table:
     def rows(self, first: int = 1) -> Iterator[Row]:
         """The rows from number `first` on, without empty ones. Raises DataError that names the row."""
         number = line = 0
-        reader = csv.reader(self._lines(), delimiter=self.separator[0], skipinitialspace=True, strict=True)
+        quote = None if self._has_bare_quotes else '"'
+        reader = csv.reader(
+            self._lines(), delimiter=self.separator[0], quotechar=quote, skipinitialspace=True, strict=True
+        )
         try:
             for number, cells in enumerate(reader, start=1):
                 line = reader.line_num
@@ -87,6 +92,13 @@ class Table:
         """The titles without the merged groups above them. These name the columns too."""
         short = self.formatting.short_titles if self.formatting else {}
         return [short.get(title, title) for title in header] if short else header
+
+    @cached_property
+    def _has_bare_quotes(self) -> bool:
+        """Whether this is a table of captions with tabs, whose writer has not escaped quotation marks."""
+        if self.separator != "\t" or not _CAPTIONS.match(self.data) or not _BARE_QUOTE.search(self.data):
+            return False
+        return len({line.count(b"\t") for line in self.data.splitlines() if line}) == 1
 
     def _lines(self) -> Iterator[str]:
         for number, line in enumerate(io.TextIOWrapper(io.BytesIO(self.data), self.encoding, newline=""), start=1):

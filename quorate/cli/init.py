@@ -33,6 +33,8 @@ EXAMPLES = """\b
 --role class=test/name:1       a field only of the images in that folder
 --role 'class={class}.txt'     there is a list or table for each class
 --role class=name:number1      the first number in a name; also name:word1
+--role caption=report          train on the texts in a column, not on classes
+--role 'caption=*.txt'         or on those in a file beside each image
 --role group=name:1..2         the first two parts of a name are the patient
 --role group=name:chars1..4    or its first four characters
 --role group=name:1..-2        or all parts but the last
@@ -242,7 +244,7 @@ def _check_target(target: Path, *, force: bool) -> None:
 def _print(proposal: "Proposal", target: Path, page: Path, *, site: bool) -> None:
     owners, classes = counted(len(proposal.owners.clients), "owner"), counted(len(proposal.owners.classes), "class")
     file = plain(shlex.quote(str(target)))
-    click.echo(f"\nwrote {plain(str(target))}: {owners}, {classes}")
+    click.echo(f"\nwrote {plain(str(target))}: {owners}, {classes if proposal.owners.classes else 'captions'}")
     choosing.echo(f"look at {page}")
     choosing.echo("to correct it, repeat with --force --role; --fields lists the choices")
     if site:

@@ -145,7 +145,7 @@ def complete_split(images: Images, names: Mapping[str, Part]) -> Images:
     if "val" not in parts and "val" in (parts := _with_val(images, parts)):
         images = replace(images, is_val_added=True)
         which = "about a fifth of the training images" if images.groups else "every fifth training image"
-        added += f"; {which} of each class is for validation"
+        added += f"; {which}{' of each class' if images.classes else ''} is for validation"
     *others, last = sorted(names, key=lambda name: (PARTS.index(names[name]), name))
     kept = f"{', '.join(others)} and {last} are" if others else f"{last} is"
     return replace(images, parts=parts).with_findings(note("given split", f"{kept} kept as the split{added}"))

@@ -87,7 +87,7 @@ def _try_best(files: Files, cache: Path, *, is_site: bool) -> Decision:
         if best.recipe.file and others and others[0].is_folder and others[0].classes.keys() == best.classes.keys():
             folders = others[0].with_findings(Finding("broken table", f"a table is not used: {error}"))
             return Decision(try_reading(folders, files, cache, is_site=is_site), others, files)
-        if not (error.hint or files.choices.names_classes):
+        if not (error.hint or files.choices.names_classes or best.recipe.target == "caption"):
             error.hint = either(class_answers(class_candidates(files.fields), files))
         raise
 
@@ -124,6 +124,8 @@ def confirming_option(reading: Reading) -> Option:
     recipe = reading.recipe
     if reading.huggingface:
         return Option(columns={key: str(name) for key, name in reading.huggingface.params.items() if key in TARGETS})
+    if reading.is_folder and recipe.target == "caption":
+        return Option(roles={"caption": tuple(map(str, recipe.roles["caption"]))})
     if reading.is_folder:
         return Option.of(reading)
     if recipe.flags:
@@ -202,7 +204,9 @@ def _in_old_encoding(error: DataError, source: Path, choices: Choices, cache: Pa
     images = decision.trial.images
     names = {*images.classes, *images.clients, *images.domains, *map(str, images.skipped), *chain(*images.texts)}
     if not all(map(str.isascii, names)):
-        gives = f"if it is from Windows in Western Europe: classes {listed(images.classes, 4)}"
+        gives = "if it is from Windows in Western Europe" + (
+            f": classes {listed(images.classes, 4)}" if images.classes else ""
+        )
         raise Question(error.message, [(encoding, gives)]) from None
     text = f"the table is not UTF-8; no name depends on that, so it is read as {WINDOWS}"
     return _with_note(decision, note("encoding", text))

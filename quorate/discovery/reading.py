@@ -9,6 +9,7 @@ from typing import Any, Self
 
 from quorate.data.findings import Finding
 from quorate.data.images import Images
+from quorate.data.reading.fields import BESIDE
 from quorate.data.reading.layouts import check_layout
 from quorate.data.reading.old_keys import COLUMNS, TARGETS
 from quorate.data.reading.path_patterns import Exclusions, placeholders_in
@@ -98,7 +99,7 @@ class Choices:
     def names_classes(self) -> bool:
         """Whether the user has said where the classes are."""
         in_layout = "class" in placeholders_in(*self.layout)
-        return in_layout or "class" in self.roles or bool(self.columns.keys() & TARGETS)
+        return in_layout or bool(self.roles.keys() & {"class", "caption"} or self.columns.keys() & TARGETS)
 
     @property
     def names_split(self) -> bool:
@@ -133,6 +134,10 @@ class Choices:
         names = {role: None if name is None else str(name) for role, name in columns.items()}
         folder = Path(os.path.abspath(os.path.expanduser(root))) if root else None
         fields = _checked_roles(roles or {}, names)
+        if not all(map(BESIDE.fullmatch, fields.get("caption", ()))):
+            names["caption"], *others = fields.pop("caption")
+            if others:
+                raise ConfigError("the role caption takes one column", hint="for numbered ones, write 'caption_*'")
         return cls(layout, exclude, names, folder, encoding, dict(classes or {}), fields, meanings)
 
 
@@ -140,10 +145,10 @@ def _checked_roles(roles: RoleNames, columns: Mapping[str, str | None]) -> dict[
     """Raises ConfigError."""
     found = {}
     for role, names in roles.items():
-        if role not in ROLES:
-            raise ConfigError(f"there is no role {role!r}", hint=f"the roles are {', '.join(ROLES)}")
+        if role not in (*ROLES, "caption"):
+            raise ConfigError(f"there is no role {role!r}", hint=f"the roles are {', '.join(ROLES)}, caption")
         if twice := columns.keys() & (
-            TARGETS if role == "class" else [COLUMN_OF.get(role, "split" if role in PARTS else "")]
+            TARGETS if role in ("class", "caption") else [COLUMN_OF.get(role, "split" if role in PARTS else "")]
         ):
             raise ConfigError(f"the role {role} and the column {min(twice)} say the same", hint="give only one of them")
         found[role] = tuple(filter(None, [names] if isinstance(names, str) else names or ()))
@@ -154,4 +159,8 @@ def _checked_roles(roles: RoleNames, columns: Mapping[str, str | None]) -> dict[
             )
     if found.get("class") == ():
         raise ConfigError("the role class needs a field", hint="write --role class=folder1, for example")
+    if "caption" in found and ("class" in found or not found["caption"]):
+        raise ConfigError(
+            "the role caption needs a field, and replaces the role class", hint="write only --role caption=FIELD"
+        )
     return found

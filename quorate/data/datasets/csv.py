@@ -32,6 +32,7 @@ class Csv(Plugin):
     The table is a CSV file or a workbook. `client` names the owner of an image and replaces a partition; `split` says
     what it is for (train, val, test). In place of `label`, use `labels` for multi-label data, or `caption` for a text.
     Give several captions of an image as a list, or in several rows. Parameters also take column numbers, from 1.
+    For captions in JSON, such as COCO's, set `key: captioned_image` and `roles: {caption: caption}`.
 
     A workbook's hidden sheets are ignored. If it needs more than 4 GiB of memory (2 GiB on a Mac), save it as CSV.
     """

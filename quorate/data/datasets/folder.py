@@ -39,7 +39,8 @@ class Folder(Plugin):
         as `"{group}_frame*"`; neighbours in number or time: `{neighbours: 20}`, `{neighbours: 5min}`; or, in older
         experiments, columns of tables under `root`: `{table: slides.csv, image: file, column: slide}`.
         roles: the fields that give the class, labels, caption, owner, domain, group or split, whatever the layout
-        says, e.g. `{class: "patients.csv:grade", group: folder1}`.
+        says, e.g. `{class: "patients.csv:grade", group: folder1}`. `{caption: "*.txt"}` reads the lines of a file
+        beside each image.
         tables: how the tables of these fields are joined to the images, by their paths from `root`, e.g.
         `{patients.csv: {key: id, matches: folder1}}`. An entry also takes `header`, `encoding`, `any_extension` and
         `skip_tables`, as in `csv`. To look up class numbers in a list of names, join that list with

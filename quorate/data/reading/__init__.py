@@ -2,6 +2,7 @@
 
 recipe         what to read; `fields` has the kinds of fields, and `data_params` converts from and to an experiment
 field_values   lists the images, and finds the values of a field; `tables` opens tables, and `join` matches their rows
+caption_files  reads captions in JSON, and in a text file beside each image
 cells          the rules for ids, labels and missing values
 label_columns  reads a column of 0 and 1 for each label; `label_cells` and `unknown_labels` say what a cell means
 rows           applies a recipe: each image's labels, owner, group and split, or why it is left out

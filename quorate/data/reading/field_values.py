@@ -13,6 +13,7 @@ from quorate.data.reading.cells import MARKS, MISSING, NO_LABEL, are_marks
 from quorate.data.reading.class_folders import find_in_class_folders
 from quorate.data.reading.fields import (
     MAIN,
+    Beside,
     Column,
     Flags,
     Placeholder,
@@ -170,7 +171,9 @@ def find_images(recipe: Recipe) -> tuple[FoundImages, FieldValues]:
     elif recipe.has_usual_folders:
         found = find_in_class_folders(root, recipe.domains, recipe.expect, recipe.exclude)
     else:
-        found = find_by_layout(tree, recipe.layout)
+        read = tuple(own.suffix for own in recipe.roles.get("caption", ()) if isinstance(own, Beside))
+        unread = [path for path in tree.others if not path.endswith(read)]
+        found = find_by_layout(replace(tree, others=unread), recipe.layout)
     others: dict[str, Fields] = {path: {} for path in tree.images if has_side_tables and path not in found.images}
     return found, FieldValues(ImageIndex(root, {**found.images, **others}), recipe.tables, main)
 

@@ -11,6 +11,8 @@ from quorate.data.reading.path_fields import Place
 MAIN = ""
 """The name of the main table, whose rows list the images. It is the `file` of the data set `csv`."""
 
+BESIDE = re.compile(r"\*(\.\w+)+")
+
 
 @dataclass(frozen=True)
 class Column:
@@ -44,6 +46,16 @@ class Placeholder:
 
 
 @dataclass(frozen=True)
+class Beside:
+    """The captions in a file beside each image, such as `*.txt`."""
+
+    suffix: str
+
+    def __str__(self) -> str:
+        return f"*{self.suffix}"
+
+
+@dataclass(frozen=True)
 class Combined:
     """Several fields as one, such as `folder1+name:2`."""
 
@@ -64,7 +76,7 @@ class Selection:
         return str(self.field) if self.values == "*" else f"{self.field}={self.values}"
 
 
-Source = Place | Column | Flags | Placeholder | Combined | Selection
+Source = Place | Column | Flags | Placeholder | Beside | Combined | Selection
 """Where the values of a role come from. A `Place` is a folder or a part of a name."""
 
 

@@ -142,6 +142,8 @@ def _spellings(name: str) -> Iterator[str]:
     if prefix := _UPLOAD_PREFIX.match(unquoted):
         yield unquoted[prefix.end() :]
     yield reading(_UNSAFE.sub("_", name))
+    if numbered := re.fullmatch(r"(.+\.\w+)#\d+", name):  # Flickr8k numbers the captions of an image
+        yield reading(numbered[1])
 
 
 def _as_number(text: str) -> list[str]:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from quorate.data.findings import Finding, left_out
 from quorate.data.images import Images, Part
+from quorate.data.reading.caption_files import caption_table
 from quorate.data.reading.file_tree import FileTree, list_files
 from quorate.data.reading.other_sources import other_source, refuse_other_source
 from quorate.data.reading.part_names import part_named
@@ -89,7 +90,8 @@ def with_split(images: Images, names: Mapping[str, Part]) -> Images:
 def matching_files(pattern: Path, *, reads_json: bool = False) -> dict[Path, Fields]:
     """The files that a pattern stands for, such as `{split}.csv`; else that one file. Raises DataError."""
     if os.path.lexists(pattern) or not has_fields(str(pattern)):
-        if not (reads_json and pattern.suffix.lower() in json_tables.SUFFIXES):
+        is_json = pattern.suffix.lower() in json_tables.SUFFIXES
+        if not (is_json and (reads_json or (os.path.isfile(pattern) and caption_table(pattern)))):
             refuse_other_source(pattern)
         return {pattern: {}}
     start = next(i for i, name in enumerate(pattern.parts) if has_fields(name) or "*" in name)

@@ -11,7 +11,9 @@ from pydantic import BeforeValidator, Field
 from quorate.data.images import OnUnreadable
 from quorate.data.reading.class_folders import Expected
 from quorate.data.reading.fields import (
+    BESIDE,
     MAIN,
+    Beside,
     Column,
     Combined,
     Flags,
@@ -162,7 +164,9 @@ def parse_roles(texts: RoleTexts, tables: Mapping[str, Join]) -> dict[str, tuple
     roles: dict[str, tuple[Source, ...]] = {}
     for role, names in texts.items():
         parse = parse_selection if role in SELECTIONS else parse_field
-        roles[role] = tuple(parse(name, tables) for name in names)
+        roles[role] = tuple(
+            Beside(name[1:]) if role == "caption" and BESIDE.fullmatch(name) else parse(name, tables) for name in names
+        )
     return roles
 
 

@@ -6,9 +6,10 @@ from itertools import chain
 from typing import NamedTuple
 
 from quorate.data.findings import Finding
+from quorate.data.reading.caption_files import captions_beside
 from quorate.data.reading.cells import FLAGS, MISSING, NO_LABEL, cell_values, parse_flag, valid_name
 from quorate.data.reading.field_values import FieldValues
-from quorate.data.reading.fields import MAIN, Column, Flags, Placeholder, Source
+from quorate.data.reading.fields import MAIN, Beside, Column, Flags, Placeholder, Source
 from quorate.data.reading.label_columns import LabelColumns
 from quorate.data.reading.part_names import parts_of
 from quorate.data.reading.recipe import Recipe
@@ -45,6 +46,9 @@ class RoleValues:
 
     def read(self, role: str, field: Source, wanted: Container[str]) -> Sequence[Values]:
         """The values of each image. wanted: the images whose wrong values matter. Raises DataError."""
+        if isinstance(field, Beside):
+            files = self._fields.index.files.items()
+            return [captions_beside(file, field.suffix) or None if path in wanted else None for path, file in files]
         parse = self._parser(role, field)
         if not isinstance(field, Column | Flags):
             pairs = zip(self._fields.index.images, self._fields.all_of(field), strict=True)
@@ -138,6 +142,10 @@ def _merge_rows(
 
 
 def _cell_in(row: TableRow, name: str, parse: Callable[[str], Sequence[str]], *, is_strict: bool) -> Sequence[str]:
+    if (titles := row.table.series.get(name)) and (
+        cells := [own for own in map(row.cell, titles) if own not in NO_LABEL]
+    ):
+        return [value for cell in cells for value in parse(cell)]
     cell = row.cell(name)
     if is_strict and not cell and row.table.columns.get(name, 0) >= len(row.cells):
         raise row.wrong_width()

@@ -12,11 +12,12 @@ from typing import Annotated, Literal, NamedTuple, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
+from quorate.data.reading.caption_files import IMAGE, caption_table
 from quorate.data.reading.cells import are_flags
 from quorate.data.reading.group_rules import as_tuple
 from quorate.data.reading.layouts import matching_files
 from quorate.data.reading.path_patterns import Fields
-from quorate.infra.formats.tables import ALL_SEPARATORS, SEPARATORS, WITH_SPACES, Table, open_table
+from quorate.infra.formats.tables import ALL_SEPARATORS, SEPARATORS, WITH_SPACES, Fit, Table, open_table
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.base import Frozen
 from quorate.schemas.collected_errors import ErrorCollector
@@ -28,6 +29,8 @@ GROUP_NAME = re.compile(
     r"|lot|wafer|module)(id|no|nr|num|number|uid|instanceuid|name|code)?|mrn|pid|group(id)?)"
 )
 """Names of columns that say which patient, part or video an image shows, without separators."""
+
+NUMBERED_CAPTION = re.compile(r"((?:caption|sentence|description|text)[ _.-]?)\d+")
 
 ANNOTATOR = "annotator"
 """The column in which Label Studio says who has labelled a row."""
@@ -90,6 +93,11 @@ class TableFile:
         return column_indices(self.header, self.text.short_titles(self.header))
 
     @cached_property
+    def series(self) -> dict[str, list[str]]:
+        """The columns that a name such as `caption_*` stands for."""
+        return caption_series(self.header)
+
+    @cached_property
     def name(self) -> str:
         """What the pattern matches in its path, or else its own name."""
         return next(iter(self.fields.values()), self.text.file.stem)
@@ -101,7 +109,7 @@ class TableFile:
 
     def unused_columns(self, used: Iterable[str]) -> list[str]:
         """The titles of all columns but these."""
-        places = {self.columns.get(plain(title)) for title in used}
+        places = {self.columns.get(own) for name in map(plain, used) for own in self.series.get(name, [name])}
         return [title for place, title in enumerate(self.header) if title and place not in places]
 
 
@@ -115,7 +123,8 @@ class TableRow(NamedTuple):
     @property
     def at(self) -> str:
         """The beginning of a message about this row."""
-        return f"{self.table.text.file}: row {self.number}: "
+        place = f"entry {self.number - 1}" if IMAGE in self.table.header[:1] else f"row {self.number}"
+        return f"{self.table.text.file}: {place}: "
 
     def cell(self, column: str) -> str:
         """The cell in the column with this plain name; empty if there is none. No name gives the table's name."""
@@ -159,10 +168,12 @@ def open_by_columns(file: Path, fields: Fields, join: Join, wanted: Sequence[Seq
     names = {frozenset(map(plain, titles)) for titles in wanted}
 
     def fit(cells: Sequence[str]) -> int:
+        if not join.header and join.key == ("column1",) and "\t" in cells[0]:  # cut at a comma within a caption
+            return 0
         found = column_indices(cells if join.header else numbered(len(cells)))
         return sum(not titles.isdisjoint(found) for titles in names)
 
-    text = open_table(file, fit, join.encoding, 2, WITH_SPACES)
+    text = _open(file, fit, join, WITH_SPACES)
     first = next((cells for _, cells in text.rows(text.top)), [])
     return TableFile(text, fields, first if join.header else numbered(len(first)), join.header)
 
@@ -179,7 +190,7 @@ def open_by_key(file: Path, fields: Fields, join: Join, is_known: Callable[[Sequ
         has_key = len(keys) == len(join.key) and (join.header or is_known(keys))
         return 2 * bool(has_key) + (len(cells) > 1)
 
-    text = open_table(file, fit, join.encoding, 2, ALL_SEPARATORS if join.key else SEPARATORS)
+    text = _open(file, fit, join, ALL_SEPARATORS if join.key else SEPARATORS)
     rows = (cells for _, cells in text.rows(text.top if join.header else 1))
     first = next(rows, [])
     widths = {len(first), *map(len, rows if text.separator == " " or not join.header else ())}
@@ -187,6 +198,11 @@ def open_by_key(file: Path, fields: Fields, join: Join, is_known: Callable[[Sequ
         header = [first[0], " ".join(first[1:])] if join.header else numbered(2)
         return TableFile(text, fields, header, join.header, has_spaced_labels=True)
     return TableFile(text, fields, first if join.header else numbered(max(widths)), join.header)
+
+
+def _open(file: Path, fit: Fit, join: Join, separators: Sequence[str]) -> Table:
+    captions = caption_table(file) if IMAGE in join.key else None
+    return captions or open_table(file, fit, join.encoding, 2, separators)
 
 
 def check_column(tables: Sequence[TableFile], title: str) -> None:
@@ -224,7 +240,16 @@ def plain(name: str) -> str:
 def column_indices(header: Sequence[str], short_titles: Sequence[str] = ()) -> dict[str, int]:
     """The index of each column by its name; and by its short title and its number from 1, unless they name another."""
     names = {plain(cell): i for titles in (short_titles, header) for i, cell in enumerate(titles)}
-    return {str(i + 1): i for i in range(len(header))} | names
+    series = {name: names[titles[0]] for name, titles in caption_series(header).items()}
+    return {str(i + 1): i for i in range(len(header))} | series | names
+
+
+def caption_series(header: Sequence[str]) -> dict[str, list[str]]:
+    """The plain names of numbered columns such as `caption_1` and `caption_2`, by their common name `caption_*`."""
+    series: dict[str, list[str]] = {}
+    for found in filter(None, map(NUMBERED_CAPTION.fullmatch, map(str.lower, header))):
+        series.setdefault(f"{found[1]}*", []).append(plain(found[0]))
+    return series
 
 
 def is_group_name(name: str) -> bool:

@@ -57,7 +57,7 @@ def doubts_of(images: Images, owners: Owners, twins: Twins) -> list[Finding]:
     if twins.sets and not any(doubt.kind == "copies" for doubt in found):
         found += _repeated_folders(images, twins)
     if not any(len(owner.parts.tested) for owner in (owners.clients | owners.held_out).values()):
-        fix = "a class needs several images, and several groups if there are any"
+        fix = f"{'a class' if images.classes else 'an owner'} needs several images, and several groups if there are any"
         found.append(Finding("untested", "no image is left for the test", fix, is_grave=len(images) >= ENOUGH))
     return found
 

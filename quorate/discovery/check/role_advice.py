@@ -40,7 +40,7 @@ MANY = 0.2
 
 def role_advice(trial: Trial, files: Files) -> Iterator[Finding]:
     """Warn of roles that may belong to other fields, each with the option that changes it."""
-    if not files.choices.names_classes:
+    if trial.images.classes and not files.choices.names_classes:
         yield from _other_classes(trial, files)
         yield from _unread_with_classes(trial.images, files)
     yield from list(_parts_as_classes(trial.images)) or _unused_split(trial, files)

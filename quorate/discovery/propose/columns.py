@@ -2,19 +2,20 @@
 
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 
+from quorate.data.reading.caption_files import IMAGE, are_phrases
 from quorate.data.reading.cells import CHOICES, FLAGS, NO_LABEL, SLIPS, are_flags, cell_values, loose_id
 from quorate.data.reading.old_keys import TARGETS
 from quorate.data.reading.part_names import part_named
 from quorate.data.reading.path_patterns import Fields
 from quorate.data.reading.rows import FEW_DISPUTED
-from quorate.data.reading.tables import ANNOTATOR, column_indices, is_group_name, plain
+from quorate.data.reading.tables import ANNOTATOR, caption_series, column_indices, is_group_name, plain
 from quorate.discovery.options import Option, Question
-from quorate.discovery.propose.sheets import Sheet, unsaved_formulas
+from quorate.discovery.propose.sheets import Sheet, sample, unsaved_formulas
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
 
@@ -25,6 +26,12 @@ LABEL_WORDS = (
 """Words in the name of a column with labels, the likeliest first."""
 
 CAPTION_NAMES = ("caption", "captions", "text")
+CAPTION_WORDS = (
+    *("caption", "description", "desc", "report", "impression", "sentence", "alt", "alttext", "text", "prompt"),
+    *("title", "product name", "productname", "display name", "item name"),
+)
+"""Words in the name of a column that has captions if its cells vary enough, the likeliest first."""
+
 ROLE_NAMES = {
     "split": re.compile(r".*split.*|set|subset|partition|usage"),
     "client": re.compile(r"(client|owner|site|hospital|clinic|cent(er|re)|institution|factory)([ _-]?(id|name))?"),
@@ -144,6 +151,41 @@ class Columns:
         found = [i for i in self._free if 2 <= self._distinct(i) <= max(2, len(self.sheet.rows) // 2)]
         return sorted(found, key=lambda i: (not label_rank(self.sheet.header[i]), self._distinct(i) > _MANY_VALUES))
 
+    @cached_property
+    def caption_title(self) -> str:
+        """The title of the column that is likeliest to have captions, or `caption_*` for several; empty for none."""
+        sheet, series = self.whole, caption_series(self.whole.header)
+        titles = sheet.header if len(sheet.header) == 2 else likely_captions([*series, *sheet.header])
+        found = (
+            own for own in titles if any(self._has_captions(sheet.index_of(name)) for name in series.get(own, [own]))
+        )
+        return next(found, "")
+
+    @property
+    def has_guessed_captions(self) -> bool:
+        """Whether neither the user nor a title in CAPTION_NAMES says that the captions are what to learn."""
+        if "caption" not in self.roles or "caption" in self._chosen:
+            return False
+        return IMAGE in self.sheet.header or plain(self.sheet.header[self.roles["caption"]]) not in CAPTION_NAMES
+
+    @property
+    def series(self) -> str:
+        """A name such as `caption_*`, if several columns have the captions."""
+        title = self.caption_title if self.has_guessed_captions else self._chosen.get("caption") or ""
+        return title if plain(title) in caption_series(self.sheet.header) else ""
+
+    def _has_captions(self, column: int) -> bool:
+        """Whether a column has phrases, and too many different ones for classes."""
+        sheet = self.whole
+        texts, images = sorted(set(sheet.values(column)) - {""}), len(set(sheet.values(sheet.path)))
+        if column == sheet.path or plain(sheet.header[column]) in CAPTION_NAMES:
+            return column != sheet.path
+        if 2 * sum("|" in text for text in texts) > len(texts):  # lists of labels
+            return False
+        if len(texts) > max(2, len(sheet.rows) // 2):
+            return are_phrases(sample(texts), 1 if likely_captions([sheet.header[column]]) else 3)
+        return len(texts) > max(_MANY_VALUES, images / 5) and are_phrases(sample(texts), 4)
+
     def is_like(self, other: "Columns") -> bool:
         """Whether one recipe reads both tables: their columns have the same titles, or the same places."""
         one, two = ({role: plain(own.sheet.header[i]) for role, i in own.roles.items()} for own in (self, other))
@@ -170,7 +212,10 @@ class Columns:
             for i in self.candidates
         ]
         if not answers:
-            return DataError(message, hint="it needs two different labels, as text and not as colours")
+            return DataError(
+                message,
+                hint="it needs two different labels, as text and not as colours; or add --role caption=COLUMN",
+            )
         return Question(message, answers[:MOST_OPTIONS])
 
     @property
@@ -210,6 +255,10 @@ class Columns:
         captions = [i for i in self._free if plain(self.sheet.header[i]) in CAPTION_NAMES]
         if captions and not ranks:
             return {"caption": captions[0]}
+        if not ranks and self.caption_title and len(self._flags_among(self._free)) < 2:
+            column = self.sheet.index_of(self.caption_title)
+            if column in self._free:
+                return {"caption": column}
         if not ranks and (len(self._free) != 1 or not self.candidates):
             return {}
         column = min(ranks, key=ranks.__getitem__) if ranks else self.candidates[0]
@@ -256,9 +305,19 @@ def nearly_all(cells: Sequence[str], is_known: Callable[[str], object]) -> bool:
 
 def label_rank(name: str) -> tuple[int, int] | None:
     """How much the name of a column suggests labels: the lower, the more. None if it does not."""
-    words = re.findall(r"[^\W_]+", plain(re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name)))
+    words = _words(name)
     ranks = [i for i, known in enumerate(LABEL_WORDS) if {known, f"{known}s"} & set(words)]
     return (len(words), ranks[0]) if ranks else None
+
+
+def likely_captions(titles: Collection[str]) -> list[str]:
+    """The titles that suggest captions, the likeliest first."""
+    texts = {title: " ".join(_words(title)) for title in titles}
+    return [title for word in CAPTION_WORDS for title in titles if re.search(rf"\b{word}s?\b", texts[title])]
+
+
+def _words(name: str) -> list[str]:
+    return re.findall(r"[^\W_]+", plain(re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name)))
 
 
 def divide_alike(one: Sequence[object], other: Sequence[object]) -> bool:

@@ -3,6 +3,7 @@
 import os
 from pathlib import Path
 
+from quorate.data.reading.caption_files import caption_table
 from quorate.data.reading.file_tree import FileTree
 from quorate.data.reading.layouts import matching_files
 from quorate.data.reading.other_sources import refuse_url
@@ -22,6 +23,8 @@ def images_folder(source: Path, encoding: str | None) -> Path:
         raise DataError(f"{first} is a file of Hugging Face", hint="name its folder")
     if image_files.is_image(first):
         raise DataError(f"{first} is an image", hint="name the folder with all images, or a table of labels")
+    if first.parent.name == "annotations" and caption_table(first):  # COCO keeps the images beside this folder
+        return first.parent.parent
     folders = [file.parent for file in (first, *others)] if others else _folders_in(first, encoding)
     return Path(os.path.commonpath(folders or [first.parent]))
 
@@ -43,8 +46,10 @@ def _folders_in(file: Path, encoding: str | None) -> list[Path]:
     def is_image(cell: str) -> bool:
         return bool(cell) and image_files.is_image(paths.find(cell))
 
-    table = open_table(file, lambda cells: any(map(is_image, cells)), encoding, separators=WITH_SPACES)
-    rows = [cells for _, cells in table.rows(table.top)]
+    table = caption_table(file) or open_table(
+        file, lambda cells: any(map(is_image, cells)), encoding, separators=WITH_SPACES
+    )
+    rows = [cells for _, cells in table.rows(2 if caption_table(file) else table.top)]
     column = next((i for cells in rows[:1] for i, cell in enumerate(cells) if is_image(cell)), None)
     if column is None:
         return []
@@ -56,7 +61,7 @@ def _folders_in(file: Path, encoding: str | None) -> list[Path]:
 
 def _without_images(file: Path, tree: FileTree, choices: Choices) -> DataError:
     """The error for a table whose images were not found. Raises DataError if they are at a URL."""
-    rows = list(open_table(file, len, choices.encoding).rows())
+    rows = list((caption_table(file) or open_table(file, len, choices.encoding)).rows())
     for number, cells in rows:
         for cell in cells:
             if "://" in cell and not choices.root:

@@ -7,11 +7,13 @@ from pathlib import Path
 
 from quorate.data.datasets.huggingface import HuggingFace
 from quorate.data.findings import note
+from quorate.data.reading.caption_files import caption_table
 from quorate.data.reading.file_tree import FileTree
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.tables import is_group_name, plain
-from quorate.discovery.propose.columns import CAPTION_NAMES, ROLE_NAMES, label_rank
+from quorate.discovery.propose.columns import CAPTION_NAMES, ROLE_NAMES, label_rank, likely_captions
 from quorate.discovery.reading import COLUMN_OF, Choices, Reading
+from quorate.infra.formats.tables import open_table
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
 from quorate.schemas.validation_errors import suggestion
@@ -23,18 +25,25 @@ METADATA = re.compile(r"([^/]+/)?metadata\.(csv|jsonl|parquet)")
 def is_huggingface(tree: FileTree) -> bool:
     """Whether the images are packed into its files, or described by its `metadata` files.
 
-    Without the library, a metadata.csv is read like any other table.
+    Without the library, a metadata.csv is read like any other table, and so is a metadata.jsonl with captions.
     """
     if not tree.images:
         return any(map(PACKED.fullmatch, tree.others))
     files = [tree.root / path for path in tree.others if METADATA.fullmatch(path)]
-    is_readable = find_spec("datasets") is not None or any(file.suffix != ".csv" for file in files)
+    is_readable = find_spec("datasets") is not None or not all(
+        file.suffix == ".csv" or caption_table(file) for file in files
+    )
     return bool(files) and is_readable and all(file.suffix == ".parquet" or _has_file_names(file) for file in files)
 
 
 def huggingface_reading(tree: FileTree, choices: Choices, cache: Path) -> Reading:
     """All splits, with the columns whose names or types fit. Raises DataError; ConfigError without the library."""
-    types = HuggingFace(HuggingFace.Params(folder=tree.root, split=None)).column_types(cache)
+    try:
+        types = HuggingFace(HuggingFace.Params(folder=tree.root, split=None)).column_types(cache)
+    except DataError:
+        for path in (own for own in tree.others if own.endswith("metadata.jsonl")):
+            open_table(tree.root / path, len)  # unlike the library, this names the file and its broken line
+        raise
     chosen = {**choices.columns, **_columns_of(choices.roles, types)}
     others = [name for name, kind in types.items() if kind != "Image" and name not in chosen.values()]
     columns = {
@@ -72,7 +81,7 @@ def _target(types: dict[str, str], folder: Path) -> dict[str, str]:
     named = sorted(filter(label_rank, types), key=lambda name: label_rank(name) or ())
     if labels := named or [name for name, kind in types.items() if kind == "ClassLabel"]:
         return {"label" if types[labels[0]] in ("Value", "ClassLabel") else "labels": labels[0]}
-    if captions := [name for name in types if plain(name) in CAPTION_NAMES]:
+    if captions := [name for name in types if plain(name) in CAPTION_NAMES] or likely_captions(types):
         return {"caption": captions[0]}
     hint = f"--column label=NAME, with one of: {', '.join(types)}" if types else "it has none besides the images"
     raise DataError(f"{folder}: which column has the classes?", hint=hint)

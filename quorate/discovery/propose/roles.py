@@ -45,7 +45,7 @@ class Roles:
         self._files, self._chosen = files, ChosenFields(files)
         if not (files.choices.names_split or self.table_of_classes):
             self._chosen.add_split_of_classes()
-        given = {"split" if role in PARTS else role for role in files.choices.roles if role != "skip"}
+        given = {"split" if role in PARTS else role for role in files.choices.roles if role not in ("skip", "caption")}
         self._given = {*given, *(["domain"] if "owner" in given else [])}  # else the old owners remain as domains
         self._not_in_paths = self._given if has_owners else self._given | {"owner"}
 

@@ -7,6 +7,7 @@ from itertools import filterfalse
 from pathlib import Path
 
 from quorate.data.findings import Finding, left_out, note
+from quorate.data.reading.caption_files import BadCaptions
 from quorate.data.reading.file_tree import FileTree
 from quorate.data.reading.layouts import refuse_without_images
 from quorate.data.reading.other_sources import other_source
@@ -14,6 +15,7 @@ from quorate.data.reading.part_names import part_named, parts_of
 from quorate.data.reading.path_fields import FILE_NAME, Place
 from quorate.data.reading.path_patterns import PathPattern, literal, placeholders_in
 from quorate.discovery.options import Answer, Option, Question
+from quorate.discovery.propose.captions import classes_or_captions, readings_beside
 from quorate.discovery.propose.class_answers import class_answers
 from quorate.discovery.propose.fields import DIGIT, ColumnField, Field, PathField, class_candidates
 from quorate.discovery.propose.files import Files
@@ -30,7 +32,7 @@ from quorate.discovery.propose.masks import masks_among
 from quorate.discovery.propose.renames import rename_patterns
 from quorate.discovery.propose.roles import Roles
 from quorate.discovery.propose.split_lists import with_lists
-from quorate.discovery.propose.tables import tables_among
+from quorate.discovery.propose.tables import JSON_NAME, tables_among
 from quorate.discovery.reading import Reading
 from quorate.infra.terminal.formatting import listed
 from quorate.schemas.errors import DataError
@@ -83,6 +85,8 @@ def _chosen(files: Files) -> Reading:
     """The reading with the user's roles. The others stay as they are preselected."""
     if not files.is_table:
         refuse_without_images(files.tree)
+    elif "caption" in files.choices.roles:
+        raise DataError(f"{files.source} is a table", hint="for captions beside the images, name their folder")
     try:
         best: Reading | None = _preselected(files)[0]
     except DataError:
@@ -101,6 +105,8 @@ def _chosen(files: Files) -> Reading:
     if not best:
         return roles.of_folders(files.choices.layout or [commonest_layout(files.tree.root, files.tree.images)], family)
     reading = roles.of_folders(best.layout, family)
+    if captions := best.recipe.roles.get("caption"):
+        reading = replace(reading, recipe=reading.recipe.with_role("caption", *captions), dropped=())
     if best.recipe.exclude:  # folders of images without a label
         unlabelled = set(masks_among(reading.dropped, best.recipe.exclude))
         reading = replace(reading, dropped=[path for path in reading.dropped if path not in unlabelled])
@@ -119,7 +125,7 @@ def _finished(reading: Reading, files: Files) -> Reading:
     choices = files.choices
     if not choices.names_split:
         reading = with_lists(reading, files.tree)
-    if reading.is_folder and not (choices.layout or choices.roles):
+    if reading.is_folder and reading.recipe.target == "class" and not (choices.layout or choices.roles):
         reading = without_usual_layout(reading)
     reading, patterns = _with_one_spelling(reading), rename_patterns(choices.classes, reading.classes)
     exact = {old: new for old, new in choices.classes.items() if old not in patterns}
@@ -161,14 +167,21 @@ def _in_folder(files: Files) -> list[Reading]:
     refuse_without_images(tree)
     if "class" in placeholders_in(*choices.layout):
         return _by_folders(tree, choices.layout)
+    if "caption" in choices.roles:
+        return readings_beside(files)
     found = [tables.reading(*family) for family in files.families]
     found += [] if choices.columns or choices.layout else filterfalse(_has_parts_as_classes, _by_folders(tree))
-    if tables.problems and all(reading.score < -NEAR for reading in found):
+    found = classes_or_captions([*found, *readings_beside(files)], files)
+    if tables.problems and all(reading.score <= -NEAR for reading in found):
         raise tables.problems[0]
     if not found:
         raise _without_classes(files)
     best, *others = _ranked(found)
     best = _at_all_depths(best, tree) if best.is_folder and len(best.dropped) > best.images else best
+    if JSON_NAME.fullmatch(str(best.recipe.file)) and (
+        bad := [e for e in tables.problems if isinstance(e, BadCaptions)]
+    ):
+        raise bad[0]  # it may be the other part of the split
     notes = [note("broken table", f"a table is not used: {problem}") for problem in tables.problems[:MOST_OTHERS]]
     best = best.with_findings(*notes)
     return [best, *(r for r in others if r.recipe.file or r.score >= best.score - NEAR or _is_usual(r, tree))]

@@ -9,6 +9,7 @@ from pathlib import Path
 from posixpath import dirname
 from typing import TypeVar
 
+from quorate.data.reading.caption_files import caption_table
 from quorate.data.reading.image_index import ImageIndex
 from quorate.data.reading.name_words import stem, words
 from quorate.data.reading.tables import column_indices, plain
@@ -89,6 +90,8 @@ def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | 
         fits = (1 if cell.isdecimal() else 2 for cell in names if index.named(cell))
         return max(fits, default=0) if len(cells) > 1 else 0
 
+    if captions := caption_table(file):
+        return _of_captions(captions, index)
     table = open_table(file, names_image, encoding, separators=WITH_SPACES)
     if not any(names_image(cells) for _, cells in islice(table.rows(table.top), 1)):
         table = _with_late_top(file, encoding, names_image)
@@ -113,7 +116,16 @@ def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | 
     sheet = replace(sheet, path=best, rival=rival)
     if not scores[best][0] or lists_folders(sheet, index):
         return None
-    are_converted = (index.named(cell) and cell in index.converted for cell in sheet.values(best))
+    return _completed(sheet, index)
+
+
+def _of_captions(table: Table, index: ImageIndex) -> Sheet | None:
+    header, *rows = (cells for _, cells in table.rows())
+    return _completed(Sheet(table.file, header, rows), index) if any(index.named(row[0]) for row in rows) else None
+
+
+def _completed(sheet: Sheet, index: ImageIndex) -> Sheet:
+    are_converted = (index.named(cell) and cell in index.converted for cell in sheet.values(sheet.path))
     return _with_folders(replace(sheet, has_other_extensions=any(are_converted)), index)
 
 

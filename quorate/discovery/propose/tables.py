@@ -10,6 +10,7 @@ from pathlib import Path
 from posixpath import basename, splitext
 from typing import NamedTuple
 
+from quorate.data.reading.caption_files import IMAGE, BadCaptions, caption_table
 from quorate.data.reading.fields import MAIN, Column, Flags
 from quorate.data.reading.file_tree import FileTree
 from quorate.data.reading.image_index import ImageIndex
@@ -28,7 +29,8 @@ from quorate.infra.formats.tables import WrongEncoding
 from quorate.schemas.errors import DataError
 
 TABLE_NAME = re.compile(r".*\.(csv|tsv|txt|lst|xls[xmb]?|ods)", re.IGNORECASE)
-JOINED_NAME = re.compile(rf"{TABLE_NAME.pattern}|.*\.jsonl?", re.IGNORECASE)
+JSON_NAME = re.compile(r".*\.jsonl?", re.IGNORECASE)
+JOINED_NAME = re.compile(f"{TABLE_NAME.pattern}|{JSON_NAME.pattern}", re.IGNORECASE)
 NOT_LABELS = re.compile(r"submission|predictions?|readme|licen[sc]e|requirements", re.IGNORECASE)
 CLEAR_LABEL = re.compile(r"label|class|diagnosis|dx|target", re.IGNORECASE)
 """With such a word in its name, a column overrules folders that could be classes."""
@@ -41,6 +43,9 @@ MOST_TABLES = 200
 
 MOST_ALIKE = 5
 """If so many workbooks whose names differ only in numbers name no image, the others are not opened."""
+
+LAST_RESORT = -1.5
+"""The score of captions that are only read if the data have no plausible classes."""
 
 FEW_NAMESAKES = 5
 """If more files of one type have the names of images, they are side files and not tables."""
@@ -174,6 +179,8 @@ class TableSearch:
         for key, place in first.roles.items():
             if key != "path":
                 recipe = recipe.with_role(ROLE_OF.get(key, key), Column(MAIN, family.column(first.sheet, place)))
+        if first.series:
+            return recipe.with_role("caption", Column(MAIN, first.series))
         if first.flags:
             has_several = first.has_several_labels or family.has_empty_flags
             return recipe.with_role("labels" if has_several else "class", Flags(tuple(family.flags)))
@@ -181,7 +188,7 @@ class TableSearch:
 
     def _open_all(self) -> dict[str, Columns]:
         found, misses = {}, Counter[str]()
-        for path in tables_among(self.tree):
+        for path in (*tables_among(self.tree), *self._caption_files()):
             if misses[shape(path)] >= MOST_ALIKE:
                 continue
             try:
@@ -189,10 +196,25 @@ class TableSearch:
             except DataError as e:
                 self.problems += [] if path.lower().endswith(".txt") else [e]
                 continue
-            if columns and (columns.labels or columns.candidates):
+            if columns and self._may_have_labels(columns):
                 found[path] = columns
             misses[shape(path)] += columns is None and path.lower().endswith("xlsx")
         return found
+
+    def _caption_files(self) -> Iterator[str]:
+        """The JSON files with captions. Other ones only give fields."""
+        is_wanted = "caption" in self.choices.columns or not self.choices.names_classes
+        for path in tables_among(self.tree, JSON_NAME) if is_wanted else ():
+            try:
+                yield from [path] if caption_table(self.tree.root / path) else ()
+            except DataError as e:
+                self.problems += [e] if isinstance(e, BadCaptions) else []
+
+    def _may_have_labels(self, columns: Columns) -> bool:
+        if IMAGE in columns.sheet.header:
+            return "caption" in columns.roles
+        is_unwanted = columns.has_guessed_captions and self.choices.names_classes
+        return bool(columns.candidates or (columns.labels and not is_unwanted))
 
     def _largest_family(self, tables: Mapping[str, Columns]) -> Family:
         """The first of these tables, with as many others as one pattern matches."""
@@ -281,6 +303,8 @@ def _score(columns: Columns, rows: Sequence[Row], levels: Sequence[Level], *, ha
         return -5.0
     if not columns.labels:
         return -2.0
+    if columns.has_guessed_captions:
+        return LAST_RESORT
     if any(divide_alike(level.names, [row.label for row in rows]) for level in levels):
         return 1.0 if has_fields or columns.roles.keys() & {"group", "split", "client", "domain"} else -1.0
     is_named = "label" in columns.roles and CLEAR_LABEL.search(columns.sheet.header[columns.roles["label"]])

@@ -61,7 +61,9 @@ class Confirmation:
         paths = {
             "taken for masks": self.files.masked,
             "excluded": tree.excluded,
-            "without a class, or outside the layout": [] if self.files.is_huggingface else unread,
+            f"without a {'class' if images.classes else 'caption'}, or outside the layout": []
+            if self.files.is_huggingface
+            else unread,
             "not images": tree.others,
         }
         skipped = {

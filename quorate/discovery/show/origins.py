@@ -106,6 +106,8 @@ class Origins:
         if not (isinstance(field, Column) and field.table == MAIN):
             return str(field)
         name = plain(field.title)
+        if series := self._tables[0].series.get(name):
+            return f"the columns {', '.join(series)}"
         first, *titles = (table.header[table.columns[name]] for table in self._tables if name in table.columns)
         others = sorted({repr(title) for title in titles if plain(title) != plain(first)})
         return f"the column {first!r}" + (f" (in other tables {listed(others)})" if others else "")

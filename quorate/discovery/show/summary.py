@@ -26,7 +26,11 @@ def _found(trial: Trial) -> Iterator[str]:
     origins = Origins(images, trial.data, replace(recipe, layout=trial.reading.layout))
     layout = " and ".join(recipe.layout)
     has_labels = recipe.flags or recipe.main_column(recipe.target)
-    how = [f"{'labels' if has_labels else 'roles'} from {recipe.file}"] if recipe.file else []
+    how = (
+        [f"{'labels' if has_labels else 'roles'} from {recipe.file}"]
+        if recipe.file and recipe.target != "caption"
+        else []
+    )
     groups = f" in {counted(len(set(images.groups) - {''}), 'group')}" if images.groups else ""
     yield ", ".join([f"{counted(len(images), 'image')}{groups}", *how, *([f"layout {layout}"] if layout else [])])
     if images.classes:

@@ -1,0 +1,167 @@
+"""Reads the captions that are in no plain table: those in JSON, and those in a text file beside each image."""
+
+import csv
+import io
+import json
+import os
+import re
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from typing import Any
+
+from quorate.data._opened_once import remembered
+from quorate.data.reading.cells import parse_caption
+from quorate.infra.disk.files import os_errors, read_whole
+from quorate.infra.formats import json_tables
+from quorate.infra.formats.tables import LARGEST, LONGEST, Table
+from quorate.infra.formats.text_encoding import marked_encoding
+from quorate.schemas.errors import DataError
+from quorate.schemas.validation_errors import shorten
+
+IMAGE = "captioned_image"
+"""The first column of the captions in a JSON file. With any other `key`, the file is read as plain records."""
+
+IMAGE_KEYS = ("file_name", "filename", "image", "image_path", "file", "path", "file_path", "filepath")
+CAPTION_KEYS = ("caption", "captions", "sentences", "text", "description")
+BOOKKEEPING = ("id", "imgid", "cocoid", "license", "width", "height", "date_captured", "coco_url", "flickr_url")
+
+_CAPTION_KEY = re.compile(r'"(captions?|sentences)"\s*:')
+_WORD = re.compile(r"[\u0e00-\u0e7f\u3040-\u9fff]{1,2}|[^\s,;|]+")
+"""Thai, Japanese and Chinese have no spaces, so two characters count as a word."""
+
+
+class BadCaptions(DataError):
+    """A JSON file has captions, but is broken."""
+
+
+def are_phrases(texts: Collection[str], fewest: int = 2) -> bool:
+    """Whether most texts have so many words, and more words than numbers, unlike the boxes of YOLO or KITTI."""
+
+    def is_phrase(text: str) -> bool:
+        tokens = _WORD.findall(text)
+        words = sum(any(map(str.isalpha, token)) and not any(map(str.isdigit, token)) for token in tokens)
+        return words >= fewest and 2 * words > len(tokens)
+
+    return 2 * sum(map(is_phrase, texts)) > len(texts)
+
+
+def names_beside(image: str, suffix: str) -> tuple[str, str]:
+    """Return what the file beside `7.jpg` may be called: `7.txt` or `7.jpg.txt`."""
+    return os.path.splitext(image)[0] + suffix, image + suffix
+
+
+def captions_beside(image: Path, suffix: str) -> list[str]:
+    """Return the lines of the file beside an image; none if it is missing or empty. Raises DataError."""
+    if not (file := next(filter(os.path.lexists, names_beside(str(image), suffix)), None)):
+        return []
+    with os_errors(DataError, f"cannot read {file}"):
+        data = read_whole(Path(file), LONGEST)
+    encoding = marked_encoding(data) or "utf-8"
+    try:
+        text = data.decode(encoding)
+    except UnicodeDecodeError as e:
+        text = data[: e.start].decode(encoding, "replace") + "\0"  # refused below, with its line
+    captions = []
+    for number, line in enumerate(text.splitlines(), start=1):
+        if "\0" in line:
+            raise DataError(f"{file}: line {number}: not UTF-8 text", hint="save it as UTF-8")
+        captions.append(parse_caption(line, f"{file}: line {number}: "))
+    return list(filter(None, captions))
+
+
+@remembered
+def caption_table(file: Path) -> Table | None:
+    """Return a row for each image of a JSON file with captions; None for other files. Raises DataError.
+
+    The columns are IMAGE, `caption` and the other plain values of an entry. An image without captions has an empty row.
+    """
+    if file.suffix.lower() not in json_tables.SUFFIXES:
+        return None
+    with os_errors(DataError, f"cannot read {file}"):
+        data = read_whole(file, 2 * LARGEST)
+    is_meant = bool(_CAPTION_KEY.search(data.decode(marked_encoding(data) or "utf-8", "replace")))
+    if b'"bbox"' in data and not is_meant:  # COCO's instances are large
+        return None
+    try:
+        entries = _entries(json_tables.parse(data))
+        if not any(isinstance(own, dict) and _first(own, IMAGE_KEYS) and _first(own, CAPTION_KEYS) for own in entries):
+            return None
+        rows = [_row(entry, f"entry {number}") for number, entry in enumerate(entries, start=1)]
+    except (ValueError, RecursionError) as e:
+        if is_meant:
+            raise BadCaptions(f"{file}: {e}", hint="correct this JSON file") from None
+        return None
+    header = list(dict.fromkeys(name for row in rows for name in row))[: json_tables.MOST_COLUMNS]
+    writer = csv.DictWriter(text := io.StringIO(), header, extrasaction="ignore")
+    writer.writeheader()
+    writer.writerows(rows)
+    return Table(file, text.getvalue().encode(errors="replace"))
+
+
+def _entries(value: Any) -> list[Any]:
+    """The records of COCO's file, of Karpathy's, of a list, or of a mapping from the images' names."""
+    match value:
+        case {"images": list(images), "annotations": list(notes)} if any("caption" in own for own in _dicts(notes)):
+            return _with_annotations(images, notes)
+        case {"images": list(entries)} | {"annotations": list(entries)} | list(entries):
+            return entries
+        case dict() if any(_dicts(value.values())):
+            return [{"file": name} | own if isinstance(own, dict) else own for name, own in value.items()]
+        case dict() if 2 * len(texts := set(map(str, value.values()))) > len(value) and are_phrases(texts, 3):
+            return [{"file": name, "caption": own} for name, own in value.items()]
+    return []
+
+
+def _dicts(values: Collection[Any]) -> Iterator[dict[str, Any]]:
+    return (value for value in values if isinstance(value, dict))
+
+
+def _with_annotations(images: list[Any], notes: list[Any]) -> list[dict[str, Any]]:
+    """COCO's images, each with its captions. Raises ValueError."""
+    by_id: dict[str, dict[str, Any]] = {}
+    for number, image in enumerate(images, start=1):
+        if not isinstance(image, dict) or "id" not in image or str(image["id"]) in by_id:
+            raise ValueError(f"entry {number} of `images` has no `id` of its own")
+        by_id[str(image["id"])] = image | {"caption": []}
+        if not _first(image, IMAGE_KEYS):
+            raise ValueError(f"entry {number} of `images` has no `file_name`")
+    for number, note in enumerate(notes, start=1):
+        fields = note if isinstance(note, dict) else {}
+        image_id = str(fields.get("image_id"))
+        at = f"entry {number} of `annotations` (id {shorten(str(fields.get('id')))}, image_id {shorten(image_id)})"
+        if image_id not in by_id:
+            raise ValueError(f"{at} names none of the `images`")
+        by_id[image_id]["caption"] += _captions(fields.get("caption"), at)
+    return list(by_id.values())
+
+
+def _row(entry: Any, at: str) -> dict[str, Any]:
+    """The cells of one entry. Raises ValueError."""
+    if not (isinstance(entry, dict) and isinstance(name := _first(entry, IMAGE_KEYS), str)):
+        raise ValueError(f"{at} names no image file")
+    if not (captions := _captions(_first(entry, CAPTION_KEYS), f"{at} ({shorten(name)})")):
+        return {}
+    if (folder := entry.get("filepath")) and isinstance(folder, str):
+        name = folder if folder.endswith(name) else f"{folder.rstrip('/')}/{name}"
+    known = (IMAGE, *IMAGE_KEYS, *CAPTION_KEYS, *BOOKKEEPING)
+    others = {key: own for key, own in entry.items() if key not in known and isinstance(own, str | int | float)}
+    if others.get("split") == "restval":  # Karpathy's further training images
+        others["split"] = "train"
+    cell = json.dumps(captions, ensure_ascii=False).replace("' '", "'\\u0020'")  # or it looks like a NumPy array
+    return {IMAGE: name, "caption": cell} | others
+
+
+def _first(entry: dict[str, Any], keys: Collection[str]) -> Any:
+    return next((entry[key] for key in keys if key in entry), None)
+
+
+def _captions(value: Any, at: str) -> list[str]:
+    """The texts of a caption, of Karpathy's sentence, or of a list of these. Raises ValueError."""
+    match value:
+        case list():
+            return [text for own in value for text in _captions(own, at)]
+        case str(text) | {"raw": str(text)} | {"caption": str(text)} if text.strip():
+            return [" ".join(text.split())]
+        case {"tokens": list(tokens)} if all(isinstance(token, str) for token in tokens):
+            return _captions(" ".join(tokens), at)
+    raise ValueError(f"{at}: a caption is missing, empty or not a text")

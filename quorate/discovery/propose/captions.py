@@ -1,0 +1,101 @@
+"""Finds captions in a text file beside each image, and decides between captions and classes."""
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+
+from quorate.data.findings import Finding
+from quorate.data.reading.caption_files import are_phrases, captions_beside, names_beside
+from quorate.data.reading.fields import Beside
+from quorate.data.reading.file_tree import FileTree
+from quorate.data.reading.recipe import Recipe
+from quorate.discovery.options import Option
+from quorate.discovery.propose.files import Files
+from quorate.discovery.propose.layout_roles import ANY_DEPTH, field_in, widened
+from quorate.discovery.propose.levels import layout_of, levels_of, role
+from quorate.discovery.propose.sheets import sample
+from quorate.discovery.propose.tables import FEW_NAMESAKES, LAST_RESORT
+from quorate.discovery.reading import Reading
+from quorate.schemas.errors import DataError
+
+SUFFIXES = (".caption", ".txt", ".TXT")
+"""The first file counts, because kohya's tools put tags into `.txt` beside `.caption`."""
+
+
+def readings_beside(files: Files) -> list[Reading]:
+    """Return the reading of the text files beside the images, if the user names them or they have phrases."""
+    tree, choices = files.tree, files.choices
+    chosen = [text.removeprefix("*") for text in choices.roles.get("caption", ())]
+    if choices.names_classes and not chosen:
+        return []
+    suffixes = chosen or [suffix for suffix in SUFFIXES if _are_captions(tree, suffix)]
+    paths = sorted({path for suffix in suffixes for path in _having(tree, suffix)})
+    if not chosen and len(paths) <= min(FEW_NAMESAKES, len(tree.images) // 2):
+        return []
+    layout = choices.layout or (_layout(tree, paths) if paths else ANY_DEPTH,)
+    recipe = Recipe(root=tree.root, layout=layout).with_role("caption", *map(Beside, suffixes))
+    return [Reading(recipe, len(paths), score=LAST_RESORT)]
+
+
+def classes_or_captions(readings: Sequence[Reading], files: Files) -> list[Reading]:
+    """Return the readings without guessed captions if there are plausible classes, and else with them."""
+    if files.choices.names_classes or not any(own.recipe.target == "caption" for own in readings):
+        return list(readings)
+    readings = [own for own in readings if not (own.is_folder and own.classes and _has_false_classes(own, files))]
+    has_better = any(own.score > LAST_RESORT for own in readings)
+    return [own for own in readings if not (has_better and own.score == LAST_RESORT)]
+
+
+def unused_captions(recipe: Recipe, files: Files) -> list[Finding]:
+    """Return a note on how to train on captions, if the data have some beside their preselected classes."""
+    if recipe.target == "caption" or files.choices.names_classes or files.is_huggingface:
+        return []
+    names = [title for family in files.families if (title := family.members[0][0].caption_title)]
+    if not (names or files.is_table):
+        names = [str(own.recipe.roles["caption"][0]) for own in readings_beside(files)]
+    options = (f"to train on them instead of classes, add {Option(roles={'caption': (name,)})}" for name in names[:1])
+    return [Finding("unused captions", "the images also have captions", option=own, level="note") for own in options]
+
+
+def _has_false_classes(reading: Reading, files: Files) -> bool:
+    """Whether the class folders of captioned images are batches, or owners according to the user or the tables."""
+    layout = reading.layout[0]
+    if _are_batches(list(reading.classes)) or field_in(layout, "class") in files.choices.roles.get("owner", ()):
+        return True
+    tables = [(own, fields) for family in files.families for own, fields in family.members if "caption" in own.roles]
+    owners = {name for own, _ in tables if "client" in own.roles for name in own.sheet.values(own.roles["client"])}
+    if not layout.endswith("{class}/*"):  # such as `north/captions.json` beside `north/images`
+        owners |= {fields.get("owner", "") for _, fields in tables}
+    return reading.classes.keys() <= owners
+
+
+def _having(tree: FileTree, suffix: str) -> list[str]:
+    others = {path for path in tree.others if path.endswith(suffix)}
+    return [path for path in tree.images if not others.isdisjoint(names_beside(path, suffix))] if others else []
+
+
+def _are_captions(tree: FileTree, suffix: str) -> bool:
+    lines, paths = list[str](), sample(_having(tree, suffix))
+    unread = len(paths)
+    for path in paths:
+        with suppress(DataError):
+            lines += captions_beside(tree.root / path, suffix)
+            unread -= 1
+    if not lines:
+        return unread > 0  # the reader then says what is wrong
+    return len(set(lines)) > 1 and are_phrases(lines)
+
+
+def _layout(tree: FileTree, paths: Sequence[str]) -> str:
+    """The layout of the folders that all these paths have, with their owners, groups and split."""
+    levels = levels_of(tree.root, sorted(paths, key=lambda path: path.count("/")))
+    free = (level for level in levels if level.pattern is None and not _are_batches(list(level.distinct)))
+    return widened(layout_of(levels, {level.depth: role(level, None) for level in free}), paths, 1.0, ANY_DEPTH)
+
+
+def _are_batches(names: Sequence[str]) -> bool:
+    """Whether folders are img2dataset's shards (`00000`), or have kohya's repeats (`10_cat`) and no running numbers."""
+    repeats = [int(found[1]) for name in names if (found := re.fullmatch(r"([1-9]\d*)_\D.*", name))]
+    if repeats and len(repeats) == len(names):
+        return sorted(repeats) != list(range(min(repeats), min(repeats) + len(names)))
+    return "00000" in names and all(map(str.isdecimal, names))

@@ -1,0 +1,241 @@
+"""`quorate init` reads captions as people have them, and leaves data with classes alone."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from quorate.data.splitting.owners import read_images
+from quorate.discovery.propose import huggingface
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.experiment import Data
+from quorate.workers.execution.site import read_site
+from tests.support.layouts import Found, expand, found, photos, run_init
+
+TEXTS = expand("a {a} {b}, on the {x}", a=["red", "blue", "beige"], b=["disc", "café"], x=["left", "right"])
+TWO = {f"{100 + n}.png": [text, f"we see ' ' {text}"] for n, text in enumerate(TEXTS)}
+ONE = {name: own[:1] for name, own in TWO.items()}
+NAMES = list(TWO)
+
+
+@pytest.fixture(autouse=True)
+def _here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
+
+
+def draw(*folders: str) -> list[Path]:
+    return [photos(f"data/{folders[n % len(folders)]}/{name}")[0] for n, name in enumerate(NAMES)]
+
+
+def write(name: str, value: object) -> None:
+    Path("data", name).parent.mkdir(exist_ok=True)
+    Path("data", name).write_text(value if isinstance(value, str) else json.dumps(value), "utf-8")
+
+
+def rows(header: str, row: str) -> str:
+    lines = (row.format(name, *own, here=Path.cwd(), odd=n % 2) for n, (name, own) in enumerate(TWO.items()))
+    return "\n".join([header, *lines, ""]).lstrip()
+
+
+def coco(names: list[str] = NAMES) -> dict:
+    notes = [{"image_id": i, "caption": text.replace(", ", ",\n")} for i, n in enumerate(names) for text in TWO[n]]
+    return {"images": [{"id": i, "file_name": name} for i, name in enumerate(names)], "annotations": notes}
+
+
+def karpathy() -> dict:
+    entries = [{"filename": n, "sentences": [{"raw": a}, {"tokens": b.split()}]} for n, (a, b) in TWO.items()]
+    return {"images": [own | {"split": ["train", "restval", "val", "test"][n % 4]} for n, own in enumerate(entries)]}
+
+
+def beside(*folders: str, suffix: str = ".txt", encoding: str = "utf-8") -> None:
+    for path in draw(*folders):
+        path.with_suffix(suffix).write_bytes("\r\n\r\n".join(TWO[path.name]).encode(encoding))
+
+
+def captions(result: Found) -> dict[str, list[str]]:
+    assert result.experiment.objective == "captions"
+    return {path.name: list(own) for path, own in zip(result.images.paths, result.images.texts, strict=True)}
+
+
+@pytest.mark.parametrize(
+    ("file", "content"),
+    [
+        ("annotations/captions.json", coco()),
+        ("dataset.json", karpathy()),
+        ("texts.json", TWO),
+        ("texts.json", [{"image": f"images/{name}", "caption": text} for name in TWO for text in TWO[name]]),
+    ],
+)
+def test_captions_in_json_are_read(file: str, content: object) -> None:
+    draw("images")
+    write(file, content)
+    assert captions(found("data")) == captions(found(f"data/{file}")) == TWO
+
+
+def test_cocos_files_give_the_split() -> None:
+    draw("train2017", "val2017")
+    photos("data/val2017/7.png")
+    val = coco(NAMES[1::2])
+    val["images"].insert(0, {"id": 77, "file_name": "7.png"})
+    write("annotations/captions_train2017.json", coco(NAMES[::2]))
+    write("annotations/captions_val2017.json", val)
+    write("annotations/instances_val2017.json", val | {"annotations": [{"image_id": 1, "bbox": [1, 2, 3, 4]}]})
+    result = found("data")
+    assert captions(result) == TWO and result.paths("not in the table") == ["val2017/7.png"]
+    assert sorted(path.name for path in result.files("test")) == NAMES[1::2]
+    assert "class" not in run_init("data", "--backbone", "tiny")
+
+
+def test_karpathys_split_wins_over_the_folders() -> None:
+    pairs = zip(karpathy()["images"], draw("train2014", "val2014", "val2014", "val2014"), strict=True)
+    write("dataset_coco.json", {"images": [own | {"filepath": path.parent.name} for own, path in pairs]})
+    images = found("data").images
+    parts = {path.name: part for path, part in zip(images.paths, images.parts, strict=True)}
+    assert [parts[name] for name in NAMES] == ["train", "train", "val", "test"] * 3
+
+
+@pytest.mark.parametrize(
+    ("file", "header", "row", "expected"),
+    [
+        ("train.csv", "filepath\ttitle", "images/{}\t{}", ONE),
+        ("train.tsv", "title\tfilepath", '"{1}"\t{here}/data/images/{0}', ONE),
+        ("train.tsv", "filepath\ttitle", '/gone/{}\t"Oh" {}', {n: [f'"Oh" {own[0]}'] for n, own in ONE.items()}),
+        ("shop.csv", "photo;stock;Product Name", "{};{odd};{}", ONE),
+        ("scans.csv", "file;report_id;report", "{0};R{0}x;{1}", ONE),
+        ("all.csv", "image;caption_1;caption_2;caption_3", "{};;{};{}", TWO),
+        ("captions.txt", "image,caption", '{0},"{1}"\n{0},"{2}"', TWO),
+        ("Flickr8k.token.txt", "", "{0}#0\t{1}\n{0}#1\t{2}", TWO),
+        ("metadata.jsonl", "", '{{"file_name": "images/{}", "text": ["{}", "{}"]}}', TWO),
+    ],
+    ids=["open_clip", "absolute", "quotes", "products", "reports", "numbered", "rows", "tokens", "metadata"],
+)
+def test_captions_in_a_table_are_read(file: str, header: str, row: str, expected: dict, monkeypatch) -> None:
+    monkeypatch.setattr(huggingface, "find_spec", lambda _: None)
+    draw("images")
+    write(file, rows(header, row))
+    assert captions(found("data")) == expected
+
+
+@pytest.mark.parametrize(
+    ("folders", "suffix", "encoding"),
+    [(".", ".txt", "utf-8"), ("00000 00001", ".txt", "utf-8-sig"), ("10_disc 20_box", ".caption", "utf-16")],
+)
+def test_each_line_beside_an_image_is_a_caption(folders: str, suffix: str, encoding: str) -> None:
+    beside(*folders.split(), suffix=suffix, encoding=encoding)
+    empty, _ = photos(f"data/{folders.split(maxsplit=1)[0]}/{{i}}.png", i=[1, 2])
+    empty.with_suffix(suffix).write_text(" \n")
+    result = found("data")
+    assert captions(result) == TWO and result.has_simulated_owners
+    assert len(result.paths("no caption")) == 2 and "not images" not in result.kinds
+
+
+def test_a_site_reads_an_edited_caption() -> None:
+    beside("clinic-a", "clinic-b/old")
+    assert list(found("data").owners.clients) == ["clinic-a", "clinic-b"]
+    run_init("data", "--site", "--to", "site.yaml")
+    for text in ("a red boat", "a red coat"):
+        write("clinic-a/100.txt", text)
+        assert read_images(read_site(Path("site.yaml")).data, Path("cache")).texts[0] == (text,)
+
+
+@pytest.mark.parametrize("text", ["0 0.5 0.5 0.2 1e-3", "traffic light 0.0 0 1.5 587 173", "cat", "", "Photo by Ann"])
+def test_boxes_and_notes_are_no_captions(text: str) -> None:
+    for path in draw("."):
+        path.with_suffix(".txt").write_text(
+            text.replace("0.", f"{path.stem}.").replace("cat", "cat" + "s" * int(path.stem[2]))
+        )
+    write("README.txt", "These are our pictures.")
+    with pytest.raises(DataError, match="no classes"):
+        found("data")
+
+
+@pytest.mark.parametrize("file", ["", "dataset.json", "texts.csv"])
+def test_class_folders_stay_classes_until_the_captions_are_named(file: str) -> None:
+    (draw if file else beside)("cat", "dog")
+    if file:
+        write(file, karpathy() if "json" in file else rows("file;text1;text2", "{};{};{}"))
+    result = found("data")
+    assert result.images.classes == ("cat", "dog")
+    chosen = result.following("unused captions")
+    assert captions(chosen) == TWO and list(chosen.owners.clients) == ["cat", "dog"]
+
+
+@pytest.mark.parametrize(
+    ("header", "row"),
+    [
+        ("file;description", "{};a kind of cat {odd}"),
+        ("file;title;label", "{};{};{odd}"),
+        ("file;report;a;b", "{};{};{odd};1"),
+    ],
+)
+def test_tables_with_classes_keep_them(header: str, row: str) -> None:
+    draw("images")
+    write("table.csv", rows(header, row))
+    assert len(found("data").images.classes) == 2
+
+
+@pytest.mark.parametrize("named_by", ["option", "column", "files"])
+def test_folders_that_are_known_as_owners_are_no_classes(named_by: str) -> None:
+    (beside if named_by == "option" else draw)("n0/images", "n1/images")
+    if named_by == "column":
+        write("all.csv", rows("file;caption_1;caption_2;owner", "{};{};{};n{odd}"))
+    for n in range(2) if named_by == "files" else ():
+        write(f"n{n}/captions.json", coco(NAMES[n::2]))
+    result = found("data", *(["--role", "owner=folder1"] if named_by == "option" else []))
+    assert captions(result) == TWO and list(result.owners.clients) == ["n0", "n1"]
+
+
+def test_a_stored_join_still_reads_the_plain_records() -> None:
+    draw("images")
+    write("d.json", karpathy())
+    params = {"root": "data", "roles": {"class": "d.json:split"}, "tables": {"d.json": {"key": "filename"}}}
+    assert "restval" in read_images(Data(name="folder", params=params), Path("cache")).classes
+
+
+@pytest.mark.parametrize(
+    ("section", "change"),
+    [
+        ("annotations", {"image_id": 99}),
+        ("annotations", {"caption": None}),
+        ("annotations", {"caption": " "}),
+        ("images", {"id": 0}),
+        ("images", {"file_name": 7}),
+    ],
+)
+def test_a_bad_record_is_named_even_beside_a_good_file(section: str, change: dict) -> None:
+    draw("images")
+    content = coco(NAMES[6:])
+    content[section][2] |= change
+    write("captions_train.json", coco(NAMES[:6]))
+    write("captions_val.json", content)
+    for options in ([], ["--role", "caption=caption"]):
+        with pytest.raises(DataError, match=r"captions_val.json: entry 3\b"):
+            found("data", *options)
+
+
+@pytest.mark.parametrize(
+    ("text", "place"),
+    [(json.dumps(coco())[:-30], "line 1 column"), (json.dumps(TWO | {"101.png": "ab " * 5000}), "entry 2")],
+    ids=["truncated", "huge"],
+)
+def test_broken_json_is_named(text: str, place: str) -> None:
+    draw("images")
+    write("captions.json", text)
+    with pytest.raises(DataError, match=f"captions.json: .*{place}"):
+        found("data")
+
+
+@pytest.mark.parametrize("line", [b"caf\xe9", b"a\0b\0", b"ab " * 5000], ids=["cp1252", "zeros", "huge"])
+def test_a_bad_text_file_is_named(line: bytes) -> None:
+    beside(".")
+    Path("data/103.txt").write_bytes(b"a boat\n" + line)
+    with pytest.raises(DataError, match=r"103.txt: line 2"):
+        found("data")
+
+
+@pytest.mark.parametrize("other", ["class=name", "caption=report"])
+def test_captions_have_one_source(other: str) -> None:
+    draw(".")
+    with pytest.raises(ConfigError, match="role caption"):
+        found("data", "--role", "caption=title", "--role", other)
