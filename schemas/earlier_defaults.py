@@ -9,7 +9,7 @@ from typing import Annotated, Any, Literal, get_args
 
 from pydantic import BeforeValidator
 
-Release = Annotated[Literal["0.3", "0.4", "0.29", "0.31", "0.32", "0.36"], BeforeValidator(str)]
+Release = Annotated[Literal["0.3", "0.4", "0.29", "0.31", "0.32", "0.36", "0.38"], BeforeValidator(str)]
 """A release that has its own defaults. To YAML, 0.3 without quotes is a number, and so there is no release 0.30."""
 
 RELEASES: tuple[Release, ...] = get_args(get_args(Release)[0])
@@ -61,6 +61,8 @@ class Switches:
     has_short_tasks = Since("0.36")
     ends_solver_sooner = Since("0.36")  # fewer updates, a proportional grace period, and `rounds.contraction`
     notices_dead_sites_early = Since("0.36")  # otherwise a silent site is expected for a whole deadline
+
+    suits_captions = Since("0.38")  # `init` writes `cca` for them, and the linear adapter has a learning rate for them
 
 
 def as_stored(experiment: Any) -> Any:

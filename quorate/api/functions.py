@@ -70,8 +70,8 @@ def init(
     unknown: what [unknown labels](../labels.md#a-column-for-each-label) mean: "absent", or `{"uncertain": "present"}`.
     method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
     public: a folder of unlabelled images of no owner, for "fedmd", "feddf" and "perada".
-    defaults: "0.36" gives what `quorate init` writes, and "0.4" spells the settings out. epsilon: a privacy budget,
-    which implies "0.36". verbose: print what was found on stderr. fields: list them too. Raises DataError, ConfigError.
+    defaults: "0.38" gives what `quorate init` writes, and "0.4" spells the settings out. epsilon: a privacy budget,
+    which implies "0.38". verbose: print what was found on stderr. fields: list them too. Raises DataError, ConfigError.
     """
     logs.set_up_library()
     from quorate.discovery.reading import Choices  # noqa: PLC0415
