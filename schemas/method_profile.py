@@ -34,7 +34,8 @@ class MethodProfile:
     # Its training.
     is_one_shot: bool = False  # one update of each owner is enough
     is_solver: bool = False  # it converges to the head of `learning.linear`, and keeps each owner's share
-    sends_sums: bool = False  # its first update has the exact sums of `learning.linear.moments`
+    sends_sums: bool = False  # its first update has the exact second moments of the features
+    sums_validation_images: bool = False  # it has such sums of the validation images too, and is fitted to both alone
     tunes_by_validation: bool = False  # it chooses its penalty and its thresholds on validation images or folds
     gains_by_restart: bool = False  # going on from an early model would cost accuracy
     private_form: str = ""  # see `Method.per_unit`

@@ -178,7 +178,7 @@ class Versions:
         if change is None:
             return {}
         state, is_solver = self.state, self.plan.method.traits.incremental
-        if is_solver and self.plan.experiment.switches.ends_solver_sooner:
+        if self.plan.experiment.method_profile.is_solver and self.plan.experiment.switches.ends_solver_sooner:
             state.first_changes = (*state.first_changes, change)[:2]
         if not (is_solver and state.is_first_round):  # nobody has scored the candidates of version 1
             state.changes |= {a.client: change for a in counted}

@@ -76,7 +76,7 @@ def best_settings(setup: Setup) -> dict[str, Any]:
         settings |= _validation(setup)
     if profile.has_narrow_gate:
         settings |= _narrow_gate(setup)
-    if profile.tunes_tower:
+    if profile.tunes_tower or profile.sums_validation_images:
         settings["model.inner_blocks"] = setup.is_published
     if profile.zero_shot_share and setup.is_published and setup.objective == "single_label":
         settings["model.zero_shot_for_visitors"] = profile.zero_shot_share

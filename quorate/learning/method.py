@@ -15,6 +15,7 @@ import torch
 from torch import nn
 
 from quorate.compute.tensors import Tensors, generator
+from quorate.data.encoding import lazy_images
 from quorate.learning.captions import Captions
 from quorate.learning.local_steps import LocalSteps
 from quorate.learning.orchestrator_plugins import KEPT, Aggregator, Fold, kept_by  # noqa: F401  methods use KEPT
@@ -137,6 +138,12 @@ class Examples:
     def to(self, device: torch.device) -> "Examples":
         """The examples on a device."""
         return Examples(self.x.to(device), self.y.to(device), self.captions)
+
+    def select(self, indices: torch.Tensor) -> "Examples":
+        """The examples at these indices."""
+        captions = self.captions and self.captions.select(indices.cpu())
+        indices = indices.to(self.y.device)
+        return Examples(lazy_images.select(self.x, indices), self.y.index_select(0, indices), captions)
 
 
 @dataclass(frozen=True)

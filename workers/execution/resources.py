@@ -314,9 +314,7 @@ class Resources:
 
 def select(examples: Examples, indices: Indices) -> Examples:
     """The examples at these indices."""
-    chosen = torch.from_numpy(indices)
-    captions = examples.captions and examples.captions.select(chosen)
-    return Examples(lazy_images.select(examples.x, chosen), examples.y.index_select(0, chosen), captions)
+    return examples.select(torch.from_numpy(indices))
 
 
 def concatenate(parts: Sequence[Examples]) -> Examples:

@@ -125,8 +125,7 @@ def moments(examples: Examples, classes: int) -> torch.Tensor:
     unit = functional.normalize(examples.x.double(), dim=1)
     z = torch.cat([unit, unit.new_ones(len(unit), 1)], dim=1)
     y = functional.one_hot(examples.y, classes).double()
-    upper = torch.triu_indices(z.shape[1], z.shape[1])
-    return torch.cat([(z.T @ z)[upper[0], upper[1]], (z.T @ y).reshape(-1)])
+    return torch.cat([triangle(z.T @ z), (z.T @ y).reshape(-1)])
 
 
 def trust(products: torch.Tensor, prior: torch.Tensor) -> float:
@@ -143,6 +142,11 @@ def _unpacked(total: torch.Tensor, start: torch.Tensor) -> tuple[torch.Tensor, t
     """Z^T Z and Z^T Y of a sum of moments (M,). start: a head of the same size."""
     classes, rows = start.shape
     return symmetric(total[: _triangle(rows)], rows), total[_triangle(rows) :].reshape(rows, classes)
+
+
+def triangle(matrix: torch.Tensor) -> torch.Tensor:
+    """The upper triangle of a square matrix, row by row."""
+    return matrix[tuple(torch.triu_indices(len(matrix), len(matrix)))]
 
 
 def symmetric(triangle: torch.Tensor, size: int) -> torch.Tensor:

@@ -1,0 +1,204 @@
+"""Regularised canonical correlation analysis (CCA) between images and their captions, from sums alone.
+
+Each pair has a row z = (x, t, 1). x is the image's unit embedding, followed by one vector of its inner blocks if the
+features have some, and t is the caption's unit feature. The captions of an image share a weight of 1. All that the fit
+needs is Z^T W Z, which is a sum over images, and so over owners.
+"""
+
+import math
+from collections.abc import Iterator, Sequence
+
+import torch
+from torch import nn
+from torch.nn import functional
+
+from quorate.compute.tensors import Tensors
+from quorate.data.encoding.half_features import dense
+from quorate.learning.method import Examples
+from quorate.learning.methods._moments import symmetric, triangle
+from quorate.learning.retrieval import recalls
+
+SHRINKAGES, MIXES = (0.1, 1.0), (0.7, 0.45)
+"""The default candidates. Cross-validation on the training images of two sets chose them (docs/captions.md)."""
+
+RANK = 256
+"""The most pairs of directions that a model keeps."""
+
+STANDARD_ERRORS = 1.5
+"""A candidate must beat zero-shot by so many."""
+
+FEWEST_SCORED = 8
+"""With fewer validation images in all, the standard error means nothing, and zero-shot stays."""
+
+CHUNK = 1000
+"""Images that are summed at a time, and the most among which a validation image is searched."""
+
+
+class Projection(nn.Module):
+    """One side of a model: inputs (B, W) -> unit embeddings (B, R + D).
+
+    The first R numbers are the canonical variates, and the others the centred embedding of the backbone. So the product
+    of two embeddings is a mean of two cosines, in which the second has the weight `mix`. It starts as zero-shot.
+    """
+
+    mean: torch.Tensor
+    mix: torch.Tensor
+
+    def __init__(self, width: int, dim: int) -> None:
+        super().__init__()
+        self.dim = dim
+        self.weight = nn.Parameter(torch.zeros(min(RANK, dim), width))
+        self.register_buffer("mean", torch.zeros(width))
+        self.register_buffer("mix", torch.ones(1))
+
+    def forward(self, x: torch.Tensor) -> torch.Tensor:
+        """(B, W) -> (B, R + D)."""
+        x = x - self.mean
+        learned = functional.normalize(x @ self.weight.T, dim=1) * (1 - self.mix).sqrt()
+        kept = functional.normalize(x[:, : self.dim], dim=1) * self.mix.sqrt()
+        return torch.cat([learned, kept], dim=1)
+
+
+class Projections(nn.Module):
+    """A model as `learning.captions` describes it. dim, scale, statistics: as in `Setting`."""
+
+    def __init__(self, dim: int, scale: float, statistics: Sequence[int] = ()) -> None:
+        super().__init__()
+        self.dim, self.scale = dim, scale
+        self.inner = slice(dim + sum(statistics[:-2]), dim + sum(statistics[:-1]))  # the mean of the last block
+        self.image_side = Projection(dim + self.inner.stop - self.inner.start, dim)
+        self.text_side = Projection(dim, dim)
+
+    def inputs(self, features: torch.Tensor) -> torch.Tensor:
+        """Return the x of images with these features."""
+        return torch.cat([functional.normalize(features[:, : self.dim], dim=1), features[:, self.inner]], dim=1)
+
+    def forward(self, features: torch.Tensor) -> torch.Tensor:
+        """Image features -> embeddings, times the logit scale."""
+        embeddings: torch.Tensor = self.image_side(self.inputs(features))
+        return self.scale * embeddings
+
+
+def second_moments(model: Projections, examples: Examples) -> torch.Tensor:
+    """Return the upper triangle of Z^T W Z, in float64 on the CPU."""
+    width = len(model.image_side.mean)
+    gram = torch.zeros(width + model.dim + 1, width + model.dim + 1, dtype=torch.float64)
+    for some in torch.arange(len(examples)).split(CHUNK):
+        x, t, image = _pairs(model, examples, some)
+        weighted = t.double() / image.bincount()[image, None]
+        mean_t = weighted.new_zeros(len(x), model.dim).index_add_(0, image, weighted)
+        z = functional.pad(torch.cat([x, mean_t], dim=1), (0, 1), value=1.0)
+        part = z.T @ z
+        part[width:-1, width:-1] = weighted.T @ t.double()
+        gram += part
+    return triangle(gram)
+
+
+def fit(moments: torch.Tensor, dim: int, shrinkages: Sequence[float]) -> Iterator[Tensors]:
+    """Yield the means and the weights of a model for each shrinkage. moments: a sum of `second_moments`.
+
+    Each side is whitened with a ridge, which is the shrinkage times its total variance over `dim`. The singular vectors
+    of the whitened cross-covariance are the canonical directions, and each is weighted by its correlation.
+    """
+    gram = symmetric(moments.double(), math.isqrt(2 * len(moments))) / moments[-1].clamp(min=1)
+    mean = gram[-1, :-1]
+    covariance = gram[:-1, :-1] - mean.outer(mean)
+    x, t = slice(-dim), slice(-dim, None)
+    whitened = zip(*(_whiteners(covariance[side, side], dim, shrinkages) for side in (x, t)), strict=True)
+    for white_x, white_t in whitened:
+        u, correlations, vh = torch.linalg.svd(white_x @ covariance[x, t] @ white_t.T, full_matrices=False)
+        yield {
+            "image_side.mean": mean[x].float(),
+            "text_side.mean": mean[t].float(),
+            "image_side.weight": ((u * correlations).T[:RANK] @ white_x).float(),
+            "text_side.weight": ((vh.T * correlations).T[:RANK] @ white_t).float(),
+        }
+
+
+def _whiteners(covariance: torch.Tensor, dim: int, shrinkages: Sequence[float]) -> Iterator[torch.Tensor]:
+    """An inner block is first scaled to vary as much as the embedding. Rounding can make a variance negative."""
+    variances = covariance.diagonal().clamp(min=1e-9)
+    scales = torch.ones_like(variances)
+    scales[dim:] = (variances[:dim].sum() / variances[dim:].sum()).sqrt()
+    values, vectors = torch.linalg.eigh(covariance * scales.outer(scales))
+    values = values.clamp(min=1e-9)
+    for shrinkage in shrinkages:
+        yield (vectors / (values + shrinkage * values.sum() / dim).sqrt()).T * scales
+
+
+def mixed(fitted: Tensors, mix: float) -> Tensors:
+    """Return the tensors of a whole model."""
+    return fitted | {f"{side}.mix": torch.tensor([mix]) for side in ("image_side", "text_side")}
+
+
+@torch.no_grad()
+def gains(model: Projections, candidates: Sequence[Tensors], val: Examples, train: Examples) -> torch.Tensor:
+    """Return for each candidate the sums of 1, g and g^2 over the validation images: (C, 3). It overwrites the model.
+
+    g is an image's mean recall minus that of zero-shot. Among an owner's few validation images any model would succeed,
+    so its training images fill up the pairs to search among.
+    """
+    total = torch.zeros(len(candidates), 3)
+    for some in torch.arange(len(val)).split(CHUNK):
+        x, t, image = _pairs(model, val, some)
+        others = torch.linspace(0, len(train) - 1, min(len(train), CHUNK - len(some))).round().long()
+        more_x, more_t, more_image = _pairs(model, train, others)
+        x, t, image = torch.cat([x, more_x]), torch.cat([t, more_t]), torch.cat([image, more_image + len(some)])
+        zero_shot = recalls(x[:, : model.dim], t, image)
+        for sums, candidate in zip(total, candidates, strict=True):
+            model.load_state_dict(candidate)
+            gain = (recalls(model.image_side(x), model.text_side(t), image) - zero_shot)[: len(some)].mean(dim=1)
+            sums += torch.tensor([len(gain), gain.sum(), gain.square().sum()])
+    return total
+
+
+def choose(summed_gains: torch.Tensor) -> int | None:
+    """Return the candidate whose gain has the highest lower bound; None if none is clearly better than zero-shot."""
+    images, sums, squares = summed_gains.T
+    if images.min().round() < FEWEST_SCORED:
+        return None
+    means = sums / images
+    errors = ((squares / images - means.square()).clamp(min=0) / (images - 1)).sqrt()
+    bounds = means - STANDARD_ERRORS * errors
+    return int(bounds.argmax()) if bounds.max() > 1e-6 else None
+
+
+def best_model(
+    moments: torch.Tensor, summed_gains: torch.Tensor, dim: int, shrinkages: Sequence[float], mixes: Sequence[float]
+) -> Tensors:
+    """Return the tensors of the chosen candidate, fitted to these moments; or those of zero-shot."""
+    chosen = choose(summed_gains)
+    if chosen is None:
+        inner = math.isqrt(2 * len(moments)) - 2 * dim - 1
+        return Projections(dim, 1.0, (inner, inner)).state_dict()
+    row, column = divmod(chosen, len(mixes))
+    return mixed(next(fit(moments, dim, [shrinkages[row]])), mixes[column])
+
+
+def own_model(train: Examples, val: Examples, scale: float, statistics: Sequence[int] = ()) -> nn.Module:
+    """Return the model that an owner would get alone, on the CPU."""
+    model = Projections(train.y.shape[1] - 1, scale, statistics)
+    train, val = with_validation(train, val)
+    moments = second_moments(model, train)
+    candidates = [mixed(fitted, mix) for fitted in fit(moments, model.dim, SHRINKAGES) for mix in MIXES]
+    scores = gains(model, candidates, val, train)
+    model.load_state_dict(best_model(moments + second_moments(model, val), scores, model.dim, SHRINKAGES, MIXES))
+    return model
+
+
+def with_validation(train: Examples, val: Examples) -> tuple[Examples, Examples]:
+    """Return an owner's two parts. Without validation images, it sets a fifth aside, or its only image is in both.
+
+    Otherwise the masked sum of the validation images could be that of a single owner.
+    """
+    if len(val) or len(train) < 2:
+        return train, val if len(val) else train
+    numbers = torch.arange(len(train))
+    return train.select(numbers[numbers % 5 > 0]), train.select(numbers[::5])
+
+
+def _pairs(model: Projections, examples: Examples, images: torch.Tensor) -> tuple[torch.Tensor, ...]:
+    """The x of some images, the t of their captions, and each caption's place among these images; all on the CPU."""
+    chosen = examples.select(images)
+    assert chosen.captions is not None, "the plan allows no other objective"
+    return model.inputs(dense(chosen.x)).cpu(), chosen.captions.features, chosen.captions.images
