@@ -13,6 +13,9 @@ StoredObjective = Annotated[Objective, Field(exclude_if=lambda objective: object
 FEWEST_CLASSES = {"single_label": 2, "multi_label": 1, "captions": 0}
 """How many classes a run needs."""
 
+DEFAULT_METHODS: dict[Objective, str] = {"single_label": "logistic", "multi_label": "logistic", "captions": "cca"}
+"""What `init` chooses."""
+
 IN_WORDS: dict[Objective, str] = {
     "single_label": "one label per image",
     "multi_label": "several labels per image",

@@ -72,6 +72,9 @@ def _of_backbone(setting: Setting) -> dict[str, object]:
 
 NEEDS = (
     Need(
+        "method cca", Since("0.38"), lambda s: s.experiment.method_profile.sums_validation_images, "use method fedavg"
+    ),
+    Need(
         "model.standardise",
         Since("0.37"),
         lambda s: s.experiment.model.standardise,

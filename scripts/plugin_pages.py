@@ -26,6 +26,7 @@ CHOICES = {
     "fedlalr": "non-IID classes",
     "fedins": "mixed kinds of images",
     "promptfl": "the smallest updates",
+    "cca": "captions, and search by text",
     "gda": "one round, few images",
     "ridge": "one round, many images",
     "perada": "a model per owner",

@@ -13,7 +13,7 @@ from quorate.infra.access.permissions import inbox
 from quorate.infra.settings import REDIS, Settings
 from quorate.infra.state_store.redis_state import client
 from quorate.schemas.base import Label
-from quorate.schemas.objective import Objective
+from quorate.schemas.objective import OBJECTIVES, Objective
 from quorate.schemas.site_terms import SiteTerms
 
 CLASSES, TERMS = "@classes", "@terms"
@@ -62,9 +62,9 @@ def announced(settings: Settings, sites: Iterable[str]) -> dict[str, tuple[str, 
 
 
 def announced_objective(settings: Settings, sites: Iterable[str]) -> Objective:
-    """Several labels if a site has announced them. The default is one class per image."""
+    """Several labels or captions if a site has announced them. The default is one class per image."""
     objectives = {fields.get("objective") for fields in _latest(settings, sites).values()}
-    return "multi_label" if "multi_label" in objectives else "single_label"
+    return next((objective for objective in OBJECTIVES[1:] if objective in objectives), "single_label")
 
 
 def _latest(settings: Settings, sites: Iterable[str], name: str = CLASSES) -> dict[str, dict[str, str]]:

@@ -9,7 +9,7 @@ from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.privacy_rules import privacy_conflicts
 from quorate.orchestrator.experiment.straggler_policy import against_latest_models
 from quorate.schemas.experiment import Experiment, Simulate
-from quorate.schemas.objective import IN_WORDS
+from quorate.schemas.objective import DEFAULT_METHODS, IN_WORDS
 
 
 def conflicts(plan: Plan) -> Iterator[str]:
@@ -33,7 +33,7 @@ def _objective(plan: Plan) -> Iterator[str]:
     """Rules about several labels and captions."""
     e, name = plan.experiment, plan.experiment.method.name
     if e.objective not in plan.method.traits.objectives:
-        others = "logistic, fedavg or fedclip" if e.objective == "multi_label" else "fedavg or fedclip"
+        others = f"{DEFAULT_METHODS[e.objective]}, fedavg or fedclip"
         yield f"method {name} cannot learn from {IN_WORDS[e.objective]}; use another one, such as {others}"
     if e.objective == "captions" and plan.method.learns_words:
         yield f"method {name} learns a prompt for class names, but captions have none; use fedavg with another adapter"
@@ -43,6 +43,10 @@ def _objective(plan: Plan) -> Iterator[str]:
         yield "a run on captions has no classes; leave out model.classes"
     if (e.objective, e.method.params.get("loss")) in (("multi_label", "contrastive"), ("captions", "cross_entropy")):
         yield f"objective {e.objective} has a loss of its own; leave out method.params.loss"
+    if e.method_profile.sums_validation_images and plan.versions == 1:
+        yield f"method {name} chooses its model in round 2; leave out rounds.versions"
+    if e.method_profile.sums_validation_images and plan.versions and e.start_from:
+        yield f"method {name} keeps nothing of an earlier model; leave out start_from, and train on all images"
     if e.use_all_labels and against_all_labels(e, plan.method.traits):
         yield f"method {name} cannot use all labels in this experiment; leave out use_all_labels"
     if e.evaluate.error_rate and not plan.method._is_calibrated(e.objective):

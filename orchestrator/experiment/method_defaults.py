@@ -7,12 +7,14 @@ from typing import Any
 from quorate.data.splitting.owners import owners_of, read_images
 from quorate.infra import settings
 from quorate.infra.terminal.formatting import counted
+from quorate.learning.adapters.linear import Linear
 from quorate.learning.method import Method
 from quorate.learning.model_design import LINEAR, designs
 from quorate.learning.opening import can_open
 from quorate.learning.unused_params import is_bundled
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.best_settings import (
+    CAPTION_STEPS,
     FEWER_UPDATES,
     MASKS_FROM,
     NARROW_ENDING,
@@ -141,7 +143,15 @@ def _of_switches(draft: Draft, setup: Setup) -> dict[str, Any]:
         best |= STANDARDISED | ({} if e.privacy else TEST_SHARE)
     if switches.ends_solver_sooner and e.method_profile.is_solver and not e.privacy:
         best |= FEWER_UPDATES | (PROPORTIONAL_GRACE if e.sites else {})
+    if switches.suits_captions and e.objective == "captions" and _has_default_steps(draft.method, e.method):
+        best |= CAPTION_STEPS
     return best
+
+
+def _has_default_steps(method: Method, written: Choice) -> bool:
+    """Whether a bundled method trains a linear adapter, and the experiment says nothing about its steps."""
+    is_linear = is_bundled(method) and isinstance(getattr(method, "adapter", None), Linear)
+    return is_linear and written.params.keys().isdisjoint({"lr", "optimiser", "auto_steps"})
 
 
 def _asks_for_opening(method: Method) -> bool:

@@ -80,7 +80,8 @@ def init(
     choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
     training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
     proposal = _propose(images, html, choices, training, fields=fields, verbose=verbose)
-    return experiment_dict.as_dict(proposal, str(defaults) if epsilon is None else NEWEST_DEFAULTS)
+    defaults = str(defaults) if epsilon is None else NEWEST_DEFAULTS
+    return experiment_dict.as_dict(proposal, defaults, names_method=bool(method))
 
 
 def _propose(

@@ -29,14 +29,14 @@ def is_announcing(policy: Policy) -> bool:
 def announce_classes(
     url: str, name: str, site: SiteData, classes: Sequence[str], objective: Objective = "single_label"
 ) -> None:
-    """Send the names, and whether an image has several of them; or else an empty list, which withdraws them.
+    """Send the names, and whether an image has several or captions; or else an empty list, which withdraws them.
 
     Raises LedgerError.
     """
     names = tuple(classes) if is_announcing(site.policy) else ()
     sent = NAMES.dump_json(names)
-    several = {"objective": objective} if names and objective == "multi_label" else {}
-    if names:
+    several = {"objective": objective} if is_announcing(site.policy) and objective != "single_label" else {}
+    if names or several:
         record = SentRecord(
             time=datetime.now(UTC), run=RUN, what="description", to="stream", bytes=len(sent), sha256=digest(sent),
             content={"classes": list(names), **several},

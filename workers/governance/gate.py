@@ -111,6 +111,8 @@ class Gate:
         refusals.raise_first(
             refusals.of_counts(self.site.policy, owners, masked=is_hidden, counts_absent=counts_absent)
         )
+        if self._experiment.method_profile.sums_validation_images:
+            refusals.raise_first(refusals.of_validation_sums(self.site.policy, owners))
 
     def admit_split_numbers(self) -> None:
         """Check a task whose masked numbers would leave in parts, and warn once per run. Raises Refused."""

@@ -62,6 +62,8 @@ def of_task(site: SiteData, task: Task, experiment: Experiment) -> Iterator[Refu
         yield Refused("this site's policy does not allow the means and deviations of the opening round", hint=hint)
     if experiment.model.inner_blocks and not policy.inner_blocks:
         yield Refused("this site's policy does not allow inner blocks", hint="set model.inner_blocks: false")
+    if experiment.method_profile.sums_validation_images and experiment.rounds.versions and not policy.cross_validation:
+        yield Refused("this site's policy keeps its validation images out of the sums", hint="use method fedavg")
     if (policy.needs_masks or site.key_holder) and not experiment.secure_aggregation:
         yield Refused("this site sends only masked updates", hint=_how_to_mask(experiment))
     if site.key_holder:
@@ -158,6 +160,14 @@ def of_counts(
         if not masked and any(map(policy.is_too_few, _class_counts(owner, counts_absent=counts_absent))):
             hint = "set secure_aggregation: true in the experiment"
             yield Refused(f"{rule}, but an unmasked update could show that of a small class", hint=hint)
+
+
+def of_validation_sums(policy: Policy, owners: Iterable["Owner"]) -> Iterator[Refused]:
+    """The rule for a method that sums a fifth of an owner's training images in the place of validation images."""
+    if any(
+        not len(own.parts.val) and policy.is_too_few(len(own.parts.train) / 5) for own in owners if policy.min_count > 1
+    ):
+        yield Refused(f"this site sends no sum of fewer than {policy.min_count} images", hint="use method fedavg")
 
 
 def _class_counts(owner: "Owner", *, counts_absent: bool) -> Iterator[int]:

@@ -4,6 +4,7 @@ from typing import Any
 
 import yaml
 
+from quorate.data.splitting.owners import Owners
 from quorate.discovery.show.new_experiment import Proposal, averages_models, size_of
 from quorate.orchestrator.experiment.best_settings import Setup, best_counts, best_settings
 from quorate.schemas.base import Choice
@@ -13,12 +14,15 @@ from quorate.schemas.experiment import Model
 from quorate.schemas.input_parsing import parse_input
 
 
-def as_dict(proposal: Proposal, defaults: str) -> dict[str, Any]:
-    """Return the experiment with these defaults. Raises ConfigError."""
+def as_dict(proposal: Proposal, defaults: str, *, names_method: bool = True) -> dict[str, Any]:
+    """Return the experiment with these defaults. names_method: the user has chosen it. Raises ConfigError."""
     switches = Switches(defaults)
     if not switches.names_defaults:
         raise ConfigError(f"init cannot write the defaults {defaults!r}", hint=f"pass {NEWEST_DEFAULTS!r} or '0.4'")
-    return _as_written(proposal) | {"defaults": defaults} if switches.has_method_defaults else _spelled_out(proposal)
+    values = _as_written(proposal)
+    if proposal.owners.objective == "captions" and not (names_method or switches.suits_captions):
+        values["method"] = {"name": "fedavg"}  # programs set its parameters
+    return values | {"defaults": defaults} if switches.has_method_defaults else _spelled_out(values, proposal.owners)
 
 
 def _as_written(proposal: Proposal) -> dict[str, Any]:
@@ -30,12 +34,11 @@ def _as_written(proposal: Proposal) -> dict[str, Any]:
     return values
 
 
-def _spelled_out(proposal: Proposal) -> dict[str, Any]:
+def _spelled_out(values: dict[str, Any], owners: Owners) -> dict[str, Any]:
     """Return the same run with the defaults of 0.4, and so with the method's settings as keys.
 
     Programs read, change and delete these keys. tests/releases/test_stored_experiments.py holds them fixed.
     """
-    values, owners = _as_written(proposal), proposal.owners
     del values["defaults"]
     method, backbone = Choice(**values["method"]), Choice(**values["model"]["backbone"])
     size = size_of(owners)

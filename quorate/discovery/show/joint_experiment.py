@@ -19,7 +19,7 @@ from quorate.orchestrator.experiment.estimate import SIGLIP_TOWER, Shapes, Tower
 from quorate.orchestrator.experiment.loader import parse_experiment, plan
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
-from quorate.schemas.objective import Objective
+from quorate.schemas.objective import DEFAULT_METHODS, Objective
 
 TOO_LARGE = "with {} classes, masked updates would be too large for the key holder"
 FEWER_CANDIDATES = ("{priors: [0.5]}", "{priors: [0.5], penalties: [0.03], whitened_penalties: []}")
@@ -62,7 +62,7 @@ def joint_experiment(
     """
     can_spare_a_site = masks and len(sites) > MASKS_FROM
     chooses_fedclip = not method and can_spare_a_site and _suits_narrow(backbone, objective, private)
-    method = method or ("fedclip" if chooses_fedclip else "logistic")
+    method = method or ("fedclip" if chooses_fedclip else DEFAULT_METHODS[objective])
     parts = {
         "name": json.dumps(name),
         "sites": json.dumps(list(sites)),

@@ -52,7 +52,7 @@ from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import HUB_NAME, Data, Model
 from quorate.schemas.method_profile import profile_of
-from quorate.schemas.objective import Objective
+from quorate.schemas.objective import DEFAULT_METHODS, Objective
 from quorate.schemas.validation_errors import shorten
 
 __all__ = ["SIMULATED_OWNERS", "Proposal", "propose", "propose_site", "run_name"]
@@ -125,7 +125,7 @@ class Training:
 
     def method_for(self, objective: Objective) -> str:
         """Return the named method, or the default."""
-        return self.method or ("fedavg" if objective == "captions" else "logistic")
+        return self.method or DEFAULT_METHODS[objective]
 
     def split(self, data: Data, images: Images, owners: Owners, site: str | None = None) -> Owners:
         """Return the owners with the split of the run, as far as that decides who gets a score.

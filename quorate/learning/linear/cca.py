@@ -18,11 +18,14 @@ from quorate.learning.method import Examples
 from quorate.learning.methods._moments import symmetric, triangle
 from quorate.learning.retrieval import recalls
 
-SHRINKAGES, MIXES = (0.1, 1.0), (0.7, 0.45)
+SHRINKAGES, MIXES = (0.1, 1.0), (0.6, 0.35)
 """The default candidates. Cross-validation on the training images of two sets chose them (docs/captions.md)."""
 
 RANK = 256
 """The most pairs of directions that a model keeps."""
+
+PRIOR_IMAGES = 100
+"""With so many images, the canonical variates get half of their weight. From fewer they learn too little to lead."""
 
 STANDARD_ERRORS = 1.5
 """A candidate must beat zero-shot by so many."""
@@ -83,8 +86,7 @@ def second_moments(model: Projections, examples: Examples) -> torch.Tensor:
     """Return the upper triangle of Z^T W Z, in float64 on the CPU."""
     width = len(model.image_side.mean)
     gram = torch.zeros(width + model.dim + 1, width + model.dim + 1, dtype=torch.float64)
-    for some in torch.arange(len(examples)).split(CHUNK):
-        x, t, image = _pairs(model, examples, some)
+    for x, t, image in _chunks(model, examples):
         weighted = t.double() / image.bincount()[image, None]
         mean_t = weighted.new_zeros(len(x), model.dim).index_add_(0, image, weighted)
         z = functional.pad(torch.cat([x, mean_t], dim=1), (0, 1), value=1.0)
@@ -95,7 +97,7 @@ def second_moments(model: Projections, examples: Examples) -> torch.Tensor:
 
 
 def fit(moments: torch.Tensor, dim: int, shrinkages: Sequence[float]) -> Iterator[Tensors]:
-    """Yield the means and the weights of a model for each shrinkage. moments: a sum of `second_moments`.
+    """Yield a model for each shrinkage, with the lowest mix. moments: a sum of `second_moments`.
 
     Each side is whitened with a ridge, which is the shrinkage times its total variance over `dim`. The singular vectors
     of the whitened cross-covariance are the canonical directions, and each is weighted by its correlation.
@@ -104,12 +106,15 @@ def fit(moments: torch.Tensor, dim: int, shrinkages: Sequence[float]) -> Iterato
     mean = gram[-1, :-1]
     covariance = gram[:-1, :-1] - mean.outer(mean)
     x, t = slice(-dim), slice(-dim, None)
+    mix = PRIOR_IMAGES / (PRIOR_IMAGES + moments[-1:].clamp(min=0))
     whitened = zip(*(_whiteners(covariance[side, side], dim, shrinkages) for side in (x, t)), strict=True)
     for white_x, white_t in whitened:
         u, correlations, vh = torch.linalg.svd(white_x @ covariance[x, t] @ white_t.T, full_matrices=False)
         yield {
             "image_side.mean": mean[x].float(),
             "text_side.mean": mean[t].float(),
+            "image_side.mix": mix.float(),
+            "text_side.mix": mix.float(),
             "image_side.weight": ((u * correlations).T[:RANK] @ white_x).float(),
             "text_side.weight": ((vh.T * correlations).T[:RANK] @ white_t).float(),
         }
@@ -127,28 +132,23 @@ def _whiteners(covariance: torch.Tensor, dim: int, shrinkages: Sequence[float]) 
 
 
 def mixed(fitted: Tensors, mix: float) -> Tensors:
-    """Return the tensors of a whole model."""
-    return fitted | {f"{side}.mix": torch.tensor([mix]) for side in ("image_side", "text_side")}
+    """Return the model in which the canonical variates give up this share of their weight."""
+    return fitted | {name: t + mix * (1 - t) for name, t in fitted.items() if name.endswith(".mix")}
 
 
 @torch.no_grad()
-def gains(model: Projections, candidates: Sequence[Tensors], val: Examples, train: Examples) -> torch.Tensor:
-    """Return for each candidate the sums of 1, g and g^2 over the validation images: (C, 3). It overwrites the model.
+def gains(model: Projections, candidates: Sequence[Tensors], val: Examples) -> torch.Tensor:
+    """Return for each candidate the sums of 1, g and g^2 over the validation images: (C, 3).
 
-    g is an image's mean recall minus that of zero-shot. Among an owner's few validation images any model would succeed,
-    so its training images fill up the pairs to search among.
+    g is an image's mean recall minus that of zero-shot. This overwrites the model.
     """
     total = torch.zeros(len(candidates), 3)
-    for some in torch.arange(len(val)).split(CHUNK):
-        x, t, image = _pairs(model, val, some)
-        others = torch.linspace(0, len(train) - 1, min(len(train), CHUNK - len(some))).round().long()
-        more_x, more_t, more_image = _pairs(model, train, others)
-        x, t, image = torch.cat([x, more_x]), torch.cat([t, more_t]), torch.cat([image, more_image + len(some)])
+    for x, t, image in _chunks(model, val):
         zero_shot = recalls(x[:, : model.dim], t, image)
-        for sums, candidate in zip(total, candidates, strict=True):
+        for number, candidate in enumerate(candidates):
             model.load_state_dict(candidate)
-            gain = (recalls(model.image_side(x), model.text_side(t), image) - zero_shot)[: len(some)].mean(dim=1)
-            sums += torch.tensor([len(gain), gain.sum(), gain.square().sum()])
+            gain = (recalls(model.image_side(x), model.text_side(t), image) - zero_shot).mean(dim=1)
+            total[number] += torch.tensor([len(gain), gain.sum(), gain.square().sum()])
     return total
 
 
@@ -181,24 +181,29 @@ def own_model(train: Examples, val: Examples, scale: float, statistics: Sequence
     train, val = with_validation(train, val)
     moments = second_moments(model, train)
     candidates = [mixed(fitted, mix) for fitted in fit(moments, model.dim, SHRINKAGES) for mix in MIXES]
-    scores = gains(model, candidates, val, train)
+    scores = gains(model, candidates, val)
     model.load_state_dict(best_model(moments + second_moments(model, val), scores, model.dim, SHRINKAGES, MIXES))
     return model
 
 
 def with_validation(train: Examples, val: Examples) -> tuple[Examples, Examples]:
-    """Return an owner's two parts. Without validation images, it sets a fifth aside, or its only image is in both.
+    """Return an owner's two parts. If it has no validation images, it sets a fifth of the others aside.
 
     Otherwise the masked sum of the validation images could be that of a single owner.
     """
-    if len(val) or len(train) < 2:
-        return train, val if len(val) else train
+    if len(val):
+        return train, val
     numbers = torch.arange(len(train))
     return train.select(numbers[numbers % 5 > 0]), train.select(numbers[::5])
 
 
-def _pairs(model: Projections, examples: Examples, images: torch.Tensor) -> tuple[torch.Tensor, ...]:
-    """The x of some images, the t of their captions, and each caption's place among these images; all on the CPU."""
-    chosen = examples.select(images)
-    assert chosen.captions is not None, "the plan allows no other objective"
-    return model.inputs(dense(chosen.x)).cpu(), chosen.captions.features, chosen.captions.images
+def _chunks(model: Projections, examples: Examples) -> Iterator[tuple[torch.Tensor, ...]]:
+    """The x of some images, the t of their captions, and each caption's place among these images; all on the CPU.
+
+    Every chunk is spread over the whole list, which may be sorted by topic.
+    """
+    count = math.ceil(len(examples) / CHUNK)
+    for first in range(count):
+        chosen = examples.select(torch.arange(first, len(examples), count))
+        assert chosen.captions is not None, "the plan allows no other objective"
+        yield model.inputs(dense(chosen.x)).cpu(), chosen.captions.features, chosen.captions.images

@@ -60,7 +60,7 @@ class Cca(Method):
         """The candidates, which are all combinations of these values.
 
         shrinkages: ridges, as multiples of the features' mean variance. Few images need a larger one.
-        mixes: the weights of the backbone's own cosine in the score.
+        mixes: the weights of the backbone's own cosine in the score. With few images it gets more.
         """
 
         shrinkages: tuple[Annotated[float, Field(ge=1e-4, le=1e4)], ...] = Field(
@@ -91,7 +91,7 @@ class Cca(Method):
         train, val = cca.with_validation(client.train, client.val)
         if client.private:
             fits = (below(f"{SOLVER}{row}.", client.incoming) for row in range(len(self.params.shrinkages)))
-            gains = cca.gains(model, [cca.mixed(fit, mix) for fit in fits for mix in self.params.mixes], val, train)
+            gains = cca.gains(model, [cca.mixed(fit, mix) for fit in fits for mix in self.params.mixes], val)
             sent = {GAINS: gains - client.private[GAINS].cpu()}
         else:
             gains = torch.zeros(self.form(client.incoming)[GAINS].shape)
