@@ -97,7 +97,9 @@ def cells(method: str) -> dict[str, str]:
 
 def _plan(method: str, keys: Keys) -> Plan:
     values = {"name": "table", "defaults": NEWEST_DEFAULTS, "model": {"backbone": SIGLIP}, "method": method, **keys}
-    if plugins.load(FAMILIES["method"], Choice(name=method)).traits.needs_public:
+    traits = plugins.load(FAMILIES["method"], Choice(name=method)).traits
+    values.setdefault("objective", traits.objectives[0])
+    if traits.needs_public:
         values["public"] = "shapes"
     return loader.plan(loader.parse_experiment(Document(values, "the table"), Path(__file__).parent))
 

@@ -249,7 +249,10 @@ def _method(plugin: About) -> str:
         **facts,
         "Study": _study(claim) if claim else "",
     }
-    parts = [f"# {plugin.name}", summary, "Try it on the bundled images:", _command(plugin)]
+    example = f"Try it on the bundled images:\n\n{_command(plugin)}"
+    if "single_label" not in plugin_class(FAMILIES["method"], plugin.name).traits.objectives:
+        example = "[Captions](../captions.md) has an example, and the measurements."
+    parts = [f"# {plugin.name}", summary, example]
     parts += [f"## {title}\n\n{text}" for title, text in sections.items() if text]
     return "\n\n".join([*parts, _deviations(plugin, "## Deviations")])
 

@@ -23,7 +23,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.names import reading
 
-ELSEWHERE = ("clipped_logistic", "lora", "promptfl")
+ELSEWHERE = ("cca", "clipped_logistic", "lora", "promptfl")
 """These have their own measurements."""
 PROMPT_VERSIONS = 3
 """Rounds of a method whose steps pass through the text tower. Twenty take an hour on a CPU."""

@@ -9,6 +9,7 @@ from quorate.infra import settings
 from quorate.infra.terminal.formatting import counted
 from quorate.learning.adapters.linear import Linear
 from quorate.learning.method import Method
+from quorate.learning.methods._local import LocalTraining
 from quorate.learning.model_design import LINEAR, designs
 from quorate.learning.opening import can_open
 from quorate.learning.unused_params import is_bundled
@@ -150,7 +151,7 @@ def _of_switches(draft: Draft, setup: Setup) -> dict[str, Any]:
 
 def _has_default_steps(method: Method, written: Choice) -> bool:
     """Whether a bundled method trains a linear adapter, and the experiment says nothing about its steps."""
-    is_linear = is_bundled(method) and isinstance(getattr(method, "adapter", None), Linear)
+    is_linear = is_bundled(method) and isinstance(method, LocalTraining) and isinstance(method.adapter, Linear)
     return is_linear and written.params.keys().isdisjoint({"lr", "optimiser", "auto_steps"})
 
 

@@ -19,9 +19,10 @@ from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Model, Setting
 from quorate.schemas.messages import ALL
+from tests.support.objectives import FOR_CLASSES
 from tests.support.toys import experiment
 
-METHODS = [Choice(name=name) for name in names("quorate.learning.methods")]
+METHODS = [Choice(name=name) for name in FOR_CLASSES]
 ADAPTERS = [Choice(name="fedavg", params={"adapter": name}) for name in names("quorate.learning.adapters")]
 
 

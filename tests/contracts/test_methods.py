@@ -72,8 +72,8 @@ def method(choice: Choice) -> Method:
 
 
 @pytest.fixture
-def of() -> Setting:
-    return setting(experiment(seed=3))
+def of(method: Method) -> Setting:
+    return setting(experiment(seed=3, objective=method.traits.objectives[0]))
 
 
 def client_of(method: Method, of: Setting, name: str, incoming: dict, **changes: object):

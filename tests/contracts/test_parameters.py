@@ -16,6 +16,7 @@ from quorate.infra import plugins
 from quorate.learning.methods._adapters_of_clients import Adapted
 from quorate.orchestrator.experiment.defaults import with_defaults
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
+from tests.support.objectives import FOR_CLASSES
 from tests.support.parameter_trials import attempt, plan_with, warnings_of
 
 NOTICEABLE, ROUNDING = 0.02, 1e-3
@@ -86,7 +87,7 @@ MODES = [
 PLUGINS = {
     name: family
     for family in ("method", "adapter", "aggregator", "selector", "codec")
-    for name in plugins.names(FAMILIES[family])
+    for name in (FOR_CLASSES if family == "method" else plugins.names(FAMILIES[family]))  # papers/test_cca.py has cca
 }
 NESTED = {"feddf.adapters": "feddf", "fedmd.adapters": "fedmd"}
 ALL, FAST = [*PLUGINS, *NESTED], ("fedprox", "lora", "krum", "oort", "cvlc")
@@ -202,7 +203,7 @@ def test_a_setting_that_switches_a_part_off_by_mistake_is_warned_of(name, params
 @pytest.mark.parametrize(
     ("name", "params"),
     [
-        *((name, {}) for name in plugins.names(FAMILIES["method"]) if name != "clipped_logistic"),
+        *((name, {}) for name in FOR_CLASSES if name != "clipped_logistic"),
         ("fedavg", {"adapter": "lora"}),
         ("fedlalr", {"adapter": "lora"}),
         ("fedins", {"inside": True}),

@@ -82,7 +82,8 @@ def test_the_list_has_exactly_the_fields_of_all_messages() -> None:
 
 @pytest.mark.parametrize("name", names("quorate.learning.methods"))
 def test_the_list_has_the_metrics_of_every_method(name: str) -> None:
-    method, of = load("quorate.learning.methods", Choice(name=name)), setting(experiment())
+    method = load("quorate.learning.methods", Choice(name=name))
+    of = setting(experiment(objective=method.traits.objectives[0]))
     base = int(method.traits.probes)
     update = method.train(client(of, "a", method.init(of).tensors[ALL], cached=method.traits.cached, base=base))
     assert {("metrics", metric) for metric in update.metrics} <= listed(TRAINING.fields)

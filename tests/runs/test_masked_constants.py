@@ -9,7 +9,7 @@ import pytest
 import torch
 
 from quorate.api.functions import read
-from quorate.infra.plugins import load, names
+from quorate.infra.plugins import load
 from quorate.learning.linear.moments import GRAM
 from quorate.learning.method import ONCE
 from quorate.learning.methods.fedclip import FedClip
@@ -26,13 +26,14 @@ from quorate.workers.execution.client_tasks import ClientTask
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR
 from tests.support.hospitals import BACKBONE, Federation, Trouble
+from tests.support.objectives import FOR_CLASSES
 from tests.support.slow_encoder import SlowToy, as_written
 from tests.support.small_runs import PARAMS, events
 from tests.support.toys import COLOURS, paint
 
 NARROW = {"name": "fedclip", "params": {"preset": "narrow", "epochs": 3}}
 """A single step of Adam is only a pattern of signs, which can repeat by chance. The preset itself takes ten."""
-METHODS = {name: {"name": name, "params": PARAMS.get(name, {})} for name in names(FAMILIES["method"])}
+METHODS = {name: {"name": name, "params": PARAMS.get(name, {})} for name in FOR_CLASSES}
 OWNERS = ("a", "b", "c", "dies", "late", "slow")
 WIDE = f"{__name__}:WideToy"
 READY = {"east", "north", "west"}

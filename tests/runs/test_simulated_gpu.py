@@ -12,10 +12,9 @@ from PIL import Image
 import quorate
 from quorate.compute import device
 from quorate.compute.tensors import unpack
-from quorate.infra.plugins import names
 from quorate.learning import training_device
 from quorate.schemas.run_records import Event
-from tests.support.objectives import ABLE, TEXTS
+from tests.support.objectives import ABLE, FOR_CLASSES, TEXTS
 from tests.support.protected_round import QUIET
 from tests.support.scenes import draw_scenes, scenes_experiment
 from tests.support.simulated_gpu import CUDA, simulated_gpu
@@ -37,7 +36,7 @@ THROUGH_A_TOWER: list[tuple[str, dict[str, Any]]] = [
     ("fedmd", {"adapters": ADAPTERS, "images": 8, "side": 4}),
 ]
 CASES: list[tuple[str, dict[str, Any]]] = [
-    *((name, {}) for name in names("quorate.learning.methods")),
+    *((name, {}) for name in FOR_CLASSES),
     *THROUGH_A_TOWER,
     ("fedavg", {"adapter": "residual"}),
     ("fedclip", {"preset": "paper"}),
@@ -179,6 +178,9 @@ def test_an_objective_is_learnt_on_a_gpu(objective: str, method: str, table: Pat
     result = run_and_predict(
         scenes_experiment(table, objective) | {k: asked[k] for k in ("device", "model", "method", "rounds")}
     )
+    if method == "cca":  # it has no loss, and chooses by recall
+        assert result.details.version >= 2 and not any(row["lost"] or row["rejected"] for row in result.clients)
+        return
     if method == "logistic":  # its updates report no loss
         assert result.details.ranking.auc.value > result.details.ranking.zero_shot
         return

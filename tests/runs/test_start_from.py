@@ -15,7 +15,7 @@ from quorate.cli.app import quorate as command
 from quorate.compute.tensors import Tensors, fingerprint
 from quorate.infra import settings
 from quorate.infra.object_store.blobs import FileBlobs
-from quorate.infra.plugins import load, names
+from quorate.infra.plugins import load
 from quorate.learning.inference.adapter_file import Adapter, flatten_groups
 from quorate.learning.method import SOLVER, Method, State
 from quorate.orchestrator.experiment import preflight, starting_model
@@ -29,6 +29,7 @@ from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ALL, VISITORS
 from tests.support import embedded
 from tests.support.api_experiments import TOY, asked
+from tests.support.objectives import FOR_CLASSES
 from tests.support.toys import experiment as toy_experiment
 from tests.support.toys import paint, setting
 
@@ -206,7 +207,7 @@ def test_a_run_knows_when_version_0_is_not_the_reported_model(
     assert any(starting_model.lost_inner_blocks(adapter, experiment, method)) == ("inner_blocks" in changes)
 
 
-@pytest.mark.parametrize("name", sorted(set(names("quorate.learning.methods")) - {"local_only", "zero_shot"}))
+@pytest.mark.parametrize("name", sorted(set(FOR_CLASSES) - {"local_only", "zero_shot"}))
 def test_every_method_goes_on_from_its_own_model(name: str) -> None:
     method: Method = load("quorate.learning.methods", Choice(name=name))
     models = {g: {k: t + 1 for k, t in model.items()} for g, model in method.init(OF).tensors.items()}

@@ -17,6 +17,7 @@ from quorate.schemas.experiment import START_S, Experiment, Setting
 from quorate.workers.governance._run_files import has_seen_end
 from tests.support.embedded import Killed, run
 from tests.support.hospitals import BACKBONE, PENDING, SITES, Federation, Trouble, assert_sites_survive_crashes, painted
+from tests.support.objectives import FOR_CLASSES
 from tests.support.small_runs import PARAMS, events
 
 DEADLINE_S = 60
@@ -234,7 +235,7 @@ def at_sites(name):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", list(filter(at_sites, plugins.names(FAMILIES["method"]))))
+@pytest.mark.parametrize("name", list(filter(at_sites, FOR_CLASSES)))
 def test_it_does_with_every_method(images, tmp_path, name):
     made = joint(NEW | {"versions": 6}, method={"name": name, "params": PARAMS.get(name, {})})
     outcome = Federation(tmp_path, images, [Trouble("south", "train", 1, inf)]).run(made)

@@ -138,7 +138,13 @@ def resolved_with_outcome(file, overrides=()):
 def _inits():
     sources = ("data", "tags.csv", "2-sites", "3-sites", "3-sites-masked", "5-sites-masked")
     yield from product(sources, ("logistic", "fedclip", "fedavg"), BACKBONES)
-    methods = set(plugins.names("quorate.learning.methods")) - {"feddf", "fedmd", "perada", "lora"}  # the last is newer
+    methods = set(plugins.names("quorate.learning.methods")) - {
+        "feddf",
+        "fedmd",
+        "perada",
+        "lora",
+        "cca",
+    }  # two are newer
     yield from product(("data", "3-sites"), sorted(methods), ["siglip"])
 
 

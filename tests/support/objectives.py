@@ -1,13 +1,12 @@
 """The methods that learn several labels or captions, and a site whose answers are recorded."""
 
-import pkgutil
 from pathlib import Path
 
 from click.testing import CliRunner
 
 from quorate.cli.app import quorate as cli
 from quorate.infra.clock import VirtualClock
-from quorate.infra.plugins import plugin_class
+from quorate.infra.plugins import names, plugin_class
 from quorate.infra.state_store.state import FileState
 from quorate.infra.state_store.stream import FileStream
 from quorate.learning import methods
@@ -16,12 +15,9 @@ from quorate.workers.execution.site import Site
 from quorate.workers.execution.worker import Worker
 
 TEXTS = ["a boat", "a fish beside a star", "a tree"]
-ABLE = [
-    (objective, module.name)
-    for module in pkgutil.iter_modules(methods.__path__)
-    if not module.name.startswith("_")
-    for objective in plugin_class("quorate.learning.methods", module.name).traits.objectives[1:]
-]
+METHODS = {name: plugin_class(methods.__name__, name).traits.objectives for name in names(methods.__name__)}
+FOR_CLASSES = [name for name, objectives in METHODS.items() if "single_label" in objectives]
+ABLE = [(objective, name) for name in METHODS for objective in METHODS[name] if objective != "single_label"]
 
 
 def command(*arguments):

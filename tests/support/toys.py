@@ -15,6 +15,7 @@ from PIL import Image
 
 from quorate.infra.object_store.blobs import FileBlobs, readable, upload_target
 from quorate.learning import setting as worker_setting
+from quorate.learning.captions import Captions
 from quorate.learning.method import Client, Examples
 from quorate.schemas.base import Choice, Frozen, canonical, derive
 from quorate.schemas.errors import ConfigError
@@ -172,6 +173,8 @@ def setting(asked: Experiment | None = None, *, classes: int = 3) -> worker_sett
     generator = torch.Generator().manual_seed(1)
     texts = torch.nn.functional.normalize(torch.randn(classes, ToyBackbone.dim, generator=generator), dim=1)
     names = tuple(f"class-{i}" for i in range(classes))
+    if asked and asked.objective == "captions":
+        names, texts = (), torch.eye(ToyBackbone.dim)
     return worker_setting.Setting(
         asked or experiment(), names, texts, ToyBackbone.scale, ToyBackbone.dim, "0" * 64, ToyTower(texts), TOY
     )
@@ -180,9 +183,21 @@ def setting(asked: Experiment | None = None, *, classes: int = 3) -> worker_sett
 def examples(of: worker_setting.Setting, count: int, seed: int) -> Examples:
     """Raw features near their class texts, of norm about 10, as CLIP's are."""
     generator = torch.Generator().manual_seed(seed)
+    if not of.classes:
+        return captioned(of.dim, count, generator)
     labels = torch.randint(len(of.classes), (count,), generator=generator)
     noise = torch.randn(count, of.dim, generator=generator)
     return Examples(10 * of.texts[labels] + 2 * noise + torch.linspace(-2, 2, of.dim), labels)
+
+
+def captioned(dim: int, count: int, generator: torch.Generator, *, known: float = 0.5) -> Examples:
+    """Images with one to three captions. known: the share of their content that zero-shot finds."""
+    content, counts = torch.randn(count, dim, generator=generator), 1 + torch.arange(count) % 3
+    texts = (known * content + (1 - known) * content.roll(1, dims=1)).repeat_interleave(counts, dim=0)
+    texts = torch.nn.functional.normalize(texts + 0.7 * torch.randn(texts.shape, generator=generator), dim=1)
+    captions = Captions(texts, torch.arange(len(texts)), counts)
+    means = torch.nn.functional.normalize(torch.zeros(count, dim).index_add(0, captions.images, texts), dim=1)
+    return Examples(3 * content, torch.cat([means, torch.arange(count)[:, None]], dim=1), captions)
 
 
 def pictured(of: Examples) -> Examples:

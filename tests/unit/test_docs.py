@@ -28,6 +28,7 @@ from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import parse
 from scripts import experiment_page, name_lists, plugin_pages, reference_pages
 from tests.support import embedded
+from tests.support.objectives import FOR_CLASSES
 from tests.support.toys import client, experiment, paint, setting
 
 ROOT = Path(__file__).parents[2]
@@ -105,7 +106,7 @@ def test_the_lists_of_commands_and_public_names_are_up_to_date() -> None:
     assert {path: read(f"docs/{path}") for path in written} == written, "run: make docs"
 
 
-@pytest.mark.parametrize("name", names(FAMILIES["method"]))
+@pytest.mark.parametrize("name", FOR_CLASSES)
 def test_the_page_of_a_method_has_a_command_that_runs_this_method(name: str) -> None:
     (block,) = blocks(read(f"docs/methods/{name}.md"), "sh")
     _, _, example, *options = shlex.split(block)

@@ -15,6 +15,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
 from tests.support import embedded
 from tests.support.exact_method import Exact
+from tests.support.objectives import FOR_CLASSES
 from tests.support.toys import experiment, paint
 
 PLAIN = {"data": "shapes", "model": "small", "method": "fedavg"}
@@ -27,7 +28,7 @@ class Incremental(Exact):
 def test_every_method_is_one_word_in_what_init_writes_and_for_the_demo(tmp_path, monkeypatch) -> None:
     monkeypatch.setenv("QUORATE_CACHE", str(tmp_path / "cache"))
     written = init(paint(tmp_path / "images")) | {"model": "small"}
-    for method in plugins.names("quorate.learning.methods"):
+    for method in FOR_CLASSES:
         changes = {"method": method, "public": "shapes"}
         plan(read(written | changes, None, {}))
         plan(read("demo", None, changes))

@@ -7,11 +7,11 @@ import pytest
 import quorate
 from quorate.api.functions import read
 from quorate.discovery.show.joint_experiment import joint_experiment
-from quorate.infra import plugins
 from quorate.models import open_clip
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.schemas.errors import ConfigError
 from tests.support.layouts import found, photos, roles_shown, run_init, table
+from tests.support.objectives import FOR_CLASSES
 
 NEED_PUBLIC = {"feddf", "fedmd", "perada"}
 ROLES = {"folder1": "owner", "folder2": "class"}
@@ -38,7 +38,7 @@ def test_a_warning_that_a_role_can_cure_lists_the_fields():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("method", sorted({*plugins.names("quorate.learning.methods")} - NEED_PUBLIC))
+@pytest.mark.parametrize("method", sorted({*FOR_CLASSES} - NEED_PUBLIC))
 def test_each_method_gets_a_file_that_passes_the_check(method):
     e = found("data", "--method", method).experiment
     assert e.method.name == method and bool(e.rounds.tolerance) == (method in ("logistic", "fedclip"))

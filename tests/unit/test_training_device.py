@@ -14,7 +14,7 @@ from torch import nn
 
 from quorate.compute import device
 from quorate.compute.tensors import on_device
-from quorate.infra.plugins import load, names
+from quorate.infra.plugins import load
 from quorate.infra.settings import Settings
 from quorate.learning import training_device
 from quorate.learning.method import Client, Merged, Method, Update
@@ -28,6 +28,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL, Manifest, to_loop
 from quorate.schemas.run_records import Event
+from tests.support.objectives import FOR_CLASSES
 from tests.support.toys import TOY, ToyBackbone, ToyTower, client, examples, experiment, setting
 from tests.support.worker_bench import Bench
 
@@ -145,7 +146,7 @@ def clients(method: Method, of: Setting) -> list[Client]:
 
 
 ADAPTERS: list[tuple[str, dict[str, object]]] = [
-    *((name, {}) for name in names(METHODS) if name != "zero_shot"),
+    *((name, {}) for name in FOR_CLASSES if name != "zero_shot"),
     *(("fedprox", {"adapter": adapter}) for adapter in ("gate", "residual", "lora", "tower")),
     ("fedclip", {"preset": "paper"}),
     ("fedins", {"inside": True}),

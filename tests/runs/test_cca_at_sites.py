@@ -1,0 +1,149 @@
+"""`cca` at sites, in virtual time: slow and dead sites, masks, policies, and what `init` chooses for captions."""
+
+from math import inf
+
+import pytest
+import torch
+
+import quorate
+from quorate.api.functions import read
+from quorate.discovery.show.joint_experiment import joint_experiment
+from quorate.learning.methods.cca import GAINS, TRAIN, VAL, Cca
+from quorate.orchestrator.experiment.loader import plan
+from quorate.schemas.decisions import SETTLED
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.experiment import Setting
+from quorate.schemas.worker_needs import obstacles
+from tests.runs.test_masked_constants import Observer
+from tests.support.four_sites import FOUR
+from tests.support.hospitals import Federation, Trouble
+from tests.support.scenes import draw_scenes
+
+slow = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def table(tmp_path_factory):
+    """Beside it, each site has a table of 40 training, 20 validation and 20 test images."""
+    whole = draw_scenes(tmp_path_factory.mktemp("scenes"), 320)
+    title, *rows = (",".join(line.split(",")[::2]) for line in whole.read_text().splitlines())
+    for number, site in enumerate(FOUR):
+        whole.with_stem(site).write_text("\n".join([title, *rows[80 * number : 80 * (number + 1)]]))
+    return whole
+
+
+@pytest.fixture
+def sites(table, tmp_path):
+    params = {site: {"file": str(table.with_stem(site)), "columns": {"caption": "caption"}} for site in FOUR}
+    return Federation(
+        tmp_path, table.parent, settings={s: {"data": {"name": "csv", "params": params[s]}} for s in FOUR}
+    )
+
+
+@pytest.fixture
+def sums(monkeypatch):
+    """The server's sums after each merge."""
+    found, merge = [], Cca.merge
+
+    def merging(*arguments):
+        state = merge(*arguments)
+        found.append({name: state.server[name] for name in (TRAIN, VAL, GAINS)})
+        return state
+
+    monkeypatch.setattr(Cca, "merge", merging)
+    return found
+
+
+def joint(**changes):
+    document = {"sites": FOUR, "model": "tiny", "method": "cca", "objective": "captions", "defaults": "0.38"}
+    return read(document | changes, "r", {})
+
+
+def test_two_rounds_beat_zero_shot(sites, sums):
+    report = sites.run(joint()).report
+    assert (report.status, report.reason, report.version) == ("finished", SETTLED, 2)
+    assert (sums[-1][TRAIN][-1], sums[-1][VAL][-1], sums[-1][GAINS][0, 0]) == (160, 80, 80)
+    assert report.accuracy.final > report.accuracy.zero_shot + 0.05
+
+
+@slow
+@pytest.mark.parametrize("masks", [False, True])
+@pytest.mark.parametrize("trouble", ["slow", "late", "restart"])
+def test_a_delay_changes_nothing(sites, sums, masks, trouble):
+    sites.run(joint(), name="healthy")
+    healthy, experiment = sums[-1], joint(secure_aggregation=masks)
+    if trouble == "restart":
+        sites.stop_at(experiment, 1)
+    elif trouble == "late":
+        sites.troubles = [Trouble("west", "train", seconds=10)]
+    else:
+        sites.seconds = {"west": 20}
+    report = sites.run(experiment).report
+    assert report.reason == SETTLED and report.version <= (2 if masks else 5)
+    assert sums[-1] is not healthy
+    torch.testing.assert_close(sums[-1], healthy, atol=1e-5, rtol=1e-5)
+
+
+@slow
+def test_the_pairs_of_a_site_that_dies_after_round_1_stay_in_the_model(sites, sums):
+    sites.troubles = [Trouble("south", "train", 1, inf)]
+    assert sites.run(joint()).report.status == "finished"
+    assert (sums[-1][TRAIN][-1], sums[-1][GAINS][0, 0]) == (160, 60)
+
+
+@slow
+def test_masked_moments_are_summed_once_and_every_sum_has_the_slow_site(sites, monkeypatch):
+    observer, sites.seconds = Observer(monkeypatch), {"west": 20}
+    sites.run(joint(secure_aggregation=True))
+    assert [{owner for owner, _ in keys} for keys in observer.sums] == [set(FOUR)] * 2
+    assert observer.sums_with(TRAIN) == observer.sums_with(VAL) == observer.sums[:1]
+    assert observer.exposed() == set()
+
+
+@slow
+def test_a_site_that_keeps_its_validation_images_out_of_sums_sends_none(sites):
+    sites.settings["west"]["policy"] = {"cross_validation": False}
+    report = sites.run(joint()).report
+    assert "validation images" in report.model_dump_json()
+    assert {task.kind for site, task in sites.done if site == "west"} == {"describe"}
+
+
+@pytest.mark.parametrize(
+    ("changes", "cure"), [({"rounds": {"versions": 1}}, "rounds.versions"), ({"privacy": {"epsilon": 3}}, "fedavg")]
+)
+def test_a_run_that_could_not_work_is_refused(changes, cure):
+    with pytest.raises(ConfigError, match=cure):
+        plan(joint(**changes))
+
+
+def test_an_older_site_is_told_what_it_lacks():
+    assert [need.name for need in obstacles(Setting(experiment=joint()), "0.37.0")] == ["method cca"]
+
+
+@pytest.mark.parametrize("masks", [False, True])
+def test_init_chooses_it_for_sites_with_captions(masks):
+    _, experiment = joint_experiment("joint", FOUR, None, masks=masks, objective="captions")
+    assert (experiment.method.name, experiment.model.inner_blocks) == ("cca", True)
+
+
+@pytest.mark.parametrize(
+    ("options", "method"),
+    [({"defaults": "0.38"}, "cca"), ({"defaults": "0.36"}, "fedavg"), ({}, "fedavg"), ({"method": "cca"}, "cca")],
+)
+def test_init_in_python_keeps_fedavg_with_older_defaults(table, options, method):
+    assert quorate.init(table.with_stem("west"), backbone="tiny", **options)["method"]["name"] == method
+
+
+@pytest.mark.parametrize(
+    ("changes", "params", "lr"),
+    [
+        ({}, {}, 1e-3),
+        ({}, {"lr": 0.1}, 0.1),
+        ({}, {"optimiser": "sgd"}, None),
+        ({}, {"adapter": "gate"}, None),
+        ({"defaults": "0.36"}, {}, None),
+        ({"objective": "single_label"}, {}, None),
+    ],
+)
+def test_fedavg_has_a_learning_rate_for_captions(changes, params, lr):
+    assert joint(method={"name": "fedavg", "params": params}, **changes).method.params.get("lr") == lr
