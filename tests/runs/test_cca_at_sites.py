@@ -1,6 +1,7 @@
 """`cca` at sites, in virtual time: slow and dead sites, masks, policies, and what `init` chooses for captions."""
 
 from math import inf
+from statistics import fmean
 
 import pytest
 import torch
@@ -63,7 +64,7 @@ def test_two_rounds_beat_zero_shot(sites, sums):
     report = sites.run(joint()).report
     assert (report.status, report.reason, report.version) == ("finished", SETTLED, 2)
     assert (sums[-1][TRAIN][-1], sums[-1][VAL][-1], sums[-1][GAINS][0, 0]) == (160, 80, 80)
-    assert report.accuracy.final > report.accuracy.zero_shot + 0.05
+    assert report.accuracy.mean > fmean(report.accuracy.zero_shot.values()) + 0.05
 
 
 @slow
