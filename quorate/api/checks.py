@@ -242,9 +242,10 @@ def _site_summary(site: SiteData, exposure: Sequence[str]) -> Iterator[str]:
 def _what_leaves(site: SiteData, owners: Owners) -> Iterator[str]:
     domains = sorted({domain for names in shared_domains(owners, site).values() for domain in names})
     named = f"the domains {', '.join(domains)}" if domains else "no domain"
-    yield f"names that runs learn: the classes and owners above, and {named}"
+    yield f"names that runs learn: the {'classes and ' if owners.classes else ''}owners above, and {named}"
     if _announcement.is_announcing(site.policy):
-        yield "before any run, this site tells the coordinator its classes, and whether an image can have several"
+        what = "its classes, and whether an image can have several" if owners.classes else "that it has captions"
+        yield f"before any run, this site tells the coordinator {what}"
     yield "what leaves this site in a run:"
     yield from (f"- {item}" for item in _exposure.may_leave(site))
     yield from (f"- the images themselves, to {url} (if the experiment names it)" for url in site.endpoints)

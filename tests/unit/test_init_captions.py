@@ -7,8 +7,10 @@ import pytest
 
 from quorate.data.splitting.owners import read_images
 from quorate.discovery.propose import huggingface
+from quorate.discovery.reading import Choices
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
+from quorate.use.labelled import source
 from quorate.workers.execution.site import read_site
 from tests.support.layouts import Found, expand, found, photos, run_init
 
@@ -184,6 +186,13 @@ def test_folders_that_are_known_as_owners_are_no_classes(named_by: str) -> None:
         write(f"n{n}/captions.json", coco(NAMES[n::2]))
     result = found("data", *(["--role", "owner=folder1"] if named_by == "option" else []))
     assert captions(result) == TWO and list(result.owners.clients) == ["n0", "n1"]
+
+
+def test_a_classifier_still_takes_a_captioned_folder_of_one_class() -> None:
+    draw("cat")
+    write("dataset.json", karpathy())
+    labelled = source._discovered(Path("data").absolute(), Choices(), Path("cache"), ["cat", "dog"], "single_label")
+    assert labelled.images.classes == ("cat",)
 
 
 def test_a_stored_join_still_reads_the_plain_records() -> None:

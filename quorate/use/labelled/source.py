@@ -292,7 +292,7 @@ def _may_be_one_class(trial: Trial, known: Sequence[str]) -> bool:
     names = model_names(trial.images.classes, known)
     others = set(trial.images.classes) - names.keys()
     is_beside_unlabelled = len(names) == 1 and bool(others) and all(map(_UNLABELLED.fullmatch, others))
-    return trial.reading.is_folder and (not names or is_beside_unlabelled)
+    return (trial.reading.is_folder or trial.reading.recipe.target == "caption") and (not names or is_beside_unlabelled)
 
 
 def _of_one_class(source: Path, choices: Choices, known: Sequence[str]) -> Labelled | None:
