@@ -59,6 +59,9 @@ def test_a_simulation_searches_the_test_images_of_all_owners(result, experiment)
     expected, found = torch.cat([rates[:, :3].mean(dim=0), rates[of, 3:].mean(dim=0)]), result.details.retrieval
     assert [*found.pooled.zero_shot.values()] == pytest.approx([*expected.tolist(), float(expected.mean())])
     assert (found.pooled.images, found.within_owners.images, len(texts)) == (36, 12, 37)
+    assert 0 < found.pooled.alone["mean"] < found.within_owners.alone["mean"]
+    assert result.details.benefit.own_images.mean.before == pytest.approx(found.within_owners.alone["mean"])
+    assert result.details.benefit.other_owners.models == 2
 
 
 def test_a_large_test_is_pooled_as_a_sample(experiment, monkeypatch):
@@ -69,7 +72,7 @@ def test_a_large_test_is_pooled_as_a_sample(experiment, monkeypatch):
 
 def test_personal_models_are_not_pooled(experiment):
     report = quorate.run(experiment | {"method": "local_only"}).details
-    assert report.retrieval.pooled is None
+    assert report.retrieval.pooled is None and report.benefit.own_images.mean and not report.benefit.other_owners.mean
 
 
 def test_reports_have_the_recalls_and_say_nothing_of_classes(result):
