@@ -76,7 +76,7 @@ def result(report: Report, method: str = "") -> Iterator[str]:
         if not (report.retrieval and report.retrieval.pooled):
             yield from _owners(accuracy, "AUC at" if report.ranking else "Mean of")
         yield from _over_all_images(report)
-    yield from _held_out(accuracy, _model_of_held_out(report, method))
+    yield from _held_out(report, _model_of_held_out(report, method))
     yield from _chosen(report) if _scored_with(report, method) != "personal" else ()
     if after is not None and (said := " ".join(meaning(report))):
         yield said
@@ -234,9 +234,14 @@ def _owners(accuracy: Accuracies, start: str) -> Iterator[str]:
         yield f"{start} {len(known):,} owners, {span}."
 
 
-def _held_out(accuracy: Accuracies, model: str) -> Iterator[str]:
+def _held_out(report: Report, model: str) -> Iterator[str]:
+    accuracy, searched = owner_scores(report), report.retrieval.held_out if report.retrieval else {}
+    among = {name: f" among {counted(own.images, 'image')}" for name, own in searched.items()}
     known = sorted((held.final, name) for name, held in accuracy.held_out.items() if held.final is not None)
-    each = [f"{name} {percent(final)}{_zero_shot(accuracy.held_out[name].zero_shot)}" for final, name in known]
+    each = [
+        f"{name} {percent(final)}{among.get(name, '')}{_zero_shot(accuracy.held_out[name].zero_shot)}"
+        for final, name in known
+    ]
     if each:
         yield f"Held out of the training{model}: {listed(each, MOST_NAMED // 2)}."
 
