@@ -70,6 +70,17 @@ def test_a_large_test_is_pooled_as_a_sample(experiment, monkeypatch):
     assert "20 of 36" in next(short_report.result(quorate.run(experiment).details))
 
 
+def test_a_held_out_owner_searches_its_own_images(experiment):
+    params = experiment["data"]["params"] | {"columns": {"caption": "caption", "domain": "client"}}
+    data = {"name": "csv", "params": params, "hold_out": ["owner-2"]}
+    report = quorate.run(experiment | {"data": data, "method": "cca", "rounds": {"versions": 2}}).details
+    pictures = [Path(f"{n}.png").read_bytes() for n in range(144)]
+    trained = {picture for n, picture in enumerate(pictures) if n % 3 < 2 and n % 4 < 3}
+    unseen = sum(picture not in trained for picture in pictures[2::3])
+    assert (report.retrieval.pooled.images, report.retrieval.held_out["owner-2"].images) == (24, unseen)
+    assert f"among {unseen} images" in " ".join(short_report.result(report))
+
+
 def test_personal_models_are_not_pooled(experiment):
     report = quorate.run(experiment | {"method": "local_only"}).details
     assert report.retrieval.pooled is None and report.benefit.own_images.mean and not report.benefit.other_owners.mean

@@ -7,10 +7,10 @@ from functools import cached_property
 from weakref import WeakKeyDictionary
 
 import torch
-from quorate.learning.linear.cca import own_model
 from torch import nn
 
 from quorate.data.splitting.owners import Owner
+from quorate.learning.linear.cca import own_model
 from quorate.learning.retrieval import totals
 from quorate.learning.setting import Setting
 from quorate.schemas.messages import _MOST_VISITING

@@ -286,6 +286,8 @@ def _accuracy(card: CardData, evaluations: Evaluations, report: Report, scores: 
     if not scores:
         why = NO_TEST if untested.has_no_test(report) else "The last version was not evaluated."
         return ["## Accuracy", SCORES_KEPT if evaluations.keeps_scores else why]
+    if report.retrieval:  # it has a section of its own
+        return ["## Test", _tested(card, evaluations, report)]
     domains: dict[str, list[Score]] = {}
     for name, score in scores.items():
         domains.setdefault(_domain(evaluations, name), []).append(score)
