@@ -18,10 +18,11 @@ from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe, local_update
 from quorate.models._base import Backbone
 from quorate.schemas.base import Choice, Frozen, Plugin
+from quorate.schemas.method_profile import MethodProfile
 
 __all__ = [
     "Adapter", "Aggregator", "Backbone", "Choice", "Client", "Codec", "Cosine", "Examples", "Fit", "Fold", "Frozen",
-    "Images", "Indices", "Latency", "ListedImage", "LocalMethod", "Merged", "Method", "Plugin", "Presence", "Recipe",
-    "Selector", "Setting", "State", "Tensors", "Traits", "Transform", "Update", "build_images", "local_update",
-    "read_folder",
+    "Images", "Indices", "Latency", "ListedImage", "LocalMethod", "Merged", "Method", "MethodProfile", "Plugin",
+    "Presence", "Recipe", "Selector", "Setting", "State", "Tensors", "Traits", "Transform", "Update", "build_images",
+    "local_update", "read_folder",
 ]  # fmt: skip

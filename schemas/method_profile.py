@@ -1,7 +1,6 @@
 """The facts about a method that other code needs without loading it.
 
 A method's class states them as `profile = MethodProfile(...)`, with literal values. `profile_of` reads that statement
-from typing import Any
 from the source: an import would load torch, and code from outside may only run with consent.
 """
 
@@ -20,25 +19,39 @@ PACKAGES = ("quorate.learning.methods", "quorate.workers.methods")
 
 @dataclass(frozen=True, kw_only=True)
 class MethodProfile:
-    """What holds for a method with any parameters. A subclass inherits none of it, because it may train differently."""
+    """A method's best values, and the facts about it that commands read without loading it.
+
+    Write `profile = MethodProfile(...)` in the class, with literal values that hold for any parameters. A subclass
+    does not inherit the profile, because it may train differently. These fields suit a method of your own:
+
+    settings: best values by the dotted keys of an experiment, for those that it leaves out. It needs `defaults`.
+    standardised_params: the best parameters for standardised features, if the experiment sets none of them.
+    is_one_shot: one update of each owner is enough.
+    model_params: the parameters that give its tensors their meaning. `start_from` takes them over.
+    has_personal_models: its scores are those of each owner's own model.
+    trains_shared: false if only those models learn. This sets the trait of that name.
+    private_form: the method that takes its place with privacy per image or group. This sets `Method.per_unit`.
+
+    The other fields describe parts of the bundled methods.
+    """
 
     # Its best values.
-    settings: Mapping[str, Any] = field(default_factory=dict)  # by the dotted keys of an experiment
-    standardised_params: Mapping[str, Any] = field(default_factory=dict)  # for such features, if none is written
-    distilling_params: Mapping[str, Any] = field(default_factory=dict)  # for them too, unless all adapters are linear
+    settings: Mapping[str, Any] = field(default_factory=dict)
+    standardised_params: Mapping[str, Any] = field(default_factory=dict)
+    distilling_params: Mapping[str, Any] = field(default_factory=dict)  # like those, unless all adapters are linear
     zero_shot_share: float = 0.0  # in the model for visitors, if it was measured
     has_fast_attention: bool = False  # it has that parameter
     has_adaptive_head: bool = False  # it has the parameter `adaptive`
     has_narrow_gate: bool = False  # it has FedCLIP's preset `narrow`
 
     # Its training.
-    is_one_shot: bool = False  # one update of each owner is enough
+    is_one_shot: bool = False
     is_solver: bool = False  # it converges to the head of `learning.linear`, and keeps each owner's share
     sends_sums: bool = False  # its first update has the exact second moments of the features
     sums_validation_images: bool = False  # it has such sums of the validation images too, and is fitted to both alone
     tunes_by_validation: bool = False  # it chooses its penalty and its thresholds on validation images or folds
     gains_by_restart: bool = False  # going on from an early model would cost accuracy
-    private_form: str = ""  # see `Method.per_unit`
+    private_form: str = ""
     private_form_of: str = ""  # the method whose place and best values it takes in a private run
     fewest_public_images: int = 1
     unused_plugins: tuple[str, ...] = ()  # the keys that have no effect, because it sends no updates
@@ -46,12 +59,12 @@ class MethodProfile:
 
     # Its model.
     adapter: str = ""  # if it always has the same
-    model_params: tuple[str, ...] | None = None  # those that give its tensors their meaning, if it is no adapter
+    model_params: tuple[str, ...] | None = None
     variants_param: str = ""  # the parameter that says how many variants it keeps
     tunes_tower: bool = False  # its only model is a changed image tower under a fixed head
     asks_black_box: bool = False
-    has_personal_models: bool = False  # its scores are those of each owner's own model
-    trains_shared: bool = True  # see `Traits`
+    has_personal_models: bool = False
+    trains_shared: bool = True
     averages_for_visitors: bool = False  # `visitors` is a mean of the owners' models, and `all` stays the first model
 
     @property
@@ -76,7 +89,16 @@ def profile_of(method: str) -> MethodProfile:
     is_bundled = os.path.dirname(file) in _folders(PACKAGES[0])  # stored runs that name its class have no profile
     if is_bundled:
         return MethodProfile()
-    stated = getattr(_loaded(module).get(name), "__dict__", {}).get("profile")  # a notebook has no file
+    loaded = _loaded(module).get(name)
+    if isinstance(loaded, type):
+        return _of_class(loaded, file, name)
+    return _read(file, name)
+
+
+@functools.lru_cache
+def _of_class(loaded: type, file: str, name: str) -> MethodProfile:
+    """An edit of the file counts from the reload on, which makes a new class. A notebook has no file."""
+    stated = vars(loaded).get("profile")
     return stated if isinstance(stated, MethodProfile) and not file else _read(file, name)
 
 
@@ -105,17 +127,18 @@ def _folders(package: str) -> list[str]:
     return [os.path.join(folder, name) for folder in (_folders(parent) if parent else sys.path)]
 
 
-@functools.lru_cache
 def _read(file: str, class_name: str = "") -> MethodProfile:
     """Whoever loads the method reports a statement that cannot be read."""
     try:
         with open(file, "rb") as source:
-            return _stated(ast.parse(source.read()), class_name)
+            return _stated(source.read(), class_name)
     except (OSError, SyntaxError, TypeError, ValueError):
         return MethodProfile()
 
 
-def _stated(module: ast.Module, class_name: str) -> MethodProfile:
+@functools.lru_cache
+def _stated(source: bytes, class_name: str) -> MethodProfile:
+    module = ast.parse(source)
     classes = (node for node in module.body if isinstance(node, ast.ClassDef) and class_name in ("", node.name))
     for statement in (statement for node in classes for statement in node.body):
         match statement:

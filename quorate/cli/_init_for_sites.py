@@ -109,7 +109,7 @@ def _fitted_to_terms(no_masks: str, terms: Mapping[str, SiteTerms]) -> str:
 
 def _method_notes(experiment: Experiment, asked: str | None) -> Iterator[str]:
     """Why `init` has chosen FedCLIP, if it has. Sites do not announce which methods their policies allow."""
-    if not asked and experiment.method.name == "fedclip":
+    if not asked and experiment.method_profile.has_narrow_gate:
         yield from WHY_FEDCLIP
         yield "to use it, or if a site's policy does not allow fedclip, add --method logistic --force"
 

@@ -7,7 +7,7 @@ late, or never.
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar
 
@@ -23,6 +23,7 @@ from quorate.schemas.base import Choice, Frozen, Plugin
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
+from quorate.schemas.method_profile import MethodProfile
 from quorate.schemas.objective import Objective
 
 if TYPE_CHECKING:
@@ -296,6 +297,14 @@ class Method(Plugin, ABC):
 
     class Params(Frozen):
         """No parameters."""
+
+    def __init_subclass__(cls, **options: object) -> None:
+        """Take over the two facts of a profile that a loaded method is asked for too."""
+        super().__init_subclass__(**options)
+        if isinstance(profile := vars(cls).get("profile"), MethodProfile):
+            cls.per_unit = profile.private_form or cls.per_unit
+            if not profile.trains_shared and isinstance(cls.traits, Traits):  # it may be a property
+                cls.traits = replace(cls.traits, trains_shared=False)
 
     @property
     def _gets_chunks(self) -> bool:

@@ -1,17 +1,23 @@
 """A method states its facts in its own file, and other code reads them instead of its name."""
 
 import ast
+import importlib
 import inspect
 import re
 import sys
 import types
+from pathlib import Path
 
 import pytest
 
+from quorate.infra.formats.yaml_files import Document
 from quorate.infra.plugins import names, plugin_class
 from quorate.learning.method import Method
 from quorate.learning.methods.fedavg import FedAvg
 from quorate.learning.opening import Opening, load_method
+from quorate.orchestrator.experiment.inherited_params import inheriting
+from quorate.orchestrator.experiment.loader import parse_experiment
+from quorate.schemas.base import Choice
 from quorate.schemas.errors import PluginError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.method_profile import MethodProfile, profile_of
@@ -31,7 +37,6 @@ class Computing(FederatedLora):
 """
 BY_NAME = {
     "api.functions": "programs for release 0.3",
-    "cli._init_for_sites": "the method that `init` itself has chosen",
     "orchestrator.storage.sum_members": "what earlier releases stored",
     "schemas.events": "what earlier releases stored",
     "workers.governance._exposure": "a policy lists names",
@@ -66,6 +71,36 @@ def test_a_profile_from_outside_is_read_without_an_import_and_is_not_inherited(o
     assert "profiled" not in sys.modules
 
 
+def test_an_edit_counts_at_once_before_the_import_and_then_from_the_reload_on(outside, tmp_path):
+    def after_writing(count: str) -> int:
+        (tmp_path / "profiled/own.py").write_text(OUTSIDE.replace("7", count))
+        return profile_of("profiled.own:Stating").fewest_public_images
+
+    experiment = Experiment(name="r", sites=["a"], method={"name": "profiled.own:Stating"})
+    assert (after_writing("7"), after_writing("8")) == (7, 8)
+    load_method(experiment)
+    assert after_writing("90") == load_method(experiment).profile.fewest_public_images == 8
+    importlib.reload(sys.modules["profiled.own"])
+    assert experiment.method_profile.fewest_public_images == load_method(experiment).profile.fewest_public_images == 90
+
+
+def test_the_profile_in_the_manual_sets_the_versions_and_keeps_the_rank(outside, tmp_path):
+    page = (Path(__file__).parents[2] / "docs/methods.md").read_text(encoding="utf-8")
+    (tmp_path / "profiled/own.py").write_text(page.partition("low_rank.py -->\n```python")[2].partition("```")[0])
+    name = "profiled.own:LowRank"
+    document = Document({"name": "r", "defaults": "0.36", "sites": ["a"], "method": name})
+    assert parse_experiment(document, tmp_path).rounds.versions == 30
+    assert inheriting(Choice(name=name), Choice(name=name, params={"rank": 3})).params == {"rank": 3}
+
+
+def test_a_profile_sets_the_trait_and_the_private_form():
+    class Own(FedAvg):
+        profile = MethodProfile(trains_shared=False, private_form="clipped_logistic")
+
+    assert (Own.traits.trains_shared, Own.traits.standardised, Own.per_unit) == (False, True, "clipped_logistic")
+    assert (FedAvg.traits.trains_shared, FedAvg.per_unit) == (True, "")
+
+
 def test_a_profile_that_is_not_literal_is_refused(outside):
     with pytest.raises(PluginError, match=r"Computing.*literal"):
         load_method(Experiment(name="r", sites=["a"], method={"name": "profiled.own:Computing"}))
@@ -92,7 +127,7 @@ def compares_a_name(source: str) -> bool:
 
 def test_only_the_listed_modules_compare_the_name_of_a_method():
     files = {name: f for name, f in product_files().items() if not name.startswith(("learning.methods.", "compat."))}
-    assert {name for name, file in files.items() if compares_a_name(file.read_text())} <= BY_NAME.keys()
+    assert {name for name, file in files.items() if compares_a_name(file.read_text())} == BY_NAME.keys()
     assert compares_a_name('e.method.name in ("lora", other)')
 
 

@@ -60,9 +60,7 @@ class FedMD(SeveralAdapters):
         "the shared model, with which held-out owners are evaluated, stays zero-shot",
     )
     profile = MethodProfile(distilling_params={"digest_lr": 1e-4}, has_personal_models=True, trains_shared=False)
-    traits = Traits(
-        needs_public=True, lossy=False, aggregates=False, standardised=True, trains_shared=profile.trains_shared
-    )
+    traits = Traits(needs_public=True, lossy=False, aggregates=False, standardised=True)
 
     class Params(AdaptersOfClients):
         """The adapters, each with the parameters of `fedavg` and its `clients`, and what is exchanged.

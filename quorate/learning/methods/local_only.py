@@ -34,7 +34,7 @@ class LocalOnly(LocalTraining):
     profile = MethodProfile(
         baseline="alone", unused_plugins=("aggregator", "codec"), has_personal_models=True, trains_shared=False
     )
-    traits = Traits(objectives=OBJECTIVES, trains_shared=profile.trains_shared)
+    traits = Traits(objectives=OBJECTIVES)
     is_cautious = True
 
     class Params(Training):

@@ -128,7 +128,6 @@ class Logistic(Method):
         once=moments.NAMES,
         fast_server_lr=3.0, objectives=("single_label", "multi_label"),
     )  # fmt: skip
-    per_unit = profile.private_form
     _has_outline = True
     _takes_chunks = True
 
