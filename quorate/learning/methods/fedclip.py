@@ -1,8 +1,7 @@
 """FedCLIP: clients train and send only an attention gate on the image feature."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Annotated, Literal, Self, cast
+from typing import Annotated, Literal, Self
 
 import torch
 from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt, field_validator, model_validator
@@ -138,28 +137,39 @@ class FedClip(LocalMethod):
         self.params: FedClip.Params = params
         changes = params.model_dump(exclude={"preset", *NARROW_PARAMS}, exclude_none=True)
         self.recipe = PRESETS[params.preset].model_copy(update=changes)
-        if traits := self._gate_kind.traits:
-            self.traits = traits
+        if self._is_narrow:
+            self.traits = Traits(inner_blocks=True, cross_validates=True, has_constants=True)
 
     def model_warnings(self, setting: Setting) -> Iterator[str]:
         """Name the parameters that have no effect."""
-        return self._gate_kind.warnings(setting)
+        yield from recipe_warnings(self.params, self.recipe if self._is_narrow else _local_recipe(self, setting))
+        if self._is_narrow and self.params.auto_steps is False:
+            yield from unused_auto_steps(self.params, "preset narrow always standardises its inputs (set lr)")
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
         """The gate. Unless it is narrow, it has 2 (D^2 + D) parameters."""
-        return self._gate_kind.build(setting, generator)
+        if self._is_narrow:
+            return _narrow_gates(self, setting).gate("", generator)
+        return AttentionGate(setting.texts, setting.scale, generator)
 
     def init(self, setting: Setting) -> State:
         """Version 0. With preset `narrow` it has several gates."""
-        return self._gate_kind.init(setting)
+        if not self._is_narrow:
+            return super().init(setting)
+        tensors = _narrow_gates(self, setting).first_tensors(generator(setting.experiment.seed, "init"))
+        if self.params.track_error:
+            tensors[_training_error.ERROR] = torch.ones(1)
+        return State(tensors={ALL: tensors})
 
     def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
         """The gate with these tensors."""
-        return self._gate_kind.restore(setting, group, tensors)
+        if self._is_narrow:
+            return _narrow_gate.NarrowGates(setting, len(tensors[HIDDEN_UNITS])).restore(tensors)
+        return super().restore(setting, group, tensors)
 
     def without(self, model: Tensors, folds: Sequence[int], *, tuned: bool = True) -> Tensors:
         """The narrow gate that has not learned from these folds. It has no settings that they could have chosen."""
-        return self._gate_kind.without(model, folds)
+        return _narrow_gate.without(model, folds) if self._is_narrow else super().without(model, folds)
 
     def local(self, setting: Setting, group: str, incoming: Tensors) -> Fit:
         """Train the incoming gate by the recipe."""
@@ -168,12 +178,12 @@ class FedClip(LocalMethod):
 
     def train(self, client: Client) -> Update:
         """Train one owner's gate, or all its narrow ones."""
-        return self._gate_kind.train(client)
+        return _train_narrow(self, client) if self._is_narrow else super().train(client)
 
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
         """Take the mean. With masks, narrow gates keep the means and deviations of round 1."""
         merged = super().merge(state, folded, server_lr)
-        return _narrow_gate.with_fixed_moments(merged) if self.params.preset == "narrow" else merged
+        return _narrow_gate.with_fixed_moments(merged) if self._is_narrow else merged
 
     def model_change(self, before: State, after: State) -> float | None:
         """With `track_error`, how much is left to learn: the error on the training images."""
@@ -189,91 +199,30 @@ class FedClip(LocalMethod):
     def trains_together(self) -> bool:
         """As for any `LocalMethod`, but narrow gates train one owner at a time."""
         is_plain = type(self).train is FedClip.train and self.traits.cached and not self.learns_words
-        return is_plain and self._gate_kind.trains_together
+        return is_plain and not self._is_narrow
 
     @property
-    def _gate_kind(self) -> "_Wide | _Narrow":
-        """Not stored, because a copy of the method would then still train the original."""
-        return _Narrow(self) if self.params.preset == "narrow" else _Wide(self, cast("LocalMethod", super()))
+    def _is_narrow(self) -> bool:
+        return self.params.preset == "narrow"
 
 
-@dataclass(frozen=True)
-class _Wide:
-    """The paper's gate of two D x D layers. It trains like the model of any `LocalMethod`.
-
-    inherited: the method's `super()`, which calls a subclass's own `build` and `local`.
-    """
-
-    method: FedClip
-    inherited: LocalMethod
-
-    traits = None  # those of the method's class
-    trains_together = True
-
-    def warnings(self, setting: Setting) -> Iterator[str]:
-        yield from recipe_warnings(self.method.params, _local_recipe(self.method, setting))
-
-    def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
-        return AttentionGate(setting.texts, setting.scale, generator)
-
-    def init(self, setting: Setting) -> State:
-        return self.inherited.init(setting)
-
-    def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
-        return self.inherited.restore(setting, group, tensors)
-
-    def without(self, model: Tensors, folds: Sequence[int]) -> Tensors:
-        return self.inherited.without(model, folds)
-
-    def train(self, client: Client) -> Update:
-        return self.inherited.train(client)
+def _train_narrow(method: FedClip, client: Client) -> Update:
+    joint = method.restore(client.setting, client.group, client.incoming)
+    recipe, tracked = method.recipe, dict[str, torch.Tensor]()
+    if _training_error.ERROR in client.incoming:
+        recipe, tracked = _training_error.followed(client, recipe, 1 - accuracy(joint, client.train))
+    trained, loss = _narrow_gates(method, client.setting).train(client, recipe)
+    changed = {name: tensor - client.incoming[name] for name, tensor in (trained | tracked).items()}
+    validation = accuracy(joint, client.val)
+    return make_update(client, method.recipe, changed, loss=loss, validation=validation)
 
 
-@dataclass(frozen=True)
-class _Narrow:
+def _narrow_gates(method: FedClip, setting: Setting) -> _narrow_gate.NarrowGates:
     """The gates of preset `narrow`: for the owners, for visitors and for the folds."""
-
-    method: FedClip
-
-    traits = Traits(inner_blocks=True, cross_validates=True, has_constants=True)
-    trains_together = False
-
-    def warnings(self, setting: Setting) -> Iterator[str]:
-        params = self.method.params
-        yield from recipe_warnings(params, self.method.recipe)
-        if params.auto_steps is False:
-            yield from unused_auto_steps(params, "preset narrow always standardises its inputs (set lr)")
-
-    def build(self, setting: Setting, generator: torch.Generator) -> nn.Module:
-        return self._gates(setting).gate("", generator)
-
-    def init(self, setting: Setting) -> State:
-        tensors = self._gates(setting).first_tensors(generator(setting.experiment.seed, "init"))
-        if self.method.params.track_error:
-            tensors[_training_error.ERROR] = torch.ones(1)
-        return State(tensors={ALL: tensors})
-
-    def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
-        return _narrow_gate.NarrowGates(setting, len(tensors[HIDDEN_UNITS])).restore(tensors)
-
-    def without(self, model: Tensors, folds: Sequence[int]) -> Tensors:
-        return _narrow_gate.without(model, folds)
-
-    def train(self, client: Client) -> Update:
-        joint = self.method.restore(client.setting, client.group, client.incoming)
-        recipe, tracked = self.method.recipe, dict[str, torch.Tensor]()
-        if _training_error.ERROR in client.incoming:
-            recipe, tracked = _training_error.followed(client, recipe, 1 - accuracy(joint, client.train))
-        trained, loss = self._gates(client.setting).train(client, recipe)
-        changed = {name: tensor - client.incoming[name] for name, tensor in (trained | tracked).items()}
-        validation = accuracy(joint, client.val)
-        return make_update(client, self.method.recipe, changed, loss=loss, validation=validation)
-
-    def _gates(self, setting: Setting) -> _narrow_gate.NarrowGates:
-        hidden, by_classes = self.method.params.hidden, min(max(HIDDEN, len(setting.classes) // 2), MOST_HIDDEN)
-        if isinstance(hidden, str):
-            return _narrow_gate.NarrowGates(setting, by_classes)
-        return _narrow_gate.NarrowGates(setting, hidden or HIDDEN)
+    hidden, by_classes = method.params.hidden, min(max(HIDDEN, len(setting.classes) // 2), MOST_HIDDEN)
+    if isinstance(hidden, str):
+        return _narrow_gate.NarrowGates(setting, by_classes)
+    return _narrow_gate.NarrowGates(setting, hidden or HIDDEN)
 
 
 def _local_recipe(method: FedClip, setting: Setting) -> Recipe:
