@@ -1,0 +1,161 @@
+"""Retrieval after training on captions, and what the sums of `cca` reveal: docs/captions.md.
+
+TABLE is a CSV file with the columns path, caption, owner and split (train or test), and one row per caption.
+"""
+
+import csv
+import math
+from collections.abc import Mapping
+from contextlib import chdir
+from dataclasses import dataclass
+from pathlib import Path
+from random import Random
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import click
+import torch
+import yaml
+from sklearn.metrics import roc_auc_score
+from torch.nn import functional
+
+import quorate
+from quorate.api.functions import read
+from quorate.compute.tensors import generator
+from quorate.data.encoding._statistics import UnitParts, image_features
+from quorate.data.encoding.features import Features
+from quorate.infra import logs, settings
+from quorate.infra.plugins import load
+from quorate.learning.linear import cca
+from quorate.learning.method import Examples
+from quorate.learning.methods._moments import symmetric
+from quorate.models._inner_blocks import inner_blocks
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
+from quorate.schemas.scores.retrieval import Recalls
+from quorate.workers.execution.targets import encode_captions, mean_rows
+
+RUNS: dict[str, dict[str, Any]] = {
+    "cca": {"evaluate": {"every": 0, "alone": True}},
+    "cca with masks": {"secure_aggregation": True},
+    "cca without inner blocks": {"model": {"inner_blocks": False}},
+    "fedavg": {"method": "fedavg"},
+}
+FEW, DRAWS = (50, 100, 400), 5
+RATES = (1e-4, 3e-4, 1e-3, 3e-3, 1e-2)
+SUMMED, PROBES, RIDGE = (100, 400, 800, 1900), 200, 1e-6
+
+
+@dataclass(frozen=True)
+class Pairs:
+    """The rows of a table, with absolute paths. params: more of the backbone."""
+
+    rows: list[dict[str, str]]
+    backbone: str | None
+    params: Mapping[str, Any]
+
+    def images(self, split: str) -> list[str]:
+        return list(dict.fromkeys(row["path"] for row in self.rows if row["split"] == split))
+
+    def experiment(self, train: list[str], test: list[str]) -> dict[str, Any]:
+        """Write a table of these images into the current folder, and return what `init` makes of it."""
+        splits = dict.fromkeys(train, "train") | dict.fromkeys(test, "test")
+        with Path("pairs.csv").open("w", newline="", encoding="utf-8") as file:
+            writer = csv.DictWriter(file, list(self.rows[0]))
+            writer.writeheader()
+            writer.writerows(row | {"split": splits[row["path"]]} for row in self.rows if row["path"] in splits)
+        values = quorate.init("pairs.csv", backbone=self.backbone, defaults=NEWEST_DEFAULTS, verbose=False)
+        values["model"]["backbone"].setdefault("params", {}).update(self.params)
+        return values
+
+    def recalls(self, train: list[str], test: list[str], changes: Mapping[str, Any]) -> Recalls:
+        """Run it, and return the recalls among all test images."""
+        changes = {"evaluate": {"every": 0, "alone": False}, **changes}
+        with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
+            scores = quorate.run(self.experiment(train, test), verbose=False, **changes).details.retrieval
+        assert scores and scores.pooled
+        return scores.pooled
+
+
+@click.group(help=__doc__, chain=True)
+@click.argument("table", type=click.Path(exists=True, dir_okay=False, resolve_path=True, path_type=Path))
+@click.option("--backbone", help="As in `quorate init`.")
+@click.option("--params", default="{}", help="Parameters of the backbone, in YAML.")
+@click.pass_context
+def main(context: click.Context, table: Path, backbone: str | None, params: str) -> None:
+    logs.set_up_library()
+    with table.open(newline="", encoding="utf-8") as file:
+        rows = [row | {"path": str(table.parent / row["path"])} for row in csv.DictReader(file)]
+    context.obj = Pairs(rows, backbone, yaml.safe_load(params))
+
+
+@main.command()
+@click.pass_obj
+def methods(pairs: Pairs) -> None:
+    """Print the mean recall of each run."""
+    for name, changes in RUNS.items():
+        found = pairs.recalls(pairs.images("train"), pairs.images("test"), changes)
+        mean, alone = found.final["mean"], f"; alone {found.alone['mean']:.1%}" if found.alone else ""
+        interval = f"{mean.low:.1%} to {mean.high:.1%}"
+        click.echo(f"{name}: {mean.value:.1%} ({interval}); zero-shot {found.zero_shot['mean']:.1%}{alone}")
+
+
+@main.command()
+@click.pass_obj
+def few(pairs: Pairs) -> None:
+    """Print the gain of `cca` over zero-shot with few training images, for several draws."""
+    for count in FEW:
+        draws = (Random(seed).sample(pairs.images("train"), count) for seed in range(DRAWS))
+        found = (pairs.recalls(train, pairs.images("test"), {}) for train in draws)
+        gains = sorted(one.final["mean"].value - one.zero_shot["mean"] for one in found)
+        click.echo(f"{count} images: {' '.join(f'{gain:+.1%}' for gain in gains)}")
+
+
+@main.command()
+@click.pass_obj
+def rates(pairs: Pairs) -> None:
+    """Print the mean recall of `fedavg` for several learning rates. It uses no test image."""
+    images = pairs.images("train")
+    Random(0).shuffle(images)
+    for lr in RATES:
+        found = pairs.recalls(images[PROBES:], images[:PROBES], {"method": {"name": "fedavg", "params": {"lr": lr}}})
+        click.echo(f"lr {lr:g}: {found.final['mean'].value:.1%}; zero-shot {found.zero_shot['mean']:.1%}")
+
+
+@main.command()
+@click.pass_obj
+def leak(pairs: Pairs) -> None:
+    """Print what a sum shows to somebody who has an image, with and without inner blocks."""
+    train, test = pairs.images("train"), pairs.images("test")
+    with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
+        backbone = load("quorate.models", read(pairs.experiment(train, test), None, {}).model.backbone)
+    features, statistics = Features(backbone, settings.read().cache), inner_blocks(backbone).statistics
+    raw = image_features(features, with_statistics=True).images(list(map(Path, train + test))).features
+    texts = [[row["caption"] for row in pairs.rows if row["path"] == path] for path in train + test]
+    captions = encode_captions(texts, features)
+    examples = Examples(UnitParts((backbone.dim, *statistics))(raw), mean_rows(texts, captions), captions)
+    for name, parts in (("inner blocks", statistics), ("embedding only", ())):
+        for count in (count for count in SUMMED if count + PROBES <= len(examples)):
+            auc, read_out, guessed = attack(cca.Projections(backbone.dim, 1.0, parts), examples, count)
+            click.echo(f"{name}, {count} images: AUC {auc:.2f}; captions {read_out:.0%}, of others {guessed:.0%}")
+
+
+def attack(model: cca.Projections, examples: Examples, count: int) -> tuple[float, float, float]:
+    """Return the AUC of membership in a sum of so many images, and the captions found of members and of others.
+
+    A member has a small leverage, and the regression of t on x gives its captions back. They are picked among those of
+    all images. The share of the others is what the sum tells about any image of this kind.
+    """
+    order, probes = torch.randperm(len(examples), generator=generator(0)), min(PROBES, count)
+    sent = cca.second_moments(model, examples.select(order[:count])).float()
+    gram, width = symmetric(sent.double(), math.isqrt(2 * len(sent))), len(model.image_side.mean)
+    probed = examples.select(torch.cat([order[:probes], order[-probes:]]))
+    x = model.inputs(probed.x).double()
+    solved = torch.linalg.solve(gram[:width, :width] + RIDGE * torch.eye(width), x.T).T
+    auc = roc_auc_score([1] * probes + [0] * probes, -(solved * x).sum(dim=1))
+    picked = (solved @ gram[:width, width:-1] @ examples.y[:, :-1].double().T).argmax(dim=1)
+    is_found = (functional.cosine_similarity(examples.y[picked, :-1], probed.y[:, :-1]) > 1 - 1e-5).float()
+    return float(auc), float(is_found[:probes].mean()), float(is_found[probes:].mean())
+
+
+if __name__ == "__main__":
+    main()
