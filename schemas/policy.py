@@ -30,7 +30,8 @@ class Policy(Frozen):
     inner_blocks: whether runs may have `model.inner_blocks`, whose sums show more of the images. False also refuses
     `model.standardise` and preset `narrow`, which send the mean and the deviation of the site's features.
     cross_validation: whether runs may get sums for each fold. If not, or with a `min_count`, the site keeps its
-    validation and test images out of the training, and the other sites cross-validate without it.
+    validation and test images out of the training, and the other sites cross-validate without it. With false, the site
+    also refuses `cca`, which sums its validation images.
     share_lone_labels: a run with secure aggregation may learn a label that fewer than `rounds.floor` owners record.
     This site's sums for that label are then hidden among fewer owners, or not at all.
     split_numbers: whether masked numbers may leave in parts, whose sums can show this site's mean feature. A run asks

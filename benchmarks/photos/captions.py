@@ -150,7 +150,8 @@ def attack(model: cca.Projections, examples: Examples, count: int) -> tuple[floa
     gram, width = symmetric(sent.double(), math.isqrt(2 * len(sent))), len(model.image_side.mean)
     probed = examples.select(torch.cat([order[:probes], order[-probes:]]))
     x = model.inputs(probed.x).double()
-    solved = torch.linalg.solve(gram[:width, :width] + RIDGE * torch.eye(width), x.T).T
+    values, vectors = torch.linalg.eigh(gram[:width, :width])
+    solved = x @ vectors / (values.abs() + RIDGE) @ vectors.T  # rounding makes some values negative
     auc = roc_auc_score([1] * probes + [0] * probes, -(solved * x).sum(dim=1))
     picked = (solved @ gram[:width, width:-1] @ examples.y[:, :-1].double().T).argmax(dim=1)
     is_found = (functional.cosine_similarity(examples.y[picked, :-1], probed.y[:, :-1]) > 1 - 1e-5).float()

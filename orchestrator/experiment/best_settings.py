@@ -31,7 +31,7 @@ TEST_SHARE = {"evaluate.test_share": 0.125}
 STANDARDISED = {"model.standardise": True, "model.inner_blocks": True}
 """Since the defaults of 0.36, for the methods with that trait. See docs/photos.md."""
 
-CAPTION_STEPS = {"method.params.lr": 1e-3}
+CAPTION_STEPS = {"method.params.lr": 3e-4}
 """For a linear adapter on captions, since the defaults of 0.38. A named learning rate also turns its SGD into AdamW."""
 
 TUNING_IMAGES = 512

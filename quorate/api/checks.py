@@ -206,7 +206,7 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         training_time.check_cores_of_site(images.paths, findings)
         findings.facts += _what_leaves(site, owners)
         findings.facts += (f"policy: {line}" for line in site.policy.lines())
-        exposure = list(_exposure.of_policy(site.policy, [len(o.parts.train) for o in owners.clients.values()]))
+        exposure = list(_what_sums_show(site.policy, owners))
         findings.facts += exposure
         _note_weak_units(site.policy, owners, environment.cache, findings)
         findings.summary += _site_summary(site, exposure)
@@ -217,6 +217,12 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         findings.warnings += (
             refusal.message for refusal in refusals.of_counts(site.policy, everyone, masked=is_masked)
         )
+
+
+def _what_sums_show(policy: Policy, owners: Owners) -> Iterator[str]:
+    if owners.objective == "captions":
+        return _exposure.of_captions(policy)
+    return _exposure.of_policy(policy, [len(owner.parts.train) for owner in owners.clients.values()])
 
 
 def _note_weak_units(policy: Policy, owners: Owners, cache: Path, findings: Findings) -> None:

@@ -153,7 +153,9 @@ def _exposure_of(experiment: Experiment, site: Path, policy: Policy) -> Iterator
         if privacy.noise_by == "server":
             yield "the coordinator adds the noise, so it sees the updates, or with masks their sums, without noise"
         return
-    if experiment.method_profile.sends_sums:
+    if experiment.method_profile.sums_validation_images:
+        yield from _exposure.of_captions(policy)
+    elif experiment.method_profile.sends_sums:
         yield from _exposure.of_sums(_training_images(site, experiment.use_all_labels and policy.allows_folds))
         yield from _exposure.of_folds(policy) if experiment.use_all_labels else ()
     else:

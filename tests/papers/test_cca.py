@@ -6,6 +6,7 @@ import pytest
 import torch
 from torch.nn.functional import normalize
 
+from benchmarks.photos.captions import attack
 from quorate.learning.linear import cca
 from quorate.learning.method import Client, added
 from quorate.learning.methods._moments import triangle
@@ -155,3 +156,9 @@ def test_impossible_sums_are_rejected(name, place, value):
     sent = method.train(Client("a", 0, SETTING, model, pairs(30), pairs(9, 1))).tensors
     sent[name][place] = value
     assert method.implausible(sent, model)
+
+
+def test_the_sums_of_few_images_show_each_image_and_its_caption():
+    examples = toys.captioned(64, 200, torch.Generator().manual_seed(0))
+    auc, of_members, of_others = attack(cca.Projections(64, 1.0), examples, 20)
+    assert auc == of_members == 1 and of_others < 0.5

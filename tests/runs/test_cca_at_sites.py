@@ -15,10 +15,11 @@ from quorate.schemas.decisions import SETTLED
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
 from quorate.schemas.worker_needs import obstacles
-from tests.runs.test_masked_constants import Observer
 from tests.support.four_sites import FOUR
 from tests.support.hospitals import Federation, Trouble
+from tests.support.objectives import command
 from tests.support.scenes import draw_scenes
+from tests.support.sum_observer import Observer
 
 slow = pytest.mark.slow
 
@@ -138,7 +139,7 @@ def test_init_in_python_keeps_fedavg_with_older_defaults(table, options, method)
 @pytest.mark.parametrize(
     ("changes", "params", "lr"),
     [
-        ({}, {}, 1e-3),
+        ({}, {}, 3e-4),
         ({}, {"lr": 0.1}, 0.1),
         ({}, {"optimiser": "sgd"}, None),
         ({}, {"adapter": "gate"}, None),
@@ -148,3 +149,11 @@ def test_init_in_python_keeps_fedavg_with_older_defaults(table, options, method)
 )
 def test_fedavg_has_a_learning_rate_for_captions(changes, params, lr):
     assert joint(method={"name": "fedavg", "params": params}, **changes).method.params.get("lr") == lr
+
+
+@pytest.mark.parametrize(("policy", "fact"), [("{}", "1,900"), ("{methods: [fedavg]}", "does not allow cca")])
+def test_a_site_is_told_what_the_sums_reveal(table, tmp_path, policy, fact):
+    data = {"name": "csv", "params": {"file": str(table.with_stem("west")), "columns": {"caption": "caption"}}}
+    (tmp_path / "site.yaml").write_text(f"data: {data}\npolicy: {policy}\n")
+    said = " ".join(command("check", str(tmp_path / "site.yaml")).split())
+    assert "pick its caption" in said and fact in said and "logistic" not in said

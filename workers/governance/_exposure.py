@@ -1,4 +1,4 @@
-"""Tells the owner of a site what may leave it, and what the sums of `logistic` show of its images."""
+"""Tells the owner of a site what may leave it, and what the sums of `logistic` and `cca` show of its images."""
 
 from collections.abc import Collection, Iterator
 
@@ -7,6 +7,8 @@ from quorate.schemas.experiment import SiteData
 from quorate.schemas.policy import Policy
 
 SHOWS = "show whether an image was trained on, and its label, to anybody who has the sums and that image"
+
+MASKS_DO_NOT_HELP = "masks do not prevent that: they only add the images of other sites to the sum"
 
 CERTAIN_UP_TO = 1000
 LABELS_READ = {2000: 95, 5000: 75}
@@ -41,12 +43,26 @@ def of_policy(policy: Policy, counts: Collection[int]) -> Iterator[str]:
         yield from of_folds(policy)
 
 
+def of_captions(policy: Policy) -> Iterator[str]:
+    """The same for a site with captions. The figures are those of `benchmarks.photos.captions`."""
+    yield (
+        "the updates of cca, the default method for captions, are sums: anybody who has them and an image can tell "
+        "whether it was used for training or validation, and can pick its caption from a list"
+    )
+    if policy.epsilon or not policy.cross_validation or "cca" not in (policy.methods or ["cca"]):
+        yield "this site's policy does not allow cca, but no method hides its images and captions without privacy"
+        return
+    yield "in a trial, sums of up to 1,900 images gave away nearly every image and caption"
+    yield MASKS_DO_NOT_HELP
+    yield "privacy per image does not work with captions, so remove names and other secrets from them"
+
+
 def of_sums(counts: Collection[int]) -> Iterator[str]:
     """How much the sums show, and what helps. counts: as above; empty if they are unknown."""
     if counts:
         who = "this site" if len(counts) == 1 else "the smallest owner at this site"
         yield f"{who} has {min(counts):,} training image{'s' * (min(counts) != 1)}; {_trial(min(counts))}"
-    yield "masks do not prevent that: they only add the images of other sites to the sum"
+    yield MASKS_DO_NOT_HELP
     yield "privacy per image or patient limits it, and a small epsilon protects more; `policy: {epsilon: 3}` demands it"
 
 
