@@ -248,6 +248,13 @@ DISCLOSURES = (
         is_sent=lambda experiment: experiment.get("use_all_labels") and not experiment.get("privacy"),
         is_allowed=lambda policy: policy.allows_folds,
     ),
+    Disclosure(
+        "with method cca, sums of the training and of the validation images with their captions, and its scores",
+        {},
+        when="with captions, and never with `privacy` or `cross_validation: false`",
+        is_sent=CUT_CAPTIONS.is_sent,
+        is_allowed=lambda policy: policy.cross_validation,
+    ),
     TRAINING,
     Disclosure(
         "each owner's exact accuracies, and about how many patients or other groups its test images are of",

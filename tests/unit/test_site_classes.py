@@ -79,6 +79,17 @@ def test_an_announcement_holds_only_the_classes_and_the_objective(tmp_path, monk
     assert sent == [{"names": b'["red","blue"]', "objective": "single_label"}]
 
 
+@pytest.mark.parametrize(("policy", "heard"), [({}, "captions"), ({"approve": True}, "single_label")])
+def test_the_coordinator_hears_that_a_site_has_captions(policy, heard, tmp_path, monkeypatch):
+    sent = {}
+    state = SimpleNamespace(xadd=lambda key, fields, **_: sent.update(north=fields))
+    monkeypatch.setattr(_classes, "client", lambda *_, **__: nullcontext(state))
+    monkeypatch.setattr(_classes, "_latest", lambda *_: sent)
+    _announcement.announce_classes("", "north", site_in(tmp_path, per_class=1, policy=policy).data, [], "captions")
+    assert _classes.announced_objective(None, ["north"]) == heard
+    assert len(ledger_of(tmp_path)) == (not policy)
+
+
 @pytest.mark.parametrize("policy", [{}, {"approve": True}])
 def test_a_site_is_told_of_the_announcement_before_it_joins(policy, tmp_path):
     said = _what_leaves(site_in(tmp_path, per_class=1, policy=policy).data, SimpleNamespace(clients={}, held_out={}))

@@ -108,6 +108,8 @@ class Cca(Method):
 
     def merge(self, state: State, folded: Mapping[str, Tensors], server_lr: float) -> State:
         """Add the sums, fit the candidates if an owner is new, and fit the best one to all pairs."""
+        if not any(t.any() for t in folded[ALL].values()):  # the run only waits for another owner
+            return state
         sums, model = added(state.server, folded[ALL]), dict(state.tensors[ALL])
         dim, shrinkages, mixes = len(model["text_side.mean"]), self.params.shrinkages, self.params.mixes
         if TRAIN in folded[ALL]:
