@@ -92,7 +92,9 @@ def test_the_coordinator_hears_that_a_site_has_captions(policy, heard, tmp_path,
 
 @pytest.mark.parametrize("policy", [{}, {"approve": True}])
 def test_a_site_is_told_of_the_announcement_before_it_joins(policy, tmp_path):
-    said = _what_leaves(site_in(tmp_path, per_class=1, policy=policy).data, SimpleNamespace(clients={}, held_out={}))
+    said = _what_leaves(
+        site_in(tmp_path, per_class=1, policy=policy).data, SimpleNamespace(clients={}, held_out={}, classes=["red"])
+    )
     assert any("before any run" in line for line in said) == (not policy)
 
 
