@@ -32,7 +32,7 @@ def main(model: str, image: Path, folder: Path, count: int) -> None:
     os.environ["QUORATE_CACHE"] = str(folder.absolute() / "cache")
     result, images = quorate.load(model), folder / "images"
     if not images.exists():
-        fill(images, image, count, result._classifier.features)
+        fill(images, image, count, result._classifier._image_features)
     where, command = here(), [sys.executable, "-m", "quorate.cli", "search", model]
     click.echo(f"{where.cpu}, {where.cores} cores, load {where.load:g}")
 

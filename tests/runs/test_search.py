@@ -22,6 +22,8 @@ from quorate.use.export import _self_check, bundle
 from tests.support import fork_server
 from tests.support.objectives import TEXTS, command
 from tests.support.scenes import draw_scenes, scenes_experiment
+from tests.support.serving import served
+from tests.support.site_federation import TOY, Federation
 
 FILES = [f"archive/{n}.png" for n in range(10, 30)]
 
@@ -49,7 +51,14 @@ def tower(table):
     return quorate.run(scenes_experiment(table, "captions", "fedavg", 1, adapter="lora") | {"name": "tower"})
 
 
-@pytest.fixture(params=["linear", pytest.param("tower", marks=pytest.mark.slow)])
+@pytest.fixture(scope="module")
+def cca(table):
+    return quorate.run(
+        scenes_experiment(table, "captions", "cca", 2) | {"name": "cca", "model": {"inner_blocks": True}}
+    )
+
+
+@pytest.fixture(params=["linear", "cca", pytest.param("tower", marks=pytest.mark.slow)])
 def result(request):
     return request.getfixturevalue(request.param)
 
@@ -61,6 +70,36 @@ def test_the_dot_products_are_the_logits_of_predict_without_their_scale(result):
     np.testing.assert_allclose(logits.softmax(dim=1), result.predict_proba(FILES, TEXTS), atol=1e-4)
     pixels = result.model.preprocess(Path(FILES[0]).read_bytes())[None]
     np.testing.assert_allclose(result.model(pixels).numpy() @ texts.T, logits[:1], atol=1e-3)
+
+
+def test_cca_has_unit_vectors_that_its_text_side_has_moved(cca):
+    images, texts = cca.embed_images(FILES), cca.embed_texts(TEXTS)
+    np.testing.assert_allclose(np.linalg.norm([*images, *texts], axis=1), 1, atol=1e-5)
+    assert texts[:, : -cca._classifier.features.backbone.dim].all()  # zero-shot has zeros there
+
+
+@pytest.mark.slow
+def test_every_use_of_a_model_chooses_the_text_with_the_best_score(result, tmp_path):
+    best = [TEXTS[i] for i in (result.embed_images(FILES) @ result.embed_texts(TEXTS).T).argmax(axis=1)]
+    printed = json.loads(command("predict", result.name, "archive", "--json", *(f"--text={text}" for text in TEXTS)))
+    assert [image["top"][0]["class"] for image in printed["images"]] == best
+    with served(result._classifier.among(TEXTS)) as client:
+        answers = [client.post("/predict", content=Path(file).read_bytes()).json() for file in FILES]
+    assert [answer["images"][0]["top"][0]["class"] for answer in answers] == best
+    (row,) = result.maps(FILES[0], TEXTS)
+    assert row["class"] == best[0] and row["map"].std() > 0
+    for file, text in zip(FILES, best, strict=True):
+        (tmp_path / text).mkdir(exist_ok=True)
+        shutil.copy(file, tmp_path / text)
+    assert quorate.evaluate(result, tmp_path).accuracy == 1
+
+
+@pytest.mark.slow
+def test_a_site_searches_with_its_own_copy_of_the_model(tmp_path, monkeypatch):
+    report = Federation(tmp_path).run("joint").report
+    monkeypatch.chdir(tmp_path / "north")
+    found = json.loads(command("search", "joint", "images", "green", "--json", "--plugin", TOY))
+    assert found["sha256"] == report.adapter_sha256 and "green" in found["images"][0]["image"]
 
 
 def test_each_input_gets_a_row(result):
