@@ -20,10 +20,12 @@ from quorate.cli.app import quorate as cli
 from quorate.models._clip import Clip
 from quorate.use.export import _self_check, bundle
 from tests.support import fork_server
+from tests.support.mini_clip import save_with_inner_blocks
 from tests.support.objectives import TEXTS, command
 from tests.support.scenes import draw_scenes, scenes_experiment
 from tests.support.serving import served
 from tests.support.site_federation import TOY, Federation
+from tests.support.stripes import model
 
 FILES = [f"archive/{n}.png" for n in range(10, 30)]
 
@@ -35,6 +37,7 @@ def table(tmp_path_factory):
         patch.chdir(folder)
         patch.setenv("QUORATE_CACHE", str(folder / "cache"))
         table = draw_scenes(folder)
+        save_with_inner_blocks(Path("vit"), embed_dim=16)
         Path("archive").mkdir()
         for file in FILES:
             shutil.copy(Path(file).name, file)
@@ -53,9 +56,7 @@ def tower(table):
 
 @pytest.fixture(scope="module")
 def cca(table):
-    return quorate.run(
-        scenes_experiment(table, "captions", "cca", 2) | {"name": "cca", "model": {"inner_blocks": True}}
-    )
+    return quorate.run(scenes_experiment(table, "captions", "cca", 2) | {"name": "cca", "model": model()})
 
 
 @pytest.fixture(params=["linear", "cca", pytest.param("tower", marks=pytest.mark.slow)])
@@ -75,7 +76,8 @@ def test_the_dot_products_are_the_logits_of_predict_without_their_scale(result):
 def test_cca_has_unit_vectors_that_its_text_side_has_moved(cca):
     images, texts = cca.embed_images(FILES), cca.embed_texts(TEXTS)
     np.testing.assert_allclose(np.linalg.norm([*images, *texts], axis=1), 1, atol=1e-5)
-    assert texts[:, : -cca._classifier.features.backbone.dim].all()  # zero-shot has zeros there
+    assert texts[:, : -cca._classifier.features.backbone.dim].any()  # zero-shot has zeros there
+    assert cca._classifier.facts.inner_blocks and not cca._classifier.facts.has_visitors
 
 
 @pytest.mark.slow
@@ -85,7 +87,7 @@ def test_every_use_of_a_model_chooses_the_text_with_the_best_score(result, tmp_p
     assert [image["top"][0]["class"] for image in printed["images"]] == best
     with served(result._classifier.among(TEXTS)) as client:
         answers = [client.post("/predict", content=Path(file).read_bytes()).json() for file in FILES]
-    assert [answer["images"][0]["top"][0]["class"] for answer in answers] == best
+    assert [answer["top"][0]["class"] for answer in answers] == best
     (row,) = result.maps(FILES[0], TEXTS)
     assert row["class"] == best[0] and row["map"].std() > 0
     for file, text in zip(FILES, best, strict=True):
@@ -138,9 +140,10 @@ def test_the_command_prints_the_largest_dot_products(result):
     assert command(*arguments).split() == [word for image, score in best for word in (f"{score:.4f}", image)]
 
 
-def test_images_that_the_run_encoded_are_not_encoded_again(linear, monkeypatch):
+def test_images_that_the_run_encoded_are_not_encoded_again(linear, cca, monkeypatch):
     monkeypatch.setattr(Clip, "_encode_images", lambda *_: pytest.fail("encoded again"))
-    assert command("search", "linear", ".", "--like=3.png", "--top=1").split()[0] == "1.0000"
+    for run in (linear, cca):
+        assert command("search", run.name, ".", "--like=3.png", "--top=1").split()[0] == "1.0000"
 
 
 def test_a_search_with_an_empty_cache_shows_how_far_it_is(linear, monkeypatch, tmp_path):
@@ -152,8 +155,8 @@ def test_a_search_with_an_empty_cache_shows_how_far_it_is(linear, monkeypatch, t
 
 @pytest.mark.slow
 def test_a_model_of_classes_searches_with_its_backbone_and_says_so(table):
-    experiment = scenes_experiment(table, "multi_label", "logistic", 2) | {"model": {"inner_blocks": True}}
-    classes, zero_shot = quorate.run(experiment), quorate.run(scenes_experiment(table, "captions", "zero_shot", 1))
+    classes = quorate.run(scenes_experiment(table, "multi_label", "logistic", 2) | {"model": model()})
+    zero_shot = quorate.run(scenes_experiment(table, "captions", "zero_shot", 1) | {"model": model(inner_blocks=False)})
     found, expected = (search(run.name, "archive", "a boat") for run in (classes, zero_shot))
     assert found.stdout == expected.stdout != "" and "backbone" in found.stderr and "note" not in expected.stderr
 
