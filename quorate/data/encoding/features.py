@@ -157,7 +157,7 @@ class Features:
             for chunk, fresh in chunks:
                 for key, path in zip(chunk.keys, chunk.paths, strict=True):
                     if data := fresh.get(key) or chunk.cached.get(key):
-                        yield torch.from_numpy(np.frombuffer(data, "<f2").astype(np.float32))
+                        yield torch.from_numpy(np.frombuffer(data, "<f2").astype(np.float16)).float()  # numpy is slower
                     elif path in chunk.unreadable:
                         yield chunk.unreadable[path]
                     else:  # its chunk has failed, or it is a copy of an unreadable image or of one in the chunk before
