@@ -11,10 +11,8 @@ from quorate.api.starting_message import print_starting
 from quorate.cli.options import FILE, JSON
 from quorate.cli.result_options import MODEL, MODEL_NAME, check_page, opened_model
 from quorate.infra import logs
-from quorate.infra.disk.files import os_errors, write_whole
 from quorate.infra.terminal.formatting import path_text
 from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.schemas.errors import ConfigError
 from quorate.use.predicting.given_images import GivenImages
 
 if TYPE_CHECKING:
@@ -87,9 +85,8 @@ def _as_json(archive: "Archive", matches: "list[Match]") -> dict[str, object]:
 
 def _write_page(file: Path, **content: object) -> None:
     from quorate.reports.html.pictures import _thumbnail_or_none  # noqa: PLC0415
-    from quorate.reports.html.templates import template  # noqa: PLC0415
+    from quorate.reports.html.templates import save_page, template  # noqa: PLC0415
 
     page = template("search.html", path_text=path_text, jpeg=lambda image: _thumbnail_or_none(image, SIDE) or "")
-    with os_errors(ConfigError, f"cannot write {file}"):
-        write_whole(file, page.render(content).encode(errors="replace"))
+    save_page(file, page.render(content))
     click.echo(f"wrote {path_text(file)}", err=True)

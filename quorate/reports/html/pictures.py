@@ -131,13 +131,11 @@ def classified(
 
 def _predicted(images: Sequence[Labelled], model: "Classifier") -> Iterator[Picture]:
     """The predictions, still without thumbnails. Raises DataError."""
-    from quorate.learning.inference.classifier import Unreadable  # noqa: PLC0415
+    from quorate.learning.inference.classifier import readable  # noqa: PLC0415
 
     whose = model.facts.client or model.facts.group
     name = f"version {model.facts.version} of " + (f"the model of {whose}" if whose else "the shared model")
-    for (_, label), found in zip(images, model.classify([path for path, _ in images]), strict=True):
-        if isinstance(found, Unreadable):
-            raise DataError(found.why)
+    for (_, label), found in zip(images, readable(model.classify([path for path, _ in images])), strict=True):
         if model.facts.objective == "multi_label":
             yield Picture("", label, *_given_labels(model, found.tolist(), label), name)
         else:

@@ -2,10 +2,13 @@
 
 import re
 from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
 
 from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 
+from quorate.infra.disk.files import os_errors, write_whole
 from quorate.infra.terminal import formatting
+from quorate.schemas.errors import ConfigError
 
 _FORMATS = ("counted", "percent", "plain", "share", "size")
 
@@ -24,6 +27,12 @@ def template(name: str, **filters: Callable[..., str]) -> Template:
         **filters,
     }
     return environment.get_template(name)
+
+
+def save_page(path: Path, text: str) -> None:
+    """Write a file that only its owner may read. Raises ConfigError."""
+    with os_errors(ConfigError, f"cannot write {path}"):
+        write_whole(path, text.encode(errors="replace"))
 
 
 def _capital(text: str) -> str:

@@ -10,14 +10,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.data.encoding.backbone_input import read_input
-from quorate.infra.disk.files import os_errors, write_whole
 from quorate.infra.terminal.formatting import counted, path_text, print_note
 from quorate.learning.inference._answer import Answer
 from quorate.learning.inference.classifier import Classifier
 from quorate.learning.inference.heat_maps import Mapper, median_of
 from quorate.reports.html.map_pictures import pictures_of
-from quorate.reports.html.templates import template
-from quorate.schemas.errors import ConfigError
+from quorate.reports.html.templates import save_page, template
 from quorate.use.predicting.given_images import GivenImages
 
 PER_CLASS, IN_ALL = 24, 600
@@ -89,8 +87,7 @@ class _Page:
             most=most,
             groups=[self._group(name, drawn) for name, drawn in samples.items()],
         )
-        with os_errors(ConfigError, f"cannot write {file}"):
-            write_whole(file, text.encode(errors="replace"))
+        save_page(file, text)
 
     def _group(self, name: str, sample: list[_Drawn]) -> _Group:
         figures, maps = [], []
