@@ -12,10 +12,10 @@ from quorate.discovery.show.field_list import Row
 from quorate.discovery.show.new_experiment import Proposal, Training, propose, run_name
 from quorate.discovery.show.open_question import OpenQuestion, open_question
 from quorate.infra import settings
-from quorate.infra.disk.files import os_errors, write_whole
 from quorate.reports.html.field_pictures import FieldPictures, field_pictures
 from quorate.reports.html.reading_page import Asked, question_page, reading_page
-from quorate.schemas.errors import ConfigError, DataError
+from quorate.reports.html.templates import save_page
+from quorate.schemas.errors import DataError
 
 LONGEST = 160
 """Characters in the description of a field."""
@@ -42,7 +42,7 @@ def propose_with_page(source: Path, choices: Choices, page: Path | None, trainin
 
 def write_confirmation(confirmation: Confirmation, name: str, path: Path) -> None:
     """Write the page for the images with this name. Raises ConfigError."""
-    _write(path, _page(confirmation, name, confirmation.lines))
+    save_page(path, _page(confirmation, name, confirmation.lines))
 
 
 def write_question(question: OpenQuestion, name: str, path: Path) -> None:
@@ -54,7 +54,7 @@ def write_question(question: OpenQuestion, name: str, path: Path) -> None:
         text = _page(question.confirmation, name, question.lines, asked)
     else:
         text = question_page(name, asked, question.lines, _described(rows), _pictures(rows, question.files))
-    _write(path, text)
+    save_page(path, text)
 
 
 def _page(confirmation: Confirmation, name: str, lines: Sequence[str], asked: Asked | None = None) -> str:
@@ -80,8 +80,3 @@ def _pictures(rows: Sequence[Row], files: Files) -> list[FieldPictures]:
     fields = [row.field for row in rows if row.field and not row.role]
     values = {field.name: field.values for field in (*class_candidates(fields), *fields)}
     return field_pictures(files.tree.root, files.tree.images, values)
-
-
-def _write(path: Path, text: str) -> None:
-    with os_errors(ConfigError, f"cannot write {path}"):
-        write_whole(path, text.encode(errors="replace"))
