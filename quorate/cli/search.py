@@ -11,7 +11,7 @@ from quorate.api.starting_message import print_starting
 from quorate.cli.options import FILE, JSON
 from quorate.cli.result_options import MODEL, MODEL_NAME, check_page, opened_model
 from quorate.infra import logs
-from quorate.infra.terminal.formatting import path_text
+from quorate.infra.terminal.formatting import path_text, plain
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.use.predicting.given_images import GivenImages
 
@@ -55,7 +55,7 @@ def search(
         _write_page(html, archive=archive, matches=matches, folder=folder, text=text, like=like, model=name)
     if as_json:
         about = opened.adapter.facts.model_dump(mode="json", include={"run", "version", "sha256"})
-        about |= {"zero_shot": embedder.is_zero_shot, "text": text or None, "like": like and str(like)}
+        about |= {"zero_shot": embedder.is_zero_shot, "text": text or None, "like": like and path_text(like)}
         click.echo(json.dumps(about | _as_json(archive, matches) | {"left_out": files.left_out}, indent=2))
     else:
         click.echo("\n".join(f"{score:7.4f}  {path_text(image)}" for image, score in matches))
@@ -78,8 +78,8 @@ def _check_options(text: str, like: Path | None, html: Path | None) -> None:
 def _as_json(archive: "Archive", matches: "list[Match]") -> dict[str, object]:
     return {
         "searched": len(archive.paths),
-        "images": [{"image": str(image), "score": score} for image, score in matches],
-        "unreadable": [{"image": str(image), "why": why} for image, why in archive.unreadable.items()],
+        "images": [{"image": path_text(image), "score": score} for image, score in matches],
+        "unreadable": [{"image": path_text(image), "why": plain(why)} for image, why in archive.unreadable.items()],
     }
 
 

@@ -35,7 +35,7 @@ class Embedder:
     def images(self, paths: Iterable[Path]) -> Iterator[Vectors | Unreadable]:
         """For each file, in order, its vector (dim,), or why it cannot be read."""
         for found in self._model._answers(paths):
-            yield found if isinstance(found, Unreadable) else found.probabilities.numpy() / np.float32(self._scale)
+            yield found if isinstance(found, Unreadable) else np.divide(found.probabilities.numpy(), self._scale)
 
     @standard_settings()
     def texts(self, texts: Sequence[str]) -> Vectors:
