@@ -3,13 +3,13 @@
 import filecmp
 import hashlib
 import os
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from itertools import chain
 from pathlib import Path
 
 from quorate.data._opened_once import remembered
+from quorate.data.multimaps import lists_by_key
 
 MOST_READ = 500_000_000
 """Bytes that are read to prove that files are the same."""
@@ -49,9 +49,7 @@ class Twins:
 
 
 def _sharing(places: Iterable[int], key: Callable[[int], object]) -> list[list[int]]:
-    sets = defaultdict(list)
-    for place in places:
-        sets[key(place)].append(place)
+    sets = lists_by_key((key(place), place) for place in places)
     return [own for own in sets.values() if len(own) > 1]
 
 

@@ -5,13 +5,13 @@ The folders that other columns name may be at any level, so `1/2` and `2/1` are 
 
 import filecmp
 import re
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property, lru_cache
 from pathlib import Path
 from urllib.parse import unquote
 
+from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.name_words import stem
 from quorate.data.reading.part_names import part_named
 from quorate.data.reading.path_patterns import Fields
@@ -50,11 +50,7 @@ class ImageIndex:
     @cached_property
     def _by_key(self) -> dict[str, list[str]]:
         """Not needed for a table with the exact paths."""
-        found = defaultdict(list)
-        for path in self.images:
-            for key in _keys(path.rpartition("/")[2]):
-                found[key].append(path)
-        return found
+        return lists_by_key((key, path) for path in self.images for key in _keys(path.rpartition("/")[2]))
 
     def named(self, text: str) -> list[str]:
         """The candidates if nothing else is known. They are remembered."""

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Literal, Self
 
 from quorate.data.findings import Finding
+from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.cells import parse_cell
 from quorate.data.reading.image_index import ImageIndex, ambiguous_name, shared_folders
 from quorate.data.reading.name_words import stem, words
@@ -63,9 +64,7 @@ class JoinedTable:
         self.doubts = defaultdict[str, list[str]](list)
         self._pattern = ""
         self._key_names = list(map(plain, join.key))
-        self._images_by_value = defaultdict[str, list[str]](list)
-        for path, value in zip(index.images, values, strict=False):
-            self._images_by_value[key_of(value)].append(path)
+        self._images_by_value = lists_by_key(zip(map(key_of, values), index.images, strict=False))
 
     def read(self, pattern: str) -> Self:
         """Open and add the tables with this path from the root. Raises DataError."""

@@ -9,6 +9,7 @@ from functools import cache
 from typing import NamedTuple
 
 from quorate.data.findings import Finding
+from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.cells import FLAGS, MARKS, are_flags, valid_name
 from quorate.data.reading.field_values import FieldValues
 from quorate.data.reading.fields import Placeholder
@@ -93,15 +94,12 @@ class LabelColumns:
         return {path: self._by_label(_merged([states for _, states in own])) for path, own in rows.items()}
 
     def _states_by_label(self, states: States) -> States:
-        by_label = defaultdict[str, list[State]](list)
-        for name, state in zip(self._names, states, strict=True):
-            by_label[name].append(state)
+        by_label = lists_by_key(zip(self._names, states, strict=True))
         return tuple(min(own, key=OF_COLUMNS.index) for own in by_label.values())
 
     def _with_meanings(self, states: States) -> Answer:
-        labels = defaultdict[str, list[str]](list)
-        for label, state in sorted(zip(self.labels, states, strict=True)):
-            labels[meaning_of(state, self._recipe.unknown_labels)].append(label)
+        pairs = sorted(zip(self.labels, states, strict=True))
+        labels = lists_by_key((meaning_of(state, self._recipe.unknown_labels), label) for label, state in pairs)
         return Answer(tuple(labels["present"]), tuple(labels["unknown"]))
 
 
@@ -110,8 +108,6 @@ def _merged(rows: Sequence[States]) -> States:
 
 
 def _is_disputed(rows: Sequence[tuple[TableRow, States]]) -> bool:
-    by_annotator = defaultdict[str, list[States]](list)
-    for row, states in rows:
-        by_annotator[row.cell(ANNOTATOR)].append(states)
+    by_annotator = lists_by_key((row.cell(ANNOTATOR), states) for row, states in rows)
     answers = zip(*map(_merged, by_annotator.values()), strict=True)
     return any("present" in own and ("absent" in own or "unticked" in own) for own in answers)

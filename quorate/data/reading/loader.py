@@ -2,7 +2,6 @@
 
 import os
 import shlex
-from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -17,6 +16,7 @@ from quorate.data.images import (
     listing_order,
     without_garbage_collection,
 )
+from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.cells import CHOICES, id_key
 from quorate.data.reading.class_folders import refuse_split_as_classes, refuse_unexpected
 from quorate.data.reading.dicom_files import without_extras
@@ -115,9 +115,8 @@ def _with_group_spellings(images: Images, rows: ImageRows) -> Images:
     if not (images.groups and (columns := columns_in(*rows.recipe.roles.get("group", ())))):
         return images
     cells = set(map(reading, {cell for column in columns for own in rows.fields.all_of(column) for cell in own}))
-    spellings = defaultdict[str, list[str]](list)
-    for cell in sorted(cells | {cell.removesuffix(".0") for cell in cells}):
-        spellings[id_key(cell)].append(cell)
+    cells |= {cell.removesuffix(".0") for cell in cells}
+    spellings = lists_by_key((id_key(cell), cell) for cell in sorted(cells))
     return replace(images, group_spellings=dict(spellings))
 
 

@@ -15,6 +15,7 @@ from pydantic import BeforeValidator
 
 from quorate.data.image_times import shot_of
 from quorate.data.images import NO_DOMAIN, Images
+from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.name_words import stem, words
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import DataError
@@ -169,10 +170,7 @@ def _by_counter(series: Sequence[_Numbered]) -> dict[str, list[_Numbered]]:
     folders_with, balance = Counter(number for _, number in used), Counter[str]()
     for folder, number in used:
         balance[folder] += 1 if folders_with[number] > 1 else -1
-    counters = defaultdict(list)
-    for image in series:
-        counters[image.folder if balance[image.folder] > 0 else ""].append(image)
-    return counters
+    return lists_by_key((image.folder if balance[image.folder] > 0 else "", image) for image in series)
 
 
 def _visits(paths: Sequence[Path], places: Sequence[str], pause: timedelta) -> list[str]:

@@ -8,6 +8,7 @@ from pathlib import Path
 from quorate.data.disjoint_sets import DisjointSets
 from quorate.data.findings import Finding, note
 from quorate.data.images import Images
+from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.cells import id_key
 from quorate.data.reading.dicom_files import NEVER_DICOM, tags_of
 from quorate.pixels.dicom import _Tags
@@ -118,9 +119,7 @@ def _patient_ids(files: Sequence[_Tags | None]) -> list[str]:
 
 def _without_placeholders(ids: Sequence[str], owners: Sequence[str]) -> list[str]:
     """Tools that anonymise often write the same id into every file of an owner."""
-    by_owner: dict[str, list[str]] = defaultdict(list)
-    for owner, own in zip(owners, ids, strict=True):
-        by_owner[owner] += [own] if own else []
+    by_owner = lists_by_key((owner, own) for owner, own in zip(owners, ids, strict=True) if own)
     anonymous = {owner for owner, own in by_owner.items() if len(own) > len(set(own)) == 1}
     return ["" if owner in anonymous else own for owner, own in zip(owners, ids, strict=True)]
 

@@ -1,8 +1,7 @@
 """Reads the table of a review, and the record beside it of what the source said when the table was written."""
 
 import os
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache
@@ -13,6 +12,7 @@ from pydantic import Field, ValidationError
 
 from quorate.data.findings import Finding
 from quorate.data.images import Images
+from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.cells import parse_cell, split_labels
 from quorate.data.reading.table_paths import TablePaths
 from quorate.infra.disk.files import read_whole
@@ -166,14 +166,12 @@ def unlisted_images(data: Data, paths: Sequence[Path]) -> Iterator[Finding]:
         yield Finding("not in the review", text, fix, paths=missed)
 
 
-def _images_around(folders: set[Path], project: Path) -> Iterator[Path]:
+def _images_around(folders: Collection[Path], project: Path) -> Iterator[Path]:
     """Yield the images below the common root of some folders, down to their depth. No root lies above the project."""
     depth = len(os.path.commonprefix([folder.parts for folder in folders]))  # noqa: RUF071  of whole names
     root = Path(*min(folders).parts[:depth])
     if not depth or (root in project.parents and root not in folders):
-        branches = defaultdict(set)
-        for folder in folders:
-            branches[folder.parts[depth]].add(folder)
+        branches = lists_by_key((folder.parts[depth], folder) for folder in folders)
         for _, branch in sorted(branches.items()):
             yield from _images_around(branch, project)
         return

@@ -12,6 +12,7 @@ from typing import Annotated, Literal, NamedTuple, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
+from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.caption_files import IMAGE, caption_table
 from quorate.data.reading.cells import are_flags
 from quorate.data.reading.group_rules import as_tuple
@@ -246,10 +247,8 @@ def column_indices(header: Sequence[str], short_titles: Sequence[str] = ()) -> d
 
 def caption_series(header: Sequence[str]) -> dict[str, list[str]]:
     """The plain names of numbered columns such as `caption_1` and `caption_2`, by their common name `caption_*`."""
-    series: dict[str, list[str]] = {}
-    for found in filter(None, map(NUMBERED_CAPTION.fullmatch, map(str.lower, header))):
-        series.setdefault(f"{found[1]}*", []).append(plain(found[0]))
-    return series
+    matches = filter(None, map(NUMBERED_CAPTION.fullmatch, map(str.lower, header)))
+    return lists_by_key((f"{found[1]}*", plain(found[0])) for found in matches)
 
 
 def is_group_name(name: str) -> bool:

@@ -1,11 +1,12 @@
 """Makes any partition give all images of a group to one client: the partition sees one image of each group."""
 
-from collections import Counter, defaultdict
+from collections import Counter
 from typing import Any
 
 import numpy as np
 
 from quorate.data.images import Images, Indices
+from quorate.data.multimaps import lists_by_key
 from quorate.schemas.errors import DataError
 
 
@@ -29,10 +30,8 @@ def partition_groups(partition: Any, images: Images, generator: np.random.Genera
 
 def _groups(images: Images, *, by_domain: bool) -> list[list[int]]:
     """The images of each group. An image with an empty name is a group of its own."""
-    groups = defaultdict(list)
-    for i, (name, domain) in enumerate(zip(images.groups, images.domains, strict=True)):
-        groups[name or i, by_domain and domain].append(i)
-    return list(groups.values())
+    keys = (((name or i, by_domain and images.domains[i]), i) for i, name in enumerate(images.groups))
+    return list(lists_by_key(keys).values())
 
 
 def _typical(images: Images, group: list[int]) -> int:

@@ -11,7 +11,7 @@ All functions need images `with_contents`.
 """
 
 import os
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import get_args
@@ -21,6 +21,7 @@ import numpy as np
 from quorate.data.disjoint_sets import DisjointSets
 from quorate.data.image_contents import short_hash
 from quorate.data.images import Images
+from quorate.data.multimaps import lists_by_key
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.train_test_split import PARTS, Parts
 from quorate.schemas.errors import DataError
@@ -99,10 +100,9 @@ def next_record(images: Images, owners: Owners, earlier: Sequence[SplitRecord]) 
     known, listed = _Uses(*earlier), _all_images(images, owners)
     units = _units(listed)
     decided = _kept(listed, units, known)
-    strata, had_folds = defaultdict(list), any(record.had_folds for record in earlier)
+    had_folds = any(record.had_folds for record in earlier)
     # After cross-validation all earlier images are for training. If they counted, no new image would be.
-    for image in (image for image in listed if not (had_folds and units[image.content] in decided)):
-        strata[image.stratum].append(image)
+    strata = lists_by_key((i.stratum, i) for i in listed if not (had_folds and units[i.content] in decided))
     for stratum in strata.values():
         _deal(stratum, units, decided)
     final = [replace(image, use=decided.get(units[image.content], "free")) for image in listed]

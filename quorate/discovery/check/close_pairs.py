@@ -7,7 +7,7 @@ class and owner, or many images have a near copy. The same images give the same 
 
 import os
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice, pairwise, zip_longest
 from random import Random
@@ -17,6 +17,7 @@ import numpy.typing as npt
 
 from quorate.data.image_copies import are_copies
 from quorate.data.images import Images
+from quorate.data.multimaps import lists_by_key
 from quorate.data.path_list import PathList
 from quorate.data.splitting.group_split import units_of
 from quorate.discovery.check.pictures import DECODED_SIDE, Look, look_at
@@ -110,9 +111,7 @@ class _Listing:
 
     def _batches(self, order: list[int]) -> list[list[int]]:
         """Some runs of one stratum after the other."""
-        strata = defaultdict(list)
-        for i in self._at_borders(order):
-            strata[self.strata[i]].append(i)
+        strata = lists_by_key((self.strata[i], i) for i in self._at_borders(order))
         batches = [batch for own in strata.values() for batch in _chunks(self._shuffled_runs(own), RUNS * RUN)]
         return self._random.sample(batches, len(batches))
 

@@ -1,13 +1,13 @@
 """Names the tables that a recipe does not read, and those that it should perhaps not read."""
 
 import os
-from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import chain
 from pathlib import Path
 
 from quorate.data.findings import Finding
+from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.fields import MAIN
 from quorate.data.reading.file_tree import FileTree, folder_entries
 from quorate.data.reading.layouts import matching_files
@@ -70,11 +70,10 @@ def _used_tables(recipe: Recipe) -> set[Path]:
 
 
 def _unused(found: Iterable[Path], used: set[Path]) -> Iterator[Finding]:
-    read, alike = set(map(os.path.realpath, used)), defaultdict[str, list[str]](list)
+    read = set(map(os.path.realpath, used))
     tables = {os.path.abspath(file) for file in found if not file.name.startswith(SYSTEM_PREFIXES)}
     unread = sorted(file for file in tables if os.path.realpath(file) not in read)
-    for name in map(short_path, unread):
-        alike[shape(name)].append(name)
+    alike = lists_by_key((shape(name), name) for name in map(short_path, unread))
     names = [
         ", ".join(own) if len(own) <= FEW_ALIKE else f"{own[0]} and {len(own) - 1:,} like it" for own in alike.values()
     ]

@@ -2,13 +2,14 @@
 
 import os
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from pathlib import PurePosixPath
 
 from quorate.data.images import NO_DOMAIN
+from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.field_values import find_images
 from quorate.data.reading.file_tree import FileTree
 from quorate.data.reading.layouts import FoundImages, match_layout
@@ -50,9 +51,7 @@ def folder_readings(tree: FileTree) -> list[Reading]:
     paths = [path for path in tree.images if not ILLUSTRATIONS.fullmatch(path)]
     if len(paths) < (1 - SMALL_SHARE) * len(tree.images):
         paths = tree.images
-    by_depth = defaultdict(list)
-    for path in paths:
-        by_depth[path.count("/")].append(path)
+    by_depth = lists_by_key((path.count("/"), path) for path in paths)
     sets = [own for own in by_depth.values() if len(own) >= SMALL_SHARE * len(paths)]
     layouts = (layout for own in sets for layout in _layouts(levels_of(tree.root, own), own))
     return [_widened(reading_of(tree, [text], score), tree) for text, score in layouts]

@@ -4,13 +4,13 @@ The word lists are short on purpose: `scanner`, `north` and `part_1` may be clas
 """
 
 import re
-from collections import defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import TypeVar
 
+from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.part_names import PART_NAME, part_named
 from quorate.data.reading.path_patterns import literal
 from quorate.data.reading.patients import patient_of
@@ -119,9 +119,7 @@ class Level:
     @property
     def _patients(self) -> bool:
         """Whether each folder holds the DICOM files of one patient, and not all those of the same."""
-        files = defaultdict(list)
-        for name, path in zip(self.names, self.paths, strict=True):
-            files[name].append(path)
+        files = lists_by_key(zip(self.names, self.paths, strict=True))
         ids = [{patient_of(self.root / path) for path in _spread(own)} for own in _spread(list(files.values()))]
         everyone = set[str]().union(*ids)
         return all(len(own) == 1 for own in ids) and len(everyone) > 1 and "" not in everyone

@@ -1,10 +1,10 @@
 """Says which columns and lists are worth showing. The user can choose the others too."""
 
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Sequence
-from pathlib import Path
 
+from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.cells import are_marks
 from quorate.data.reading.layouts import matching_files
 from quorate.data.reading.part_names import parts_within
@@ -33,11 +33,10 @@ def listed_columns(
     fields: Sequence[ColumnField], families: Sequence[Family], in_paths: Sequence[Field]
 ) -> list[ColumnField]:
     """The columns, table by table, and then the lists that do not repeat a field of the paths."""
-    tables = defaultdict[Path, list[ColumnField]](list)
     merged = {field.title.removesuffix(ALL_CHOICES) for field in fields if field.title.endswith(ALL_CHOICES)}
     fields = [field for field in fields if field.title.removesuffix(".choices") not in merged]
-    for field in _outside_patterns([field for field in fields if field.column]):
-        tables[field.table].append(field)
+    columns = _outside_patterns([field for field in fields if field.column])
+    tables = lists_by_key((field.table, field) for field in columns)
     covered = {table: sum(map(any, zip(*(f.values for f in own), strict=True))) for table, own in tables.items()}
     best = max((covered.get(family.file, 0) for family in families), default=0)
     found, alike = list[ColumnField](), Counter[object]()
@@ -46,9 +45,8 @@ def listed_columns(
         alike[kind] += any(map(NOT_LABELS.search, kind))
         if alike[kind] > MOST_ALIKE:
             continue
-        is_chance = (not own[0].family or covered[table] < FEWEST_ROWS) and covered[table] < (1 - MOST) * len(
-            own[0].values
-        )
+        names_few = covered[table] < (1 - MOST) * len(own[0].values)
+        is_chance = names_few and (not own[0].family or covered[table] < FEWEST_ROWS)
         if not is_chance and (covered[table] >= COVERED * best or parts_within(table.name)):
             useful = _without_measurements([field for field in own if field.divides or _has_marks(field)])
             found += [field for field in useful if field.family or not any(_repeats(field, other) for other in found)]

@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
+from quorate.data.multimaps import lists_by_key
 from quorate.discovery.propose.fields import MOST
 from quorate.infra.terminal.formatting import counted, listed, plain
 
@@ -48,13 +49,12 @@ def _kinds(paths: Sequence[str], read: Collection[str] | None) -> frozenset[tupl
 
 def _below(parent: str, paths: Sequence[str], read: Collection[str] | None) -> list[_Branch]:
     """A branch for each folder in a parent. Many folders of one kind share a branch."""
-    folders, names = defaultdict(list), defaultdict(list)
+    folders = defaultdict(list)
     for path in paths:
         name, slash, _ = path[len(parent) :].partition("/")
         folders[name if slash else ""].append(path)
     loose = [_Branch(parent, (), folders.pop(""))] if "" in folders else []
-    for name, own in folders.items():
-        names[_kinds(own, read)].append(name)
+    names = lists_by_key((_kinds(own, read), name) for name, own in folders.items())
     lines = [line for own in names.values() for line in ([own] if len(own) > MOST_NAMES else [[name] for name in own])]
     return [_Branch(parent, own, [path for name in own for path in folders[name]]) for own in lines] + loose
 
