@@ -38,7 +38,12 @@ def as_csv(file: Path, data: bytes) -> bytes:
         _add_single_choices(records, name)
     if len(header) > MOST_COLUMNS:
         raise DataError(f"{file} would have more than {MOST_COLUMNS} columns", hint="save the labels as a CSV file")
-    writer = csv.DictWriter(text := io.StringIO(), header)
+    return write_records(header, records)
+
+
+def write_records(header: list[str], records: list[Record]) -> bytes:
+    """These columns of some records as CSV in UTF-8."""
+    writer = csv.DictWriter(text := io.StringIO(), header, extrasaction="ignore")
     writer.writeheader()
     writer.writerows(records)
     return text.getvalue().encode(errors="replace")

@@ -204,10 +204,8 @@ def _in_old_encoding(error: DataError, source: Path, choices: Choices, cache: Pa
     images = decision.trial.images
     names = {*images.classes, *images.clients, *images.domains, *map(str, images.skipped), *chain(*images.texts)}
     if not all(map(str.isascii, names)):
-        gives = "if it is from Windows in Western Europe" + (
-            f": classes {listed(images.classes, 4)}" if images.classes else ""
-        )
-        raise Question(error.message, [(encoding, gives)]) from None
+        classes = f": classes {listed(images.classes, 4)}" if images.classes else ""
+        raise Question(error.message, [(encoding, f"if it is from Windows in Western Europe{classes}")]) from None
     text = f"the table is not UTF-8; no name depends on that, so it is read as {WINDOWS}"
     return _with_note(decision, note("encoding", text))
 

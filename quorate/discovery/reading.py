@@ -147,9 +147,8 @@ def _checked_roles(roles: RoleNames, columns: Mapping[str, str | None]) -> dict[
     for role, names in roles.items():
         if role not in (*ROLES, "caption"):
             raise ConfigError(f"there is no role {role!r}", hint=f"the roles are {', '.join(ROLES)}, caption")
-        if twice := columns.keys() & (
-            TARGETS if role in ("class", "caption") else [COLUMN_OF.get(role, "split" if role in PARTS else "")]
-        ):
+        column = COLUMN_OF.get(role, "split" if role in PARTS else "")
+        if twice := columns.keys() & (TARGETS if role in ("class", "caption") else [column]):
             raise ConfigError(f"the role {role} and the column {min(twice)} say the same", hint="give only one of them")
         found[role] = tuple(filter(None, [names] if isinstance(names, str) else names or ()))
         if role in PARTS and (roles.get("split") or not found[role]):

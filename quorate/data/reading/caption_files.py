@@ -1,7 +1,5 @@
 """Reads the captions that are in no plain table: those in JSON, and those in a text file beside each image."""
 
-import csv
-import io
 import json
 import os
 import re
@@ -92,10 +90,7 @@ def caption_table(file: Path) -> Table | None:
             raise BadCaptions(f"{file}: {e}", hint="correct this JSON file") from None
         return None
     header = list(dict.fromkeys(name for row in rows for name in row))[: json_tables.MOST_COLUMNS]
-    writer = csv.DictWriter(text := io.StringIO(), header, extrasaction="ignore")
-    writer.writeheader()
-    writer.writerows(rows)
-    return Table(file, text.getvalue().encode(errors="replace"))
+    return Table(file, json_tables.write_records(header, rows))
 
 
 def _entries(value: Any) -> list[Any]:

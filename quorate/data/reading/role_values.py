@@ -142,9 +142,8 @@ def _merge_rows(
 
 
 def _cell_in(row: TableRow, name: str, parse: Callable[[str], Sequence[str]], *, is_strict: bool) -> Sequence[str]:
-    if (titles := row.table.series.get(name)) and (
-        cells := [own for own in map(row.cell, titles) if own not in NO_LABEL]
-    ):
+    titles = row.table.series.get(name)
+    if titles and (cells := [own for own in map(row.cell, titles) if own not in NO_LABEL]):
         return [value for cell in cells for value in parse(cell)]
     cell = row.cell(name)
     if is_strict and not cell and row.table.columns.get(name, 0) >= len(row.cells):

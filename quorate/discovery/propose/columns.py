@@ -156,10 +156,10 @@ class Columns:
         """The title of the column that is likeliest to have captions, or `caption_*` for several; empty for none."""
         sheet, series = self.whole, caption_series(self.whole.header)
         titles = sheet.header if len(sheet.header) == 2 else likely_captions([*series, *sheet.header])
-        found = (
-            own for own in titles if any(self._has_captions(sheet.index_of(name)) for name in series.get(own, [own]))
-        )
-        return next(found, "")
+        for title in titles:
+            if any(self._has_captions(sheet.index_of(name)) for name in series.get(title, [title])):
+                return title
+        return ""
 
     @property
     def has_guessed_captions(self) -> bool:
@@ -212,10 +212,8 @@ class Columns:
             for i in self.candidates
         ]
         if not answers:
-            return DataError(
-                message,
-                hint="it needs two different labels, as text and not as colours; or add --role caption=COLUMN",
-            )
+            hint = "it needs two different labels, as text and not as colours; or add --role caption=COLUMN"
+            return DataError(message, hint=hint)
         return Question(message, answers[:MOST_OPTIONS])
 
     @property

@@ -46,10 +46,9 @@ def _folders_in(file: Path, encoding: str | None) -> list[Path]:
     def is_image(cell: str) -> bool:
         return bool(cell) and image_files.is_image(paths.find(cell))
 
-    table = caption_table(file) or open_table(
-        file, lambda cells: any(map(is_image, cells)), encoding, separators=WITH_SPACES
-    )
-    rows = [cells for _, cells in table.rows(2 if caption_table(file) else table.top)]
+    captions = caption_table(file)
+    table = captions or open_table(file, lambda cells: any(map(is_image, cells)), encoding, separators=WITH_SPACES)
+    rows = [cells for _, cells in table.rows(2 if captions else table.top)]
     column = next((i for cells in rows[:1] for i, cell in enumerate(cells) if is_image(cell)), None)
     if column is None:
         return []

@@ -178,10 +178,9 @@ def _in_folder(files: Files) -> list[Reading]:
         raise _without_classes(files)
     best, *others = _ranked(found)
     best = _at_all_depths(best, tree) if best.is_folder and len(best.dropped) > best.images else best
-    if JSON_NAME.fullmatch(str(best.recipe.file)) and (
-        bad := [e for e in tables.problems if isinstance(e, BadCaptions)]
-    ):
-        raise bad[0]  # it may be the other part of the split
+    broken = [problem for problem in tables.problems if isinstance(problem, BadCaptions)]
+    if broken and JSON_NAME.fullmatch(str(best.recipe.file)):
+        raise broken[0]  # it may be the other part of the split
     notes = [note("broken table", f"a table is not used: {problem}") for problem in tables.problems[:MOST_OTHERS]]
     best = best.with_findings(*notes)
     return [best, *(r for r in others if r.recipe.file or r.score >= best.score - NEAR or _is_usual(r, tree))]

@@ -91,7 +91,8 @@ def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | 
         return max(fits, default=0) if len(cells) > 1 else 0
 
     if captions := caption_table(file):
-        return _of_captions(captions, index)
+        names, *entries = (cells for _, cells in captions.rows())
+        return _completed(Sheet(file, names, entries), index) if any(index.named(row[0]) for row in entries) else None
     table = open_table(file, names_image, encoding, separators=WITH_SPACES)
     if not any(names_image(cells) for _, cells in islice(table.rows(table.top), 1)):
         table = _with_late_top(file, encoding, names_image)
@@ -119,11 +120,6 @@ def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | 
     return _completed(sheet, index)
 
 
-def _of_captions(table: Table, index: ImageIndex) -> Sheet | None:
-    header, *rows = (cells for _, cells in table.rows())
-    return _completed(Sheet(table.file, header, rows), index) if any(index.named(row[0]) for row in rows) else None
-
-
 def _completed(sheet: Sheet, index: ImageIndex) -> Sheet:
     are_converted = (index.named(cell) and cell in index.converted for cell in sheet.values(sheet.path))
     return _with_folders(replace(sheet, has_other_extensions=any(are_converted)), index)
@@ -133,16 +129,10 @@ def _below_groups(header: list[str], rows: list[list[str]], index: ImageIndex) -
     """The header, or the next row if that has a title for each column and this one only names groups of columns."""
     place = rows.index(header) + 1
     titles, *body = rows[place : place + SAMPLE]
-    is_data = (
-        not body
-        or any(map(index.named, titles))
-        or any(a == b for row in body for a, b in zip(row, titles, strict=False))
-    )
-    return (
-        titles
-        if "" in header[1:] and all(titles) and not (is_data or _is_like_a_row(titles, body[0], index))
-        else header
-    )
+    if "" not in header[1:] or not all(titles) or not body or any(map(index.named, titles)):
+        return header
+    is_repeated = any(a == b for row in body for a, b in zip(row, titles, strict=False))
+    return header if is_repeated or _is_like_a_row(titles, body[0], index) else titles
 
 
 def unsaved_formulas(file: Path, rows: Iterable[Sequence[str]]) -> DataError | None:

@@ -58,12 +58,11 @@ class Confirmation:
         tree, images = self.files.tree, self.trial.images
         known, root = set(map(os.fspath, (*images.paths, *images.skipped))), os.path.join(tree.root, "")
         unread = [path for path in tree.images if root + path.replace("/", os.sep) not in known]
+        label = "class" if images.classes else "caption"
         paths = {
             "taken for masks": self.files.masked,
             "excluded": tree.excluded,
-            f"without a {'class' if images.classes else 'caption'}, or outside the layout": []
-            if self.files.is_huggingface
-            else unread,
+            f"without a {label}, or outside the layout": [] if self.files.is_huggingface else unread,
             "not images": tree.others,
         }
         skipped = {

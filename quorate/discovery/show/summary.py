@@ -24,15 +24,13 @@ def reading_lines(trial: Trial, findings: Iterable[Finding], root: Path) -> list
 def _found(trial: Trial) -> Iterator[str]:
     images, recipe = trial.images, trial.reading.recipe
     origins = Origins(images, trial.data, replace(recipe, layout=trial.reading.layout))
-    layout = " and ".join(recipe.layout)
-    has_labels = recipe.flags or recipe.main_column(recipe.target)
-    how = (
-        [f"{'labels' if has_labels else 'roles'} from {recipe.file}"]
-        if recipe.file and recipe.target != "caption"
-        else []
-    )
-    groups = f" in {counted(len(set(images.groups) - {''}), 'group')}" if images.groups else ""
-    yield ", ".join([f"{counted(len(images), 'image')}{groups}", *how, *([f"layout {layout}"] if layout else [])])
+    line = counted(len(images), "image")
+    if images.groups:
+        line += f" in {counted(len(set(images.groups) - {''}), 'group')}"
+    if recipe.file and recipe.target != "caption":
+        has_labels = recipe.flags or recipe.main_column(recipe.target)
+        line += f", {'labels' if has_labels else 'roles'} from {recipe.file}"
+    yield f"{line}, layout {' and '.join(recipe.layout)}" if recipe.layout else line
     if images.classes:
         yield f"{counted(len(images.classes), 'class')}: {class_counts(images)}; from {origins.of_classes}"
         if images.objective == "multi_label":
@@ -42,13 +40,10 @@ def _found(trial: Trial) -> Iterator[str]:
     else:
         yield f"captions from {origins.of_classes}"
     sizes = [f"{name} ({len(owner.images):,})" for name, owner in trial.owners.clients.items()]
-    source = (
-        f"from {origins.of_owners}"
-        if origins.of_owners and len(sizes) > 1 and not trial.has_simulated_owners
-        else trial.note
-    )
+    are_real = len(sizes) > 1 and not trial.has_simulated_owners
+    source = f"from {origins.of_owners}" if are_real and origins.of_owners else trial.note
     yield f"{counted(len(sizes), 'owner')}: {listed(sizes, MOST_OWNERS)}; {source}"
-    yield from () if trial.has_simulated_owners or len(sizes) < 2 else _respelled(trial.owners)
+    yield from _respelled(trial.owners) if are_real else ()
     if trial.owners.held_out:
         yield f"only tested on: {listed(list(trial.owners.held_out))}"
     yield from origins.domains()
