@@ -107,7 +107,7 @@ def permuted(count: int, seed: int) -> Parts:
 
 def predefined(parts: Sequence[Part]) -> Parts:
     """The split that comes with a data set. parts: one per image."""
-    return Parts(*(np.flatnonzero(np.array(parts) == part) for part in PARTS))
+    return Parts(*(np.flatnonzero(np.array(parts, dtype=str) == part) for part in PARTS))
 
 
 def with_independent_parts(images: Images, seed: int) -> Images:

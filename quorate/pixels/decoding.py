@@ -176,7 +176,8 @@ def open_image(file: BinaryIO) -> Iterator[ImageFile.ImageFile]:
     """The image in a file, with its header read but no pixels yet. Raises ValueError with the reason."""
     with _quiet():
         limited, start = _LimitedFile(file), _start(file)
-        image = _open_dicom(file) if dicom.is_dicom(start) else _open_with_pillow(limited, start)
+        is_dicom = dicom.is_dicom(start)
+        image = dicom.DicomImage(file, _limit_dicom, MAX_FILE_SIZE) if is_dicom else _open_with_pillow(limited, start)
         with image:
             limited.max_reads, limited.max_bytes = MAX_READS, MAX_FILE_SIZE  # for the pixels
             _refuse_odd_sizes(*image.size)
@@ -265,10 +266,6 @@ def _start(file: BinaryIO) -> bytes:
     start = file.read(START)
     file.seek(0)
     return start
-
-
-def _open_dicom(file: BinaryIO) -> ImageFile.ImageFile:
-    return dicom.DicomImage(file, _limit_dicom, MAX_FILE_SIZE)
 
 
 def _limit_dicom(file: BinaryIO) -> BinaryIO:

@@ -1,6 +1,6 @@
 """What partitions have in common: names of clients, and shares drawn from a Dirichlet distribution."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 import numpy as np
 import numpy.typing as npt
@@ -39,6 +39,13 @@ def deal_classes(
         for _ in range(at_least - len(share)):
             share.append(max(shares, key=len).pop())
     return by_client([np.array(share, dtype=np.int64) for share in shares])
+
+
+def by_name(names: Sequence[str]) -> dict[str, Indices]:
+    """The images with each name, sorted by name. names: one for each image."""
+    distinct, of = np.unique(np.array(names), return_inverse=True)
+    owned = np.split(np.argsort(of, kind="stable"), np.cumsum(np.bincount(of))[:-1])
+    return dict(zip(distinct.tolist(), owned, strict=True))
 
 
 def by_client(shares: list[Indices]) -> dict[str, Indices]:

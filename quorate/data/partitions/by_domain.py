@@ -4,6 +4,7 @@ import numpy as np
 from pydantic import PositiveInt
 
 from quorate.data.images import Images, Indices
+from quorate.data.partitions._shares import by_name
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import DataError
 
@@ -24,10 +25,8 @@ class ByDomain:
 
     def split(self, images: Images, generator: np.random.Generator) -> dict[str, Indices]:
         """Deal each domain's images out like cards, class by class. Raises DataError if a domain has too few."""
-        domains, of = np.unique(np.array(images.domains), return_inverse=True)
-        owned = np.split(np.argsort(of, kind="stable"), np.cumsum(np.bincount(of))[:-1])
         shares: dict[str, Indices] = {}
-        for domain, mine in zip(domains.tolist(), owned, strict=True):
+        for domain, mine in by_name(images.domains).items():
             if len(mine) < self.count:
                 raise DataError(f"domain {domain} has {len(mine)} images, too few for {self.count} owners")
             shuffled = generator.permutation(mine)

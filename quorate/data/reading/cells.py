@@ -212,9 +212,9 @@ def cell_values(role: str, cell: str, separator: str | None = None, *, has_choic
     return (parse_cell("client" if role == "owner" else role, cell, ""),)
 
 
-def valid_name(text: str) -> str:
-    """The normalised name of a folder or a file. Raises DataError if it cannot be shown."""
+def valid_name(text: str, what: str = "the name") -> str:
+    """The normalised name of a folder or a file. Raises DataError, which begins with `what`, if it cannot be shown."""
     try:
         return str(_TYPES["label"][0].validate_python(text))
     except ValidationError:
-        raise DataError(f"the name {text!r} is not valid text", hint="rename it") from None
+        raise DataError(f"{what} {text!r} is not valid text", hint="rename it") from None

@@ -14,13 +14,10 @@ from pathlib import Path
 from typing import NamedTuple
 from unicodedata import normalize
 
-from pydantic import PositiveInt, TypeAdapter, ValidationError
+from pydantic import PositiveInt
 
-from quorate.data.images import (
-    NO_DOMAIN,
-    ListedImage,
-    Part,
-)
+from quorate.data.images import NO_DOMAIN, ListedImage, Part
+from quorate.data.reading.cells import valid_name
 from quorate.data.reading.file_tree import FileTree, excluded_files, folder_entries, is_folder
 from quorate.data.reading.layouts import FoundImages
 from quorate.data.reading.other_sources import refuse_other_source
@@ -29,15 +26,13 @@ from quorate.data.reading.path_patterns import Exclusions, Fields
 from quorate.pixels.decoding import SUFFIXES
 from quorate.pixels.folder_walk import SIDE_FILES, SYSTEM_FILES
 from quorate.pixels.image_files import is_image
-from quorate.schemas.base import Frozen, Label, Name
+from quorate.schemas.base import Frozen, Name
 from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import normalise_name
 from quorate.schemas.validation_errors import shorten
 
 LAYOUT = "use <root>/<domain>/<class>/<file>, or describe the folders in data.params.layout; `quorate init` finds it"
-
-_LABEL: TypeAdapter[str] = TypeAdapter(Label)
 
 
 class Expected(Frozen):
@@ -172,7 +167,7 @@ class FolderScan:
         folders = []
         for entry in self._entries(parent):
             if is_folder(entry):
-                _refuse_invalid_name(entry)
+                valid_name(entry.name, f"{parent}: the folder name")
                 folders.append(entry)
             elif entry.suffix.lower() in SUFFIXES:
                 raise DataError(f"{entry} is not in a class folder", hint=LAYOUT)
@@ -228,14 +223,6 @@ def _parts(folders: Sequence[Path]) -> dict[Path, Part]:
     return parts
 
 
-def _refuse_invalid_name(folder: Path) -> None:
-    try:
-        _LABEL.validate_python(folder.name)
-    except ValidationError:
-        message = f"{folder.parent}: the folder name {folder.name!r} is not valid text"
-        raise DataError(message, hint="rename it") from None
-
-
 def refuse_split_as_classes(listed: Sequence[ListedImage]) -> None:
     """Refuse classes that are all named like parts of a split, as in `images/train` and `images/val`."""
     folders = {image.label: image.path.parent for image in listed}
@@ -259,9 +246,8 @@ def _domain_folders(root: Path, places: Mapping[str, Sequence[str]], expected: E
 
 def _existing(root: Path, place: str) -> Path | None:
     """The folder at a place under the root, whichever way Unicode writes its name there."""
-    if is_folder(root / place):
-        return root / place
-    return next((root / other for form in ("NFC", "NFD") if is_folder(root / (other := normalize(form, place)))), None)
+    spellings = (place, normalize("NFC", place), normalize("NFD", place))
+    return next((root / own for own in spellings if is_folder(root / own)), None)
 
 
 def refuse_unexpected(root: Path, listed: Sequence[ListedImage], expected: Expected) -> None:

@@ -11,8 +11,9 @@ import numpy as np
 
 from quorate.data.findings import Finding, Level, examples, left_out
 from quorate.data.image_contents import with_contents
-from quorate.data.images import NO_CLASS, Images, spellings
+from quorate.data.images import NO_CLASS, Images
 from quorate.data.new_names import new_name
+from quorate.data.reading.image_texts import with_classes
 from quorate.data.reading.review_tables import Labels, Row, file_keys, read_review, separator_for
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
@@ -63,17 +64,14 @@ class Corrections:
         if not self.changed:
             return source.with_findings(*self.findings())
         labels = [self.changed.get(place, own) for place, own in enumerate(self._labels)]
-        counts = Counter(name for own in labels for name in own)
-        if not counts:
+        if not any(labels):
             raise DataError(f"{self.table.file} leaves no image with a label", hint="fill in its labels")
         without_images = set(source.classes).difference(*self._labels)
-        index = {name: i for i, name in enumerate(sorted(spellings("classes", {*counts, *without_images})))}
-        rarest = np.array([index[min(own, key=counts.__getitem__)] if own else NO_CLASS for own in labels], np.int64)
-        images = replace(source, classes=tuple(index), labels=rarest, texts=tuple(labels) if source.texts else ())
+        images = replace(with_classes(source, labels, without_images), texts=tuple(labels) if source.texts else ())
         images = replace(images, unknown=_still_unknown(source.unknown, labels))
         if source.objective == "single_label":
             of_all = ("skipped", "ignored", "notes", "splits", "warnings", "findings")
-            kept = images.take(np.flatnonzero(rarest != NO_CLASS))
+            kept = images.take(np.flatnonzero(images.labels != NO_CLASS))
             images = replace(kept, **{name: getattr(source, name) for name in of_all})
         return images.with_findings(*self.findings())
 

@@ -5,21 +5,13 @@ captions as one class.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
 
-from quorate.data.images import (
-    NO_CLASS,
-    Images,
-    ListedImage,
-    OnUnreadable,
-    build_images,
-    check_files,
-    spellings,
-)
+from quorate.data.images import NO_CLASS, Images, ListedImage, OnUnreadable, build_images, check_files, spellings
 from quorate.schemas.errors import DataError
 from quorate.schemas.objective import Objective
 
@@ -45,12 +37,15 @@ def build_with_texts(
         return images
     if not any(texts):
         raise DataError(f"{source}: no image has a label")
-    return _with_classes(images)
+    return with_classes(images, texts)
 
 
-def _with_classes(images: Images) -> Images:
-    """Splits and partitions go by the rarest label of each image, so that rare classes are spread evenly."""
-    counts = Counter(name for names in images.texts for name in names)
-    index = {name: i for i, name in enumerate(sorted(spellings("classes", counts)))}
-    rarest = [index[min(names, key=counts.__getitem__)] if names else NO_CLASS for names in images.texts]
+def with_classes(images: Images, labels: Sequence[Sequence[str]], others: Iterable[str] = ()) -> Images:
+    """The images with their labels and these others as the classes. Raises DataError.
+
+    Splits and partitions go by the rarest label of each image, so that rare classes are spread evenly.
+    """
+    counts = Counter(name for names in labels for name in names)
+    index = {name: i for i, name in enumerate(sorted(spellings("classes", {*counts, *others})))}
+    rarest = [index[min(names, key=counts.__getitem__)] if names else NO_CLASS for names in labels]
     return replace(images, classes=tuple(index), labels=np.array(rarest, dtype=np.int64))

@@ -110,7 +110,7 @@ def _with_whole_split(images: Images, rows: ImageRows) -> Images:
 
 def _with_group_spellings(images: Images, rows: ImageRows) -> Images:
     """The images with the names that both `columns` and `roles` give their groups, so that runs can mix the two."""
-    if rows.recipe.old and rows.recipe.old.group and "group" not in rows.recipe.roles:
+    if rows.recipe.old_groups and "group" not in rows.recipe.roles:
         return replace(images, group_spellings={group: [id_key(group)] for group in set(images.groups)})
     if not (images.groups and (columns := columns_in(*rows.recipe.roles.get("group", ())))):
         return images
@@ -160,7 +160,7 @@ def _unused_parts(rows: ImageRows, main: JoinedTable) -> Iterator[Finding]:
 
 def _ungrouped(images: Images, recipe: Recipe, main: JoinedTable | None) -> Iterator[Finding]:
     """A warning if the column of the groups has gaps, or seems to be overlooked."""
-    if columns_in(*recipe.roles.get("group", ())) or (recipe.old and recipe.old.group):
+    if columns_in(*recipe.roles.get("group", ())) or recipe.old_groups:
         if alone := images.groups.count("") if images.groups else len(images):
             text = f"{alone:,} of the images have no group, so each is split on its own"
             yield Finding("no group", text, "give them ids; words such as NA, ND and unknown count as none")

@@ -7,7 +7,6 @@
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from functools import lru_cache
 from itertools import accumulate
 from typing import Annotated
 from unicodedata import normalize
@@ -47,7 +46,7 @@ class PathPattern:
         """The fields of a path with forward slashes; None if it does not match."""
         found = self._regex.fullmatch(path if path.isascii() else normalize("NFC", path))
         fields = found.groupdict() if found else None
-        return None if fields and "split" in fields and not _is_part(fields["split"]) else fields
+        return None if fields and "split" in fields and not part_named(fields["split"]) else fields
 
     def _translate(self, token: str) -> str:
         if token in WILDCARDS:
@@ -66,11 +65,6 @@ class PathPattern:
             return f"(?P={name})"
         self.fields.append(name)
         return span.regex(name) if span else f"(?P<{name}>{FIELDS[name]})"
-
-
-@lru_cache(maxsize=256)
-def _is_part(text: str) -> bool:
-    return part_named(text) is not None
 
 
 def _refuse_invalid(pattern: str) -> None:

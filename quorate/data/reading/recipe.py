@@ -112,10 +112,14 @@ class Recipe:
         return placeholders_in(str(self.file or ""), *self.layout)
 
     @property
+    def old_groups(self) -> list[Column]:
+        """The column of the groups that the parameter `columns` names, or none."""
+        return [self.old.group] if self.old and self.old.group else []
+
+    @property
     def columns(self) -> list[Column]:
         """The columns that have a role."""
-        old = [self.old.group] if self.old and self.old.group else []
-        return columns_in(*chain(*self.roles.values()), *old)
+        return columns_in(*chain(*self.roles.values()), *self.old_groups)
 
     @property
     def needs_root(self) -> bool:

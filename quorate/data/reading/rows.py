@@ -82,7 +82,7 @@ class ImageRows:
     def _table_findings(self) -> list[Finding]:
         recipe, findings = self.recipe, list(self._values.findings)
         filled = [own for role in FILLED for own in recipe.roles.get(role, ())[-1:] if isinstance(own, Column)]
-        filled += [recipe.old.group] if recipe.old and recipe.old.group else []
+        filled += recipe.old_groups
         for name, table in self.fields.tables.items():
             titles = [own.title for own in recipe.columns if own.table == name]
             findings += table.findings(titles, [own.title for own in filled if own.table == name])
@@ -210,9 +210,8 @@ class ImageRows:
 
     def _read_groups(self) -> None:
         """Read the groups. The role wins over the old column, and that over a placeholder."""
-        spelled: list[Source] = [Placeholder("group")] if "group" in self.recipe.placeholders else []
-        spelled += [self.recipe.old.group] if self.recipe.old and self.recipe.old.group else []
-        for field in spelled:
+        in_paths = [Placeholder("group")] if "group" in self.recipe.placeholders else []
+        for field in in_paths + self.recipe.old_groups:
             found = [(row, names) for row, names in self._with(self._read("group", field)) if names]
             self._refuse_second_rows("group", [row for row, names in found if len(names) > 1])
             for row, names in found:

@@ -11,6 +11,7 @@ import numpy as np
 from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
 from quorate.data.images import NO_DOMAIN, Images, Indices
+from quorate.data.partitions._shares import by_name
 from quorate.data.reading.corrections import Corrections
 from quorate.data.reading.review_tables import unlisted_images, with_listed_review
 from quorate.data.splitting.group_partition import partition_groups
@@ -110,12 +111,8 @@ class Owners:
         found: dict[str, dict[str, list[str]]] = {"val": {}, "folds": {}, "test": {}}
         for name, owner in self.clients.items():
             if groups := owner.images.groups:
-                parts = {
-                    "val": owner.parts.tuning,
-                    "folds": owner.parts.calibrating_folds,
-                    "test": owner.parts.checking,
-                }
-                for part, images in parts.items():
+                own = owner.parts
+                for part, images in (("val", own.tuning), ("folds", own.calibrating_folds), ("test", own.checking)):
                     found[part][name] = [groups[i] for i in images.tolist()]
         return {part: overlaps(groups) for part, groups in found.items()}
 
@@ -261,7 +258,10 @@ def _with_split_or_domains(images: Images, hold_out: Collection[str]) -> Images:
 def _partition(choice: Choice | None, images: Images, seed: int) -> dict[str, Indices]:
     """The images of each client: as the data set says, by a partition, or all of one client without a name."""
     if images.clients:
-        return _given_clients(choice, images)
+        if choice is not None:
+            message = f"the data set names the owner of each image, so partition {choice.name} has nothing to divide"
+            raise DataError(message, hint="leave out the partition, or the owners in the data set")
+        return by_name(images.clients)
     if choice is None:
         return {"": np.arange(len(images), dtype=np.int64)}
     generator = np.random.default_rng(derive(seed, "partition"))
@@ -270,18 +270,6 @@ def _partition(choice: Choice | None, images: Images, seed: int) -> dict[str, In
         return partition_groups(partition, images, generator)
     shares: dict[str, Indices] = partition.split(images, generator)
     return shares
-
-
-def _given_clients(choice: Choice | None, images: Images) -> dict[str, Indices]:
-    if choice is not None:
-        raise DataError(
-            f"the data set names the owner of each image, so partition {choice.name} has nothing to divide",
-            hint="leave out the partition, or the owners in the data set",
-        )
-    owners = np.array(images.clients)
-    order = np.argsort(owners, kind="stable").astype(np.int64)
-    names, starts = np.unique(owners[order], return_index=True)
-    return dict(zip(names.tolist(), np.split(order, starts[1:]), strict=True))
 
 
 def _split(data: Data, name: str, images: Images, seed: int) -> Parts:

@@ -7,9 +7,10 @@ from pathlib import Path
 
 from quorate.data.class_names import join_quoted
 from quorate.data.findings import Finding
-from quorate.data.images import Images, Indices
+from quorate.data.images import Images
+from quorate.data.label_matrix import present_classes
 from quorate.data.reading.cells import MAYBE_MISSING
-from quorate.data.splitting.owners import Owner, Owners
+from quorate.data.splitting.owners import Owners
 from quorate.discovery.check.doubts import doubts_of
 from quorate.discovery.propose.columns import divide_alike
 from quorate.discovery.propose.masks import find_masks, masks_among
@@ -62,16 +63,11 @@ def missing_value_warning(kind: str, name: str) -> Finding:
 def _never_trained(owners: Owners) -> Iterator[Finding]:
     """Warn if a class has test images, but no client trains on it."""
     everyone = (owners.clients | owners.held_out).values()
-    trained = {name for owner in everyone for name in _classes(owner, owner.parts.train)}
-    tested = {name for owner in everyone for name in _classes(owner, owner.parts.tested)}
+    trained = {name for owner in everyone for name in present_classes(owner.images.take(owner.parts.train))}
+    tested = {name for owner in everyone for name in present_classes(owner.images.take(owner.parts.tested))}
     if names := sorted(tested - trained):
         hint = "add training images; exclude test images without a label"
         yield Finding("never trained", f"tested but never trained on here: {join_quoted(names)}", hint)
-
-
-def _classes(owner: Owner, part: Indices) -> list[str]:
-    counts = owner.images.take(part).class_counts()
-    return [name for name, count in zip(owner.images.classes, counts, strict=True) if count]
 
 
 def share_no_class(images: Images) -> bool:

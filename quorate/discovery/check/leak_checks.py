@@ -12,7 +12,7 @@ from quorate.data.findings import Finding
 from quorate.data.images import Images
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.splitting.train_test_overlap import copy_keys, find_overlap, find_shared_groups
-from quorate.data.train_test_split import PARTS, Parts
+from quorate.data.train_test_split import predefined
 from quorate.discovery.check.unused_tables import short_path
 from quorate.discovery.propose.groups import named_rules
 from quorate.discovery.twins import Twins
@@ -36,8 +36,7 @@ def identical_files(images: Images, twins: Twins) -> list[Finding]:
     keys = {i: str(own[0]) for own in sorted(twins.sets) for i in own}
     images = replace(images.take(np.fromiter(keys, np.int64)), copies=tuple(keys.values()))
     images = replace(images, paths=list(map(Path, images.names)) or images.paths)
-    parts = Parts(*(np.flatnonzero([own == part for own in images.parts]) for part in PARTS))
-    owners, bound = [Owner("all", images, parts)], "at least " if twins.unknown else ""
+    owners, bound = [Owner("all", images, predefined(images.parts))], "at least " if twins.unknown else ""
     return [*_tested_copies(owners, bound), *_two_classes(owners, bound)]
 
 

@@ -72,10 +72,9 @@ def try_reading(reading: Reading, files: Files, cache: Path, *, is_site: bool) -
         message = f"{where} has a single class, {images.classes[0]!r}{besides}"
         raise DataError(f"{message}: a classifier needs two")
     if is_site:
-        return Trial(
-            reading, data, images, owners_of(images, data, seed=0, site="site"), "this site", files.choices.split
-        )
-    data, owners, note = _with_owners(data, images, by_domain=reading.are_domains_owners)
+        owners, note = owners_of(images, data, seed=0, site="site"), "this site"
+    else:
+        data, owners, note = _with_owners(data, images, by_domain=reading.are_domains_owners)
     return Trial(reading, data, images, owners, note, files.choices.split)
 
 

@@ -93,8 +93,7 @@ class Origins:
         if self._data.name == "huggingface" and role != "split":
             title = self._data.params.get(COLUMN_OF.get(role, role))
             return f"the column {title!r}" if title else ""
-        old = [recipe.old.group] if role == "group" and recipe.old and recipe.old.group else []
-        if fields := recipe.roles.get(role, old):
+        if fields := recipe.roles.get(role, recipe.old_groups if role == "group" else ()):
             return (" and " if role == "group" else ", or else ").join(map(self._field_text, fields))
         if role in placeholders_in(*recipe.layout):
             name = field_in(recipe.layout[0], role) if len(recipe.layout) == 1 else ""
