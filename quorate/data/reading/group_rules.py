@@ -13,7 +13,7 @@ from quorate.data.disjoint_sets import DisjointSets
 from quorate.data.findings import Finding
 from quorate.data.images import Images
 from quorate.data.reading.fields import Column
-from quorate.data.reading.name_parts import Span, check_placed_first, split_token
+from quorate.data.reading.name_parts import check_placed_first, split_token
 from quorate.data.reading.name_words import stem, words
 from quorate.data.reading.neighbours import NeighbourRule, neighbour_keys
 from quorate.data.reading.path_patterns import MOST_PER_NAME
@@ -67,7 +67,8 @@ class NamePattern:
 
     def _compile(self, name: str) -> re.Pattern[str]:
         fields = TOKEN.findall(name)
-        tokens = TOKENS | {field: span.regex() for field in fields if (span := _span_of_group(field))}
+        spans = {field: split_token(field)[1] for field in fields if field.startswith("{group:")}
+        tokens = TOKENS | {field: span.regex() for field, span in spans.items() if span}
         if unknown := [field for field in fields if field not in tokens]:
             known = ", ".join(TOKENS)
             raise ValueError(f"the pattern {shorten(self.text)!r} has {shorten(unknown[0])}, which is none of {known}")
@@ -75,10 +76,6 @@ class NamePattern:
             raise ValueError(f"the pattern {shorten(self.text)!r} has over {MOST_PER_NAME} wildcards in a name")
         pattern = "".join(tokens.get(token) or re.escape(token) for token in TOKEN.split(name))
         return re.compile(pattern, re.IGNORECASE | re.DOTALL)
-
-
-def _span_of_group(token: str) -> Span | None:
-    return split_token(token)[1] if token.startswith("{group:") else None
 
 
 def as_tuple(value: Any) -> Any:

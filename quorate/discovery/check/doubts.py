@@ -3,7 +3,7 @@
 import os
 import re
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher
 from itertools import combinations, zip_longest
 from pathlib import Path
@@ -220,11 +220,8 @@ def _is_misspelt(name: str, other: str, *signs: bool) -> bool:
     short, long = sorted(one ^ two, key=len)
     if not (short + long).isalpha():
         return False
-    return (len(short) > 2 and long in _plurals(short)) or (len(short) > 5 and _is_slip(short, long))
-
-
-def _plurals(word: str) -> Collection[str]:
-    return {f"{word}s", f"{word}es", f"{word[:-1]}ies"}
+    is_plural = long in (f"{short}s", f"{short}es", f"{short[:-1]}ies")
+    return (len(short) > 2 and is_plural) or (len(short) > 5 and _is_slip(short, long))
 
 
 def _is_slip(short: str, long: str) -> bool:

@@ -14,7 +14,7 @@ from quorate.data.splitting.owners import Owners, owners_of, read_images
 from quorate.discovery.check.doubts import doubts_of, dropped
 from quorate.discovery.check.odd_cells import odd_cells
 from quorate.discovery.propose.files import Files
-from quorate.discovery.propose.groups import with_named_groups
+from quorate.discovery.propose.groups import count_groups, with_named_groups
 from quorate.discovery.propose.renames import rename_patterns, with_patterns_applied
 from quorate.discovery.reading import Choices, Reading, SplitOfRun
 from quorate.discovery.twins import Twins
@@ -134,7 +134,7 @@ def _with_owners(data: Data, images: Images, *, by_domain: bool) -> tuple[Data, 
 
 def _simulated(data: Data, images: Images, shared: Images) -> tuple[Data, Owners]:
     """As many owners as can all be trained and tested. shared: the images that are not held out."""
-    units = len(set(shared.groups) - {""}) + shared.groups.count("") if shared.groups else len(shared)
+    units = count_groups(shared.groups) or len(shared)
     for clients in range(max(1, min(SIMULATED_OWNERS, units // 2)), 0, -1):
         params = {"clients": clients, "at_least": min(TESTABLE, units // clients)}
         data = data.model_copy(update={"partition": Choice(name="dirichlet", params=params)})

@@ -48,7 +48,7 @@ def with_named_groups(reading: Reading, images: Images, files: Files) -> Reading
     if _are_tied(images.groups):
         return reading
     columns = [own for own in files.columns if _names_groups(own) and own.table != reading.recipe.file]
-    for column in sorted(columns, key=lambda own: _count(own.values)):
+    for column in sorted(columns, key=lambda own: count_groups(own.values)):
         ids = ["" if place is None else id_key(column.values[place]) for place in files.places(images.paths)]
         named = [key_of(path.name) for path, own in zip(images.paths, ids, strict=True) if own]
         if not (wider := _widened(images, ids)) or _fits_by_chance(column, named):
@@ -90,7 +90,7 @@ def _fits_by_chance(column: ColumnField, names: Sequence[str]) -> bool:
 def _widened(images: Images, keys: Sequence[str]) -> Images | None:
     """The images with these groups too; None if that ties no further images, or too many for a split."""
     wider = joined(images.groups, keys)
-    is_new = _count(wider) < (_count(images.groups) or len(images))
+    is_new = count_groups(wider) < (count_groups(images.groups) or len(images))
     return replace(images, groups=wider) if is_new and can_be_split(images, wider) else None
 
 
@@ -142,10 +142,10 @@ def can_be_split(images: Images, groups: Sequence[str]) -> bool:
     labels = images.labels.tolist()
     classes, sizes = Counter(labels), Counter(zip(labels, groups, strict=True))
     in_large = sum(n for (label, group), n in sizes.items() if group and n > max(1, LARGE * classes[label]))
-    return _count(groups) >= FEWEST and in_large <= IN_LARGE * len(groups)
+    return count_groups(groups) >= FEWEST and in_large <= IN_LARGE * len(groups)
 
 
-def _count(groups: Sequence[str]) -> int:
+def count_groups(groups: Sequence[str]) -> int:
     """The groups, of which each image without one is its own."""
     return len(set(groups) - {""}) + groups.count("")
 

@@ -93,8 +93,7 @@ class JoinSearch:
         return None
 
     def _columns(self) -> Iterator[tuple[Sheet, int]]:
-        sheets = (sheet for sheet in self._sheets if sheet.rows)
-        for sheet in sheets:
+        for sheet in (sheet for sheet in self._sheets if sheet.rows):
             titles = list(map(plain, sheet.rows[0]))
             if self._key and plain(self._key) in titles:
                 yield sheet, titles.index(plain(self._key))
@@ -133,15 +132,8 @@ class JoinSearch:
             said = _determined(sheet, column)
             if is_part or (fits and (said or is_unique or above)):
                 is_namesake = str(target.source).endswith(f":{join.key[0]}")
-                score = (
-                    is_unique or bool(above),
-                    is_named or are_words,
-                    round(likeness, 1),
-                    min(said, 2),
-                    is_namesake,
-                    share,
-                )
-                yield score, join
+                is_key, is_meant = is_unique or bool(above), is_named or are_words
+                yield (is_key, is_meant, round(likeness, 1), min(said, 2), is_namesake, share), join
 
     def _join(self, sheet: Sheet, column: int, matches: str | None, *, is_known: bool) -> Join:
         """is_known: the first row has the key of an image. If not, that image may only be missing."""

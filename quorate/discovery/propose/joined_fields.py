@@ -160,11 +160,8 @@ class JoinedFields:
 
     def _columns(self, table: str) -> list[ColumnField]:
         header = self.values.table(table).header[:MOST_COLUMNS]
-        keys = [
-            column_indices(header).get(plain(key))
-            for key in self.joins[table].key
-            if not key.isdecimal() or not self.joins[table].header
-        ]
+        join, indices = self.joins[table], column_indices(header)
+        keys = [indices.get(plain(key)) for key in join.key if not (key.isdecimal() and join.header)]
         return [self._field(table, title) for place, title in enumerate(header) if place not in keys]
 
     def _field(self, table: str, column: str) -> ColumnField:

@@ -69,10 +69,8 @@ def readings_of(files: Files, cache: Path) -> list[Reading]:
     if found[0].question:
         raise found[0].question
     masks = f"taken for masks: {len(files.masked):,} files ({', '.join(files.masks[:MOST_OTHERS])})"
-    found = [
-        _excluding(own, [*choices.exclude, *files.masks], [note("masks", masks)] if files.masks else [])
-        for own in found
-    ]
+    notes = [note("masks", masks)] if files.masks else []
+    found = [_excluding(own, [*choices.exclude, *files.masks], notes) for own in found]
     finished = 1 if found[0].is_folder else 2  # the second may take the place of a broken table
     return [_finished(reading, files) for reading in found[:finished]] + found[finished : 2 * MOST_OTHERS]
 

@@ -226,12 +226,8 @@ class TableSearch:
             own = {path: columns for path in files if (columns := self._like(tables[first], path, tables))}
             lost = [path for path in files if path not in own and part_named(files[path].get("split", "")) != "test"]
             varies = all(len({files[path][name] for path in own}) > 1 for name in pattern.fields)
-            if (
-                varies
-                and first in own
-                and not lost
-                and all(not tables[path].labels for path in tables.keys() & files.keys() - own.keys())
-            ):
+            misses_labels = any(tables[path].labels for path in files if path in tables and path not in own)
+            if varies and first in own and not (lost or misses_labels):
                 every = (file.relative_to(self.tree.root).as_posix() for file in matching_files(self.tree.root / text))
                 skipped = [path for path in every if path not in own]
                 families.append(Family(self.tree.root / text, [(own[path], files[path]) for path in own], skipped))
@@ -288,9 +284,8 @@ def _stem(path: str) -> str:
 def _has_classes(level: Level, rows: Sequence[Row]) -> bool:
     """Whether the folders of a level only sort the images by their labels, which the table may correct."""
     pairs = {(name, row.label) for name, row in zip(level.names, rows, strict=True)}
-    are_labels = len(pairs) == len(level.distinct) or all(
-        (name, name) in pairs and not name.isdecimal() for name in level.distinct
-    )
+    have_same_names = all((name, name) in pairs and not name.isdecimal() for name in level.distinct)
+    are_labels = len(pairs) == len(level.distinct) or have_same_names
     return role(level, None) == "owner" and not level.names_owners and are_labels
 
 

@@ -148,12 +148,8 @@ def _rare(field: Field) -> list[str]:
     """Return the rare values: slips and illustrations, which would become classes of their own."""
     rare = {value: count for value, count in field.counts.items() if count <= STRAY_IMAGES}
     common = len(field.counts) - len(rare)
-    if (
-        common < 2
-        or len(rare) > MOST_VALUES
-        or len(field.counts) > FEW_VALUES
-        or sum(rare.values()) > (1 - MOST) * field.counts.total()
-    ):
+    are_few = len(rare) <= MOST_VALUES and sum(rare.values()) <= (1 - MOST) * field.counts.total()
+    if common < 2 or len(field.counts) > FEW_VALUES or not are_few:
         return []
     return [f"{shorten(value, LONGEST_VALUE)} ({rare[value]})" for value in sorted(rare, key=len)]
 
