@@ -1,7 +1,7 @@
 """The settings of a process, from the environment: servers, credentials, logging.
 
 Only this module reads environment variables (`QUORATE_*`). For each setting, `QUORATE_<NAME>_FILE` can name a file with
-the value instead, as for container secrets.
+the value instead, as for container secrets. The shell or Compose reads `.env`.
 
 blobs: `file:FOLDER`, or `http(s)://HOST[:PORT]/BUCKET` of any S3.   state (with the stream): `file:FOLDER`, or Redis.
 bus: `local:` (this process), or Redis.   Redis: `redis://HOST[:PORT][/DB]`, `rediss://…`, `unix:///SOCKET[?db=DB]`,
@@ -20,8 +20,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, Self
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, Field, SecretStr, ValidationError, ValidationInfo, field_validator, model_validator
-from pydantic.fields import FieldInfo
-from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
+from pydantic_settings import BaseSettings, SettingsConfigDict
 from pydantic_settings import SettingsError as _SourceError
 
 from quorate.infra.disk.file_status import is_file
@@ -141,28 +140,20 @@ def _file_of(name: str) -> str:
     return "" if os.environ.get(variable) else os.path.expanduser(os.environ.get(f"{variable}_FILE", "").strip("\r\n"))
 
 
-class _Files(PydanticBaseSettingsSource):
-    """`QUORATE_<NAME>_FILE`: the value is the content of that file, without surrounding white space.
+def _from_file(name: str) -> str | None:
+    """The content of `QUORATE_<NAME>_FILE`, without surrounding white space. Raises SettingsError.
 
-    It applies if the variable itself is not set or is empty.
+    None if no file is named, or if the variable itself has a value.
     """
-
-    def get_field_value(self, field: FieldInfo, field_name: str) -> tuple[Any, str, bool]:
-        """The content of the file named for this field, or None."""
-        if not (path := _file_of(field_name)):
-            return None, field_name, False
-        try:
-            with Path(path).open("rb") as f:
-                data = f.read(65_536)  # not all of it: /dev/zero has no end
-            return data.decode(marked_encoding(data) or "utf-8").strip(), field_name, False
-        except (OSError, UnicodeDecodeError) as e:
-            reason = getattr(e, "strerror", None) or "not text"
-            raise SettingsError(f"{PREFIX}{field_name.upper()}_FILE: cannot read {path}: {reason}") from None
-
-    def __call__(self) -> dict[str, Any]:
-        """All fields for which a file is named."""
-        values = {name: self.get_field_value(field, name)[0] for name, field in self.settings_cls.model_fields.items()}
-        return {name: value for name, value in values.items() if value is not None}
+    if not (path := _file_of(name)):
+        return None
+    try:
+        with Path(path).open("rb") as f:
+            data = f.read(65_536)  # not all of it: /dev/zero has no end
+        return data.decode(marked_encoding(data) or "utf-8").strip()
+    except (OSError, UnicodeDecodeError) as e:
+        reason = getattr(e, "strerror", None) or "not text"
+        raise SettingsError(f"{PREFIX}{name.upper()}_FILE: cannot read {path}: {reason}") from None
 
 
 def _host_and_port(address: str) -> tuple[str, int] | None:
@@ -228,8 +219,9 @@ class Settings(BaseSettings):
     _key_files: frozenset[str] = frozenset()
 
     def __init__(self, **values: Any) -> None:
-        """Also notes which keys of the S3 come from files that can be read again, as a pipe cannot."""
-        super().__init__(**values)
+        """Also reads the files of settings, and notes which keys of the S3 can be read again, as a pipe cannot."""
+        from_files = {name: text for name in type(self).model_fields if (text := _from_file(name)) is not None}
+        super().__init__(**(from_files | values))
         names = {*_KEY_PARTS, "s3_credentials"} - values.keys()
         self._key_files = frozenset(name for name in names if is_file(Path(_file_of(name))))
 
@@ -286,18 +278,6 @@ class Settings(BaseSettings):
     def service_metrics_address(self) -> tuple[str, int] | None:
         """(host, port) of the service's metrics, or None."""
         return _host_and_port(self.service_metrics)
-
-    @classmethod
-    def settings_customise_sources(
-        cls,
-        settings_cls: type[BaseSettings],
-        init_settings: PydanticBaseSettingsSource,
-        env_settings: PydanticBaseSettingsSource,
-        *_: Any,
-        **__: Any,
-    ) -> tuple[PydanticBaseSettingsSource, ...]:
-        """The environment, and the files that it names. The shell or compose reads `.env`."""
-        return init_settings, _Files(settings_cls), env_settings
 
 
 def read() -> Settings:
@@ -377,8 +357,7 @@ def forces_cpu() -> bool:
 
 
 def _current_value(name: str) -> str | None:
-    from_file: str | None = _Files(Settings).get_field_value(Settings.model_fields[name], name)[0]
-    return os.environ.get(PREFIX + name.upper(), "").strip("\r\n") or from_file
+    return os.environ.get(PREFIX + name.upper(), "").strip("\r\n") or _from_file(name)
 
 
 def folder(url: str) -> Path:
