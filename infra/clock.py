@@ -71,6 +71,16 @@ class VirtualClock:
         self.wait(moment)
 
 
+def poll(is_done: Callable[[], bool], within_s: float, every_s: float = 0.05) -> bool:
+    """Ask at least once, and again until the answer is yes. Returns False if the wall time is up before that."""
+    until = time.monotonic() + within_s
+    while not is_done():
+        if time.monotonic() >= until:
+            return False
+        time.sleep(every_s)
+    return True
+
+
 K = TypeVar("K")
 V = TypeVar("V")
 

@@ -7,11 +7,12 @@ mistaken for another that once had its id. Without /proc, as on a Mac, none is f
 import os
 import re
 import signal
-import time
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+
+from quorate.infra.clock import poll
 
 PROC = Path("/proc")
 STOPS_WITHIN_S = 10.0
@@ -64,9 +65,7 @@ def _members(leaders: Collection[Process]) -> list[Process]:
 
 
 def _wait_for(processes: Collection[Process], within_s: float) -> None:
-    until = time.monotonic() + within_s
-    while any(process.is_running() for process in processes) and time.monotonic() < until:
-        time.sleep(0.05)
+    poll(lambda: not any(process.is_running() for process in processes), within_s)
 
 
 def _processes() -> Iterator[Process]:

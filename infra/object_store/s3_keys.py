@@ -16,6 +16,7 @@ from typing import Self
 
 from pydantic import AwareDatetime, BaseModel, Field
 
+from quorate.infra.clock import poll
 from quorate.schemas.errors import SettingsError
 
 EVERY_S = 2.0
@@ -106,10 +107,8 @@ class LiveKeys:
 
     def settle(self) -> bool:
         """Wait a moment for better keys than the first ones, if they rotate. Returns whether they have come."""
-        first, until = self.current, time.monotonic() + SETTLE_S
-        while self.renew() == first and self.source.rotates and time.monotonic() < until:
-            time.sleep(SETTLE_S / 10)
-        return self.current != first
+        first, within_s = self.current, SETTLE_S if self.source.rotates else 0.0
+        return poll(lambda: self.renew() != first, within_s, every_s=SETTLE_S / 10)
 
     def _first(self) -> Keys:
         read, until = self.source.first, time.monotonic() + SETTLE_S

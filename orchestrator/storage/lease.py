@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from quorate.infra.clock import poll
 from quorate.infra.object_store.blobs import BlobStore
 from quorate.infra.runtime import CheckedStore
 from quorate.infra.state_store.state import StateStore
@@ -37,11 +38,8 @@ class Lease:
 
     def acquire(self, *, wait_s: float = 0.0) -> None:
         """Take the lease, waiting at most `wait_s` seconds for it. Raises LeaseLost."""
-        until = time.monotonic() + wait_s
-        while not self.state.acquire(self.run, self.owner, LEASE_S):
-            if time.monotonic() >= until:
-                raise LeaseLost(f"run {self.run} is owned by another loop", hint="quorate run --resume waits for it")
-            time.sleep(0.2)
+        if not poll(lambda: self.state.acquire(self.run, self.owner, LEASE_S), wait_s, every_s=0.2):
+            raise LeaseLost(f"run {self.run} is owned by another loop", hint="quorate run --resume waits for it")
         self.extended, self._store_is_whole = time.monotonic(), True
 
     def renewal_due(self) -> bool:

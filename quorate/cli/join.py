@@ -4,7 +4,6 @@ import contextlib
 import os
 import sys
 import time
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -14,6 +13,7 @@ from quorate.api.findings import Findings
 from quorate.cli.options import FILE
 from quorate.infra import logs, settings
 from quorate.infra.access.worker_stores import SiteState
+from quorate.infra.clock import poll
 from quorate.infra.disk.file_status import exists, resolve
 from quorate.infra.disk.files import write_whole
 from quorate.infra.local.local_servers import refuse_windows
@@ -185,15 +185,8 @@ def _hold_keys(credentials: Invitation) -> None:
         claim()
         settings.touch_heartbeat()
 
-    _wait_for_claim(claim, name)
+    # Two key holders with different keys would spoil each other's sums. The claim of a dead one expires.
+    if not poll(claim, CLAIM_S + 1, every_s=0.5):
+        raise ConfigError(f"another key holder with another key serves as {name}", hint="stop that one first")
     with repeating(show_presence, HEARTBEAT_S), contextlib.suppress(KeyboardInterrupt):
         serve_calls(environment, credentials.worker_key, partial(events.answer, holder))
-
-
-def _wait_for_claim(claim: Callable[[], bool], name: str) -> None:
-    """Two key holders with different keys would spoil each other's sums. The claim of a dead one expires."""
-    until = time.monotonic() + CLAIM_S + 1
-    while not claim():
-        if time.monotonic() > until:
-            raise ConfigError(f"another key holder with another key serves as {name}", hint="stop that one first")
-        time.sleep(0.5)
