@@ -4,7 +4,7 @@ import os
 import re
 import sys
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
 from typing import IO, Any, cast
@@ -160,7 +160,7 @@ def print_note(text: object) -> None:
 
 def _print_labelled(label: str, colour: str | None, text: object) -> None:
     """A terminal gets it wrapped, with the label in colour. A log or a program gets one line."""
-    console, line = Console(stderr=True, force_jupyter=False), f"{label}: {one_line(text)}"
+    console, line = stderr(), f"{label}: {one_line(text)}"
     if sys.stderr is not None and sys.stderr.isatty():
         line = "\n".join(wrapped(line, console.width, "  "))
         if colour and console.color_system and not console.no_color:
@@ -244,20 +244,26 @@ def _shortened(text: str, width: int) -> str:
     return f"{kept}…"[:width]
 
 
-class _Trimmed:
-    """A stream that drops the spaces with which rich fills up lines."""
+class EditedStream:
+    """A stream that changes each text that is written to it."""
 
-    def __init__(self, stream: IO[str]) -> None:
-        self.stream = stream
+    def __init__(self, stream: IO[str], edit: Callable[[str], str]) -> None:
+        self._stream, self._edit = stream, edit
 
     def write(self, text: str) -> int:
-        self.stream.write(re.sub(" +\n", "\n", text))
+        """Write a text. Raises TypeError for bytes, by which click tells streams apart."""
+        self._stream.write(self._edit(text) if isinstance(text, str) else text)
         return len(text)
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self.stream, name)
+        return getattr(self._stream, name)
 
 
 def stdout() -> Console:
-    """The console on which results are printed."""
-    return Console(file=cast(IO[str], _Trimmed(sys.stdout)))
+    """The console on which results are printed. It drops the spaces with which rich fills up lines."""
+    return Console(file=cast(IO[str], EditedStream(sys.stdout, lambda text: re.sub(" +\n", "\n", text))))
+
+
+def stderr(*, quiet: bool = False) -> Console:
+    """The console for progress and remarks. A notebook gets them as text too."""
+    return Console(stderr=True, quiet=quiet, force_jupyter=False)

@@ -13,8 +13,9 @@ Names of the user stay as they are: paths, what is in single quotes, and the tex
 import re
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
-from typing import IO, Any
+from typing import IO
 
+from quorate.infra.terminal.formatting import EditedStream
 from quorate.schemas.errors import SettingsError
 
 _WORD = r"[\w.-]*\w"
@@ -68,16 +69,8 @@ class HostCommands:
         return {command.partition("quorate {}")[0] for _, command in self.rules if " quorate {}" in command}
 
 
-class HostStream:
+class HostStream(EditedStream):
     """A stream that shows the host's commands in what is written to it."""
 
     def __init__(self, stream: IO[str], commands: HostCommands) -> None:
-        self._stream, self._commands = stream, commands
-
-    def write(self, text: str) -> int:
-        """Write a text. Raises TypeError for bytes, by which click tells streams apart."""
-        self._stream.write(self._commands.shown(text) if isinstance(text, str) else text)
-        return len(text)
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._stream, name)
+        super().__init__(stream, commands.shown)

@@ -5,9 +5,17 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 import click
-from rich.console import Console
 
-from quorate.infra.terminal.formatting import counted, one_line, plain, print_error, print_lines, stdout, wrapped
+from quorate.infra.terminal.formatting import (
+    counted,
+    one_line,
+    plain,
+    print_error,
+    print_lines,
+    stderr,
+    stdout,
+    wrapped,
+)
 from quorate.infra.terminal.status_line import LONG_S, Status
 from quorate.reports.screen import HEIGHT, Step, screen
 from quorate.schemas.collected_errors import collect_errors
@@ -62,7 +70,7 @@ class Findings:
         known = len(self.facts)
         with collect_errors() as damaged:
             try:
-                with Status(Console(stderr=True, quiet=self.quiet, force_jupyter=False), text, first_s) as status:
+                with Status(stderr(quiet=self.quiet), text, first_s) as status:
                     yield status
             except (ConfigError, DataError) as e:
                 ending = [e, *getattr(e, "others", ())]

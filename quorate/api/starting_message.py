@@ -12,12 +12,11 @@ from pathlib import Path
 from typing import Any
 
 import click
-from rich.console import Console
 from rich.control import Control
 from rich.segment import ControlType
 
 from quorate.infra.formats.yaml_files import read_mapping
-from quorate.infra.terminal.formatting import plain, wrapped
+from quorate.infra.terminal.formatting import plain, stderr, wrapped
 from quorate.orchestrator.experiment.shipped import shipped_files
 from quorate.schemas.errors import ConfigError
 
@@ -32,7 +31,7 @@ def print_starting(path: Path | None, overrides: Iterable[str] = (), *, quiet: b
 @contextmanager
 def starting(path: Path | None, overrides: Iterable[str] = (), *, quiet: bool = False) -> Iterator[None]:
     """As `print_starting`, but a terminal shows the line only while the block runs."""
-    console = Console(stderr=True, force_jupyter=False)
+    console = stderr()
     if quiet or not console.is_interactive:
         print_starting(path, overrides, quiet=quiet)
         yield

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import click
-from rich.console import Console
 
 from quorate.api.findings import Findings
 from quorate.api.result import Result
@@ -71,5 +70,5 @@ def _run(experiment: Experiment, *, quiet: bool) -> Path:
     if findings.problems:
         raise findings.problems[0]
     job, _ = submission.submit(spool, plan, None)
-    _follow(Follower(spool, job, Console(stderr=True, quiet=quiet, force_jupyter=False), verbose=False))
+    _follow(Follower(spool, job, formatting.stderr(quiet=quiet), verbose=False))
     return run_folder.FOLDER / job.name

@@ -2,11 +2,9 @@
 
 from collections.abc import Sequence
 
-from rich.console import Console
-
 from quorate.infra import settings
 from quorate.infra.site_access import keyed_settings
-from quorate.infra.terminal.formatting import print_lines, stdout
+from quorate.infra.terminal.formatting import print_lines, stderr, stdout
 from quorate.orchestrator.monitoring.actions import Action
 from quorate.orchestrator.service.overview import actions_here
 from quorate.orchestrator.service.spool import Spool
@@ -24,6 +22,6 @@ def coordinator_actions() -> list[Action]:
 
 def print_actions(found: Sequence[Action], *, as_json: bool = False) -> None:
     """Print a line for each, after an empty one. as_json: on stderr, because a program reads stdout."""
-    console = Console(stderr=True, force_jupyter=False) if as_json else stdout()
+    console = stderr() if as_json else stdout()
     if found:
         print_lines(console, "\n".join(["", *map(str, found)]), wrap=console.is_terminal)

@@ -3,7 +3,6 @@
 from pathlib import Path
 
 import click
-from rich.console import Console
 
 from quorate.api.findings import Findings
 from quorate.api.starting_message import starting
@@ -11,7 +10,7 @@ from quorate.cli.options import EXPERIMENT, RUN_NAME, SET
 from quorate.cli.site_checks import check_sites
 from quorate.infra import logs, settings
 from quorate.infra.libraries import loading_torch
-from quorate.infra.terminal.formatting import print_lines, print_note, print_warning
+from quorate.infra.terminal.formatting import print_lines, print_note, print_warning, stderr
 from quorate.orchestrator.service.spool import Job, Service, Spool, Submission
 from quorate.reports.plain_text import print_steps
 from quorate.reports.run_catalog import RunCatalog
@@ -44,7 +43,7 @@ def submit(experiment: Path | None, name: str | None, resume: str | None, overri
     click.echo(job.name)
     if job.progress() or resume:
         print_note("a run keeps the labels that it began with; if some were corrected since, start a new run")
-    console, steps = Console(stderr=True, force_jupyter=False), [Step("follow it", f"quorate watch {job.name}")]
+    console, steps = stderr(), [Step("follow it", f"quorate watch {job.name}")]
     print_lines(console, f"Result: run {job.name} {outcome}.", wrap=console.is_terminal)
     print_steps(steps, console)
 

@@ -3,13 +3,12 @@
 import sys
 
 import click
-from rich.console import Console
 
 from quorate.cli.actions import coordinator_actions
 from quorate.cli.options import REPORT_JSON, VERBOSE
 from quorate.cli.run import print_result
 from quorate.infra.disk.file_status import exists
-from quorate.infra.terminal.formatting import print_error, print_note
+from quorate.infra.terminal.formatting import print_error, print_note, stderr
 from quorate.orchestrator.monitoring.progress_display import before_summary
 from quorate.orchestrator.outcome.absences import saved_report
 from quorate.orchestrator.service.follower import Follower
@@ -27,9 +26,8 @@ def watch(name: str, as_json: bool, verbose: bool) -> None:
     spool = Spool()
     job = spool.job(name)
     if job.exists():
-        console = Console(stderr=True, quiet=as_json, force_jupyter=False)
         with before_summary():
-            _follow(Follower(spool, job, console, verbose=verbose, actions=coordinator_actions))
+            _follow(Follower(spool, job, stderr(quiet=as_json), verbose=verbose, actions=coordinator_actions))
     elif not exists(FOLDER / name / REPORT):
         raise ConfigError(f"no run {name!r} was submitted in this folder", hint="quorate runs lists all runs")
     report = saved_report(FOLDER / name)
