@@ -41,7 +41,7 @@ def memory_limit() -> float:
 
 def swap_bytes() -> float:
     """The swap space of this machine, or the lower limit of its container. Infinite on a Mac, which adds swap."""
-    found = re.search(r"^SwapTotal:\s*(\d+) kB", _text(PROC / "meminfo"), re.MULTILINE)
+    found = re.search(r"^SwapTotal:\s*(\d+) kB", system_text(PROC / "meminfo"), re.MULTILINE)
     with_memory = _cgroup_limits("memory", "memory.memsw.limit_in_bytes")
     limits = [*_cgroup_limits("", "memory.swap.max"), *(max(0, both - memory_limit()) for both in with_memory)]
     return min([1024 * int(found[1]) if found else inf, *limits])
@@ -52,17 +52,19 @@ def cgroup_values(controller: str, file: str) -> Iterator[str]:
 
     controller: its name in version 1 of cgroups, or empty for version 2.
     """
-    for controllers, group in re.findall(r"^\d+:([^:\n]*):/(.*)$", _text(PROC / "self/cgroup"), re.MULTILINE):
+    for controllers, group in re.findall(r"^\d+:([^:\n]*):/(.*)$", system_text(PROC / "self/cgroup"), re.MULTILINE):
         if controller in controllers.split(","):
             for mount in sorted({controller, controllers}):  # such as `cpu`, or `cpu,cpuacct`
-                yield from (_text(CGROUPS / mount / folder / file) for folder in (Path(group), *Path(group).parents))
+                for folder in (Path(group), *Path(group).parents):
+                    yield system_text(CGROUPS / mount / folder / file)
 
 
 def _cgroup_limits(controller: str, file: str) -> list[int]:
     return [int(text) for text in cgroup_values(controller, file) if text.isdecimal()]
 
 
-def _text(file: Path) -> str:
+def system_text(file: Path) -> str:
+    """The text of a file in /proc or /sys; empty if it cannot be read."""
     try:
         return file.read_text(encoding="utf-8", errors="replace").strip()
     except OSError:

@@ -6,9 +6,8 @@ from pathlib import Path
 
 import click
 
-from quorate.api.findings import Findings
 from quorate.api.result import Result
-from quorate.cli.site_checks import check_sites
+from quorate.cli.site_checks import checked_sites
 from quorate.cli.watch import _follow
 from quorate.infra.terminal import formatting
 from quorate.learning.inference.adapter_file import by_group, of_group
@@ -65,10 +64,8 @@ def _run(experiment: Experiment, *, quiet: bool) -> Path:
         except launcher.Interrupted as e:
             formatting.print_error(f"interrupted; continue with: quorate run --resume {e.run}")
             sys.exit(130)
-    plan, findings = submission.checked(experiment, service), Findings(quiet=True)
-    check_sites(experiment, findings)
-    if findings.problems:
-        raise findings.problems[0]
+    plan = submission.checked(experiment, service)
+    checked_sites(experiment)
     job, _ = submission.submit(spool, plan, None)
     _follow(Follower(spool, job, formatting.stderr(quiet=quiet), verbose=False))
     return run_folder.FOLDER / job.name

@@ -5,8 +5,7 @@ from pathlib import Path
 
 import click
 
-from quorate.api.findings import Findings
-from quorate.cli.site_checks import check_sites
+from quorate.cli.site_checks import checked_sites
 from quorate.discovery.show.joint_experiment import WHY_FEDCLIP, joint_experiment
 from quorate.discovery.show.new_experiment import Training, run_name
 from quorate.discovery.show.private_run import PrivateRun
@@ -132,8 +131,6 @@ def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterat
         yield f"the sums show whether an image was trained on, and its label; to limit that, {cure}"
     if experiment.privacy:
         yield "a picture with copies has less protection; only its site can see that, and is warned"
-    findings = Findings(quiet=True)
-    check_sites(experiment, findings)
-    yield from (f"warning: {warning}" for warning in findings.warnings)
+    yield from (f"warning: {warning}" for warning in checked_sites(experiment).warnings)
     if left_out:
         yield f"warning: left out, because they have not joined yet: {listed(left_out)}"

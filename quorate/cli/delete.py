@@ -36,18 +36,11 @@ from quorate.workers.governance.site_file import site_here
 
 
 @dataclass(frozen=True)
-class _OtherStore:
-    """A store in this folder that the settings do not name, and that may hold the run. hint: how to reach it."""
-
-    problem: str
-    hint: str
-
-
-@dataclass(frozen=True)
 class _Found:
     """What there is of a run. objects: their keys in the store. private: the folder of the site, if it has a part.
 
     servers: those of `quorate up` in this folder, if the store is theirs.
+    other_store: says that a store which the settings do not name may hold the run, and how to reach it.
     """
 
     run: str
@@ -55,7 +48,7 @@ class _Found:
     objects: list[str]
     private: Path | None
     servers: OwnServers | None
-    other_store: _OtherStore | None
+    other_store: StoreError | None
 
     @property
     def is_at_coordinator(self) -> bool:
@@ -104,7 +97,7 @@ def delete(run: str, yes: bool, keep_result: bool, site: Path | None) -> None:
     if found.servers:
         _erase(run, found.servers, environment)
     if found.other_store:
-        raise StoreError(f"run {run} is not deleted in full: {found.other_store.problem}", hint=found.other_store.hint)
+        raise StoreError(f"run {run} is not deleted in full: {found.other_store.message}", hint=found.other_store.hint)
     click.echo(f"deleted run {run}" + (", except its result" if keep_result else ""))
 
 
@@ -129,22 +122,22 @@ def _find(run: str, environment: Settings, site: Path | None, *, keep_result: bo
     if not (parts or objects or (servers and exists(servers.reminder(run)))):
         problem = f"run {run} has only its result here" if _deletion.has_result(run) else f"there is no run {run!r}"
         if other:
-            raise ConfigError(f"{problem}, but {other.problem}", hint=other.hint)
+            raise ConfigError(f"{problem}, but {other.message}", hint=other.hint)
         raise ConfigError(problem, hint="quorate runs lists what there is")
     return _Found(run, parts, objects, here.private if here and at_site else None, servers, other)
 
 
-def _other_store(run: str, environment: Settings, servers: OwnServers | None) -> _OtherStore | None:
+def _other_store(run: str, environment: Settings, servers: OwnServers | None) -> StoreError | None:
     """Where this folder may keep the run, apart from the store of the settings."""
     default = Settings.model_fields["blobs"].default
     local = settings.folder(default)
     is_named = environment.blobs.startswith("file:") and resolve(settings.folder(environment.blobs)) == resolve(local)
     if not is_named and is_dir(local / keys.root(run)) and any(FileBlobs(local).keys(keys.root(run))):
         hint = f"repeat this command in a new shell, with QUORATE_BLOBS={default}"
-        return _OtherStore(f"{local} holds objects of it", hint)
+        return StoreError(f"{local} holds objects of it", hint=hint)
     if has_own_store() and not servers:
         hint = f"start `quorate up` unless it runs, type `. {UP_FOLDER / 'env'}`, and repeat this command"
-        return _OtherStore(f"{UP_FOLDER} may hold objects of it", hint)
+        return StoreError(f"{UP_FOLDER} may hold objects of it", hint=hint)
     return None
 
 
@@ -213,7 +206,7 @@ def _remarks(found: _Found, environment: Settings) -> Iterator[str]:
         if not _run_files.has_seen_end(found.private, found.run):
             yield "This site has not seen the run end. If it is only paused, the site cannot go on with it."
     if found.other_store:
-        yield f"With these settings, the command cannot reach all of the run: {found.other_store.problem}."
+        yield f"With these settings, the command cannot reach all of the run: {found.other_store.message}."
     if not found.is_at_coordinator:
         return
     if _had_sites(found, environment):

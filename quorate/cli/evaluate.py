@@ -12,7 +12,7 @@ import click
 from quorate.api.starting_message import print_starting
 from quorate.cli._reading_options import READING, take_choices
 from quorate.cli.choosing import echo
-from quorate.cli.options import FILE, JSON, SiteName
+from quorate.cli.options import FILE, JSON, SiteName, as_typed
 from quorate.cli.result_options import MODEL, MODEL_NAME, opened_model
 from quorate.infra import logs
 from quorate.infra.disk.file_status import is_dir
@@ -93,21 +93,10 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
     if found.unreadable:
         print_warning(f"the scores leave out {formatting.counted(len(found.unreadable), 'unreadable file')}")
     if not as_json:
-        step = next_step(found, _as_typed(_OF_IMAGES), _as_typed(_OF_MODEL) if can_adapt else None)
-        print_ending(result(found), step, formatting.stdout())
+        of_images, of_model = shlex.join(as_typed(_OF_IMAGES)), shlex.join(as_typed(_OF_MODEL))
+        print_ending(result(found), next_step(found, of_images, of_model if can_adapt else None), formatting.stdout())
     if found.unreadable:
         sys.exit(1)
-
-
-def _as_typed(names: tuple[str, ...]) -> str:
-    """These parameters of the running command, as words for another one."""
-    given, words = click.get_current_context().params, list[str]()
-    for parameter in evaluate.params:
-        value = given[parameter.name] if parameter.name in names else None
-        flag = parameter.opts[:1] if isinstance(parameter, click.Option) else []
-        for one in value if isinstance(value, tuple) else [value]:
-            words += [] if one is None or one is False else flag if one is True else [*flag, str(one)]
-    return shlex.join(words)
 
 
 def _check_options(

@@ -1,6 +1,6 @@
 """Types and options that several commands share."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from functools import reduce
 from pathlib import Path
 from typing import Any, TypeVar
@@ -39,6 +39,17 @@ class ExperimentFile(click.Path):
 def together(*options: Callable[[Any], Any]) -> Callable[[F], F]:
     """One decorator that adds these options to a command, in this order."""
     return lambda command: reduce(lambda inner, option: option(inner), reversed(options), command)
+
+
+def as_typed(names: Container[str], show: Callable[[object], str] = str) -> list[str]:
+    """These parameters of the running command, as words for another one. show: makes a word of a value."""
+    context, words = click.get_current_context(), list[str]()
+    for parameter in context.command.params:
+        value = context.params[parameter.name] if parameter.name in names else None
+        flag = parameter.opts[:1] if isinstance(parameter, click.Option) else []
+        for one in value if isinstance(value, tuple) else [value]:
+            words += [] if one is None or one is False else flag if one is True else [*flag, show(one)]
+    return words
 
 
 def _with_weights_beside(ctx: click.Context, _: click.Parameter | None, site: Path | None) -> Path | None:

@@ -11,7 +11,7 @@ import click
 
 from quorate.api.starting_message import print_starting
 from quorate.cli._reading_options import READING, take_choices
-from quorate.cli.options import FILE, SET
+from quorate.cli.options import FILE, SET, as_typed
 from quorate.cli.run import run
 from quorate.infra import logs, settings
 from quorate.infra.disk import files
@@ -163,19 +163,14 @@ def _write_table(progress: "Progress", found: list["Suspect"], table: Path) -> N
 
 def _apply_command(table: Path, *, is_absolute: bool) -> str:
     """The running command with --apply. is_absolute: for any current folder."""
-    context = click.get_current_context()
-    given = context.params
+    given, show = click.get_current_context().params, _absolute if is_absolute else str
+    to = ["--to", show(table)] if is_absolute or given["to"] else []
+    others = as_typed(given.keys() - _NOT_REPEATED, show)
+    return shlex.join(["quorate", "review", show(given["images"]), *to, *others, "--apply"])
 
-    def word(value: object) -> str:
-        if not isinstance(value, Path):
-            return str(value)
-        return os.path.abspath(value.expanduser()) if is_absolute else str(value)
 
-    words = ["quorate", "review", word(given["images"]), *(["--to", word(table)] if is_absolute or given["to"] else [])]
-    for option in context.command.params:
-        if option.name and option.name not in _NOT_REPEATED and (values := given[option.name]):
-            words += [w for value in (values if option.multiple else [values]) for w in (option.opts[0], word(value))]
-    return shlex.join([*words, "--apply"])
+def _absolute(value: object) -> str:
+    return os.path.abspath(value.expanduser()) if isinstance(value, Path) else str(value)
 
 
 def _print_next(labelled: "Labelled", source: Path, table: Path, doubted: int) -> None:
@@ -228,8 +223,8 @@ def _apply(
     file = source.expanduser() if is_own else table.with_suffix(".yaml")
     path, is_new = _path_in(file, table), not exists(file)
     if is_new:
-        cache = settings.read().cache
-        _write(file, experiment_text(labelled, source, file, choices=choices, cache=cache, backbone=backbone).encode())
+        text = experiment_text(labelled, source, file, choices=choices, cache=settings.read().cache, backbone=backbone)
+        _write(file, text.encode())
     elif not (is_own or data_section.table_key(file, table)):
         hint = f"rename it, or name it in the place of {source}"
         raise ConfigError(f"{file} exists already, and reads other data than {table}", hint=hint)

@@ -53,6 +53,15 @@ def check_sites(experiment: Experiment, findings: Findings, *, is_new_run: bool 
         _compare_terms(experiment, announced_terms(environment, sites), online if is_new_run else (), findings)
 
 
+def checked_sites(experiment: Experiment) -> Findings:
+    """Return what `check_sites` finds. Raises its first problem."""
+    findings = Findings(quiet=True)
+    check_sites(experiment, findings)
+    if findings.problems:
+        raise findings.problems[0]
+    return findings
+
+
 def _compare_terms(
     experiment: Experiment, terms: Mapping[str, SiteTerms], certain: Collection[str], findings: Findings
 ) -> None:

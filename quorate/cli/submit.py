@@ -4,10 +4,9 @@ from pathlib import Path
 
 import click
 
-from quorate.api.findings import Findings
 from quorate.api.starting_message import starting
 from quorate.cli.options import EXPERIMENT, RUN_NAME, SET
-from quorate.cli.site_checks import check_sites
+from quorate.cli.site_checks import checked_sites
 from quorate.infra import logs, settings
 from quorate.infra.libraries import loading_torch
 from quorate.infra.terminal.formatting import print_lines, print_note, print_warning, stderr
@@ -16,7 +15,6 @@ from quorate.reports.plain_text import print_steps
 from quorate.reports.run_catalog import RunCatalog
 from quorate.reports.screen import Step
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment
 
 
 @click.command()
@@ -72,13 +70,14 @@ def _submit(
     logs.setup("error")
     resolved = resolve_file(file, overrides)
     plan = submission.checked(resolved.experiment, service)
-    findings = _checked_sites(plan.experiment)
-    has_masked_sites = plan.experiment.sites and plan.experiment.secure_aggregation
-    if has_masked_sites and (
-        waiting := about_slow_sites(plan.experiment, plan.method, plan.aggregator, plan.transforms)
-    ):
+    experiment, findings = plan.experiment, checked_sites(plan.experiment)
+    for fact in findings.facts:
+        if fact.startswith("classes "):
+            print_note(fact)
+    has_masked_sites = experiment.sites and experiment.secure_aggregation
+    if has_masked_sites and (waiting := about_slow_sites(experiment, plan.method, plan.aggregator, plan.transforms)):
         print_note(waiting)
-    if plan.experiment.sites and plan.method.traits.needs_public:
+    if experiment.sites and plan.method.traits.needs_public:
         print_note(preflight.POOL_NEEDED)
     for warning in (
         *plan.warnings,
@@ -94,18 +93,6 @@ def _submit(
     resolved.announce()
     _warn_of_exposures(list(forecast.warnings(job.name)) if forecast else [], job)
     return job, outcome
-
-
-def _checked_sites(experiment: Experiment) -> Findings:
-    """Print which classes the sites have. Raises the first problem with them."""
-    findings = Findings(quiet=True)
-    check_sites(experiment, findings)
-    if findings.problems:
-        raise findings.problems[0]
-    for fact in findings.facts:
-        if fact.startswith("classes "):
-            print_note(fact)
-    return findings
 
 
 def _warn_of_exposures(warnings: list[str], job: Job) -> None:

@@ -3,8 +3,10 @@
 import os
 import shlex
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
+
+from quorate.infra.memory import system_text
 
 CONTAINER_USER = 10001
 """The user and the group of all other containers."""
@@ -36,18 +38,12 @@ def as_container_user() -> Iterator[None]:
 
 def command_to_allow(user: int, host_folder: str, process: Path = Path("/proc/self")) -> str:
     """The host's command that lets a user of this container read a folder."""
-    folder = shlex.quote(host_folder)
-    label = f" && chcon -R -t container_file_t {folder}" if ":container_t:" in _text(process / "attr/current") else ""
-    return f"setfacl -R -m u:{_id_on_host(user, _text(process / 'uid_map'))}:rX {folder}{label}"
+    folder, context = shlex.quote(host_folder), system_text(process / "attr/current")
+    label = f" && chcon -R -t container_file_t {folder}" if ":container_t:" in context else ""
+    return f"setfacl -R -m u:{_id_on_host(user, system_text(process / 'uid_map'))}:rX {folder}{label}"
 
 
 def _id_on_host(user: int, uid_map: str) -> int:
     """Rootless Docker maps the users of a container to other ids."""
     ranges = (map(int, line.split()) for line in uid_map.splitlines())
     return next((outer + user - inner for inner, outer, count in ranges if inner <= user < inner + count), user)
-
-
-def _text(file: Path) -> str:
-    with suppress(OSError):
-        return file.read_text(encoding="utf-8")
-    return ""
