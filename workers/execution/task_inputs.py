@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
@@ -44,6 +44,10 @@ class TaskInputs:
     resources: Resources
     private: PrivateStore
     blobs: BlobClient
+    _available: dict[str, Owner] = field(default_factory=dict, init=False, compare=False)
+    """The owners that this task has looked up, by client."""
+    _modified: dict[Path, int] = field(default_factory=dict, init=False, compare=False)
+    """When folders of images were last modified, looked up once for all clients of the task."""
 
     @cached_property
     def device(self) -> torch.device:
@@ -94,16 +98,6 @@ class TaskInputs:
         except (BlobMissing, BlobCorrupt, CodecError) as e:
             log.warning("private state is lost, starting without it", who=slot.client, error=redact_urls(str(e)))
             return {}, {"private_lost": 1.0}
-
-    @cached_property
-    def _available(self) -> dict[str, Owner]:
-        """The owners that this task has looked up, by client."""
-        return {}
-
-    @cached_property
-    def _modified(self) -> dict[Path, int]:
-        """When folders of images were last modified, looked up once for all clients of the task."""
-        return {}
 
 
 def client_models(inputs: Mapping[str, Ref], blobs: BlobClient, codec: Codec) -> tuple[Tensors, ...]:
