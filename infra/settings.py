@@ -105,15 +105,10 @@ def _url(url: str, schemes: tuple[str, ...]) -> str:
 
 
 def _address(value: str) -> str:
-    parts = urlsplit(f"//{value}")
-    try:
-        valid = bool(value.isdigit() or (parts.hostname and parts.port)) and value == parts.netloc
-        port = int(value) if value.isdigit() else parts.port or 0
-    except ValueError:  # for an invalid port
-        valid, port = False, 0
-    if value and not (valid and 0 < port < 65_536 and "@" not in value):
-        raise ValueError("an address looks like HOST:PORT, or PORT for 127.0.0.1:PORT")
-    return value
+    with suppress(ValueError):  # for an invalid port
+        if not value or (_host_and_port(value) and urlsplit(f"//{value}").netloc == value and "@" not in value):
+            return value
+    raise ValueError("an address looks like HOST:PORT, or PORT for 127.0.0.1:PORT")
 
 
 def _device(value: str) -> str:

@@ -3,14 +3,13 @@
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
-from urllib.parse import urlsplit
 
 import redis
 import structlog
 from pydantic import TypeAdapter, ValidationError
 
 from quorate.infra.access.permissions import inbox
-from quorate.infra.settings import REDIS, Settings
+from quorate.infra.settings import Settings
 from quorate.infra.state_store.redis_state import client
 from quorate.schemas.base import Label
 from quorate.schemas.objective import OBJECTIVES, Objective
@@ -68,7 +67,7 @@ def announced_objective(settings: Settings, sites: Iterable[str]) -> Objective:
 
 
 def _latest(settings: Settings, sites: Iterable[str], name: str = CLASSES) -> dict[str, dict[str, str]]:
-    if urlsplit(settings.state).scheme not in REDIS:
+    if settings.state.startswith("file:"):
         return {}
     try:
         with client(settings.state_url, retries=0) as state:

@@ -3,14 +3,13 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
-from urllib.parse import urlsplit
 
 import redis
 
 from quorate.infra.access.keyring import Member
 from quorate.infra.access.permissions import inbox
 from quorate.infra.queues.bus import KEYS, queue
-from quorate.infra.settings import REDIS, Settings
+from quorate.infra.settings import Settings
 from quorate.infra.sites.events import EVENTS, read_event
 from quorate.infra.state_store.redis_state import client, key
 from quorate.infra.state_store.state import claim_name
@@ -40,7 +39,7 @@ class SiteStatus:
 def site_statuses(settings: Settings, sites: Mapping[str, Member]) -> list[SiteStatus]:
     """The status of these sites. One is online while a worker renews its claim."""
     known = [SiteStatus(name, site.invited_as or "site", len(site.generations)) for name, site in sites.items()]
-    if urlsplit(settings.state).scheme not in REDIS:
+    if settings.state.startswith("file:"):
         return known
     try:
         with client(settings.state_url, retries=0) as state, client(settings.bus_url, retries=0) as bus:
@@ -52,7 +51,7 @@ def site_statuses(settings: Settings, sites: Mapping[str, Member]) -> list[SiteS
 
 def has_no_room(settings: Settings) -> bool:
     """Whether Redis refuses writes because it cannot save them. No worker can renew its claim then."""
-    if urlsplit(settings.state).scheme not in REDIS:
+    if settings.state.startswith("file:"):
         return False
     try:
         with client(settings.state_url, retries=0) as state:

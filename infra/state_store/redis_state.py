@@ -293,7 +293,7 @@ def _is_away(error: Exception) -> bool:
 def _is_busy(error: Exception) -> bool:
     """Whether the server answered that it cannot do this now."""
     answered = isinstance(error, (errors.ResponseError, errors.BusyLoadingError, Demoted))
-    return answered and isinstance(error, redis.RedisError) and is_transient(error)
+    return answered and _is_away(error)
 
 
 def _ms(seconds: float) -> int:

@@ -210,13 +210,9 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         findings.facts += exposure
         _note_weak_units(site.policy, owners, environment.cache, findings)
         findings.summary += _site_summary(site, exposure)
-        everyone, is_masked = (
-            (owners.clients | owners.held_out).values(),
-            bool(site.policy.needs_masks or site.key_holder),
-        )
-        findings.warnings += (
-            refusal.message for refusal in refusals.of_counts(site.policy, everyone, masked=is_masked)
-        )
+        is_masked = bool(site.policy.needs_masks or site.key_holder)
+        refused = refusals.of_counts(site.policy, (owners.clients | owners.held_out).values(), masked=is_masked)
+        findings.warnings += (refusal.message for refusal in refused)
 
 
 def _what_sums_show(policy: Policy, owners: Owners) -> Iterator[str]:

@@ -6,7 +6,6 @@ import stat
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from urllib.parse import urlsplit
 
 import click
 import yaml
@@ -49,7 +48,7 @@ def serve(folder: Path, host: str, port: int, monitor: bool) -> None:
     """
     environment = settings.read()
     logs.setup(environment.log, json=environment.log_json)
-    if monitor and urlsplit(environment.bus).scheme not in settings.REDIS:
+    if monitor and environment.bus.startswith("local:"):
         raise ConfigError("--monitor needs a broker", hint="set QUORATE_BUS to the Redis URL that Celery Flower uses")
     holder = KeyHolder(folder)
     with (

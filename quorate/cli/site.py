@@ -155,9 +155,7 @@ def _require_open_sentinels(*urls: str) -> None:
 
 def _at(address: str, url: str) -> str:
     """The database of a URL at another address. Raises ConfigError."""
-    try:
+    with suppress(ValueError):
         if address.startswith("redis") and not {"@", "?"} & set(address):
             return redis_url(f"{address.rstrip('/')}/{database(url)}")
-    except ValueError:
-        pass
     raise ConfigError("--redis looks like redis://HOST:PORT or rediss://HOST:PORT, without a user or a database")
