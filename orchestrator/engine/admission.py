@@ -76,7 +76,7 @@ class Admission:
                 state.garbage.mark(keys.upload(manifest.run, kind, *sent, c) for c in clients for kind in keys.UPLOADS)
                 state.garbage.mark([keys.upload(manifest.run, "updates", *sent, keys.STACK)] if clients[1:] else [])
             return
-        state.answered_at[task.site] = at
+        state.signs[task.site].answered_at = at
         if task.task_id in state.open and task.started_at is None:
             state.mark_started(task.task_id, task.asked_at)  # a worker has begun it, so its deadline counts
         due = self.simulator.due(task, at)

@@ -64,7 +64,7 @@ class Aggregation:
         before = self.state.model
         folds: dict[str, Fold] = {}
         replaced = self.replaced(counted)
-        for a in [*(a for a in counted if a not in replaced), *self.standing_in(counted)]:
+        for a in [*(a for a in counted if a not in replaced), *self.state.stand_ins(counted)]:
             lag = self.state.lag(a)
             if a.group not in folds:
                 folds[a.group] = with_defaults(self.plan.method.fold(self.plan.aggregator, before, a.group), Fold)
@@ -80,10 +80,6 @@ class Aggregation:
         """
         newest, only_newest = {a.client: a for a in counted}, self.plan.aggregator.per_owner or self.spec.keep_latest
         return [a for a in counted if only_newest and newest[a.client] != a]
-
-    def standing_in(self, counted: list[Accepted]) -> list[Accepted]:
-        """See `RunState.stand_ins`."""
-        return self.state.stand_ins(counted)
 
     def _prepare(self, fold: Fold, accepted: Accepted, lag: int) -> None:
         """Tell a fold the client's last counted update, if it is kept, and its loss if the new update is fresh."""

@@ -7,27 +7,17 @@ retried. A site that comes back answers them, or reports that their grants have 
 sends nothing, and the round closes with the updates that it would have had anyway.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from math import inf
 
 from quorate.orchestrator.engine.awaited_clients import pause_reason
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.lost_tasks import NOT_BEGUN
-from quorate.orchestrator.engine.registration import postponed
+from quorate.orchestrator.engine.next_step import may_pause
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.scheduler import lacking_member
 from quorate.orchestrator.engine.site_monitor import SiteMonitor, silence_s
-from quorate.orchestrator.engine.site_status import Roll
-from quorate.orchestrator.engine.stragglers import (
-    given_up_at,
-    invited_tasks,
-    joining_sites,
-    joining_tasks,
-    may_keep_encoding,
-    needs_sites,
-    next_given_up,
-)
-from quorate.orchestrator.engine.task_state import ATTEMPTS, KEY_GONE
+from quorate.orchestrator.engine.stragglers import given_up_at, joining_sites, joining_tasks, needs_sites
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.base import digest
 from quorate.schemas.decisions import ON_REQUEST, Invited, Offline, Paused
@@ -48,7 +38,6 @@ class Attendance:
         self.sites, self.spec = plan.experiment.sites or (), plan.experiment.rounds
         is_quick = state.policy.goes_on_at_once
         self.monitor = SiteMonitor(decisions.runtime.state, silence_s(plan.experiment), is_quick=is_quick)
-        self.seen: set[str | None] = set()  # sites that were online while they were invited
 
     def invite(self, *, again: bool) -> None:
         """Ask new sites to join. again: also those that have refused, or were refused, or were offline."""
@@ -72,35 +61,15 @@ class Attendance:
                 others = f"{len(willing)} other owners cannot reach rounds.floor {floor}"
                 raise QuorumError(f"run {state.commit.run}: the {others}, and {site} cannot take part: {reason}")
 
-    def ask_again(self, task: OpenTask, reason: str, now: float, *, pending: bool = False) -> None:
-        """Repeat a task that has failed or was lost, or give it up. pending: its site waits for an approval."""
-        if may_keep_encoding(self.state, task, reason):
-            return self.decisions.decide(postponed(task, self.state.version, reason))
-        is_stuck = pending or (reason != KEY_GONE and self.state.attempts_used(task) >= ATTEMPTS)
-        if is_stuck and task.site:
-            self._pause_if_needed(now, {task.site: reason[:500]})
-        if is_stuck and (task.kind == "describe" or task.site in self.state.awaited_sites(now)):
-            self.decisions.decide(postponed(task, self.state.version, reason))
-        elif pending:
-            self.decisions.expire(task, reason)
-        else:
-            self.decisions.resend(task.task_id, task.attempt, reason)
-
     def share_encoding(self, answer: Manifest, now: float) -> None:
         """Ask for more encoding if one process of a site has done some, while another works on its invitation."""
         state, done = self.state, self.state.open.get(answer.task_id)
         if done is None or done.kind != "encode" or not answer.encodes or done.task_id in state.held:
             return
-        if done.site in state.working_sites(joining_tasks(state, now), inf):
+        if done.site in state.working_sites(joining_tasks(state), inf):
             name = f"v{state.version}-encode-{done.site}-{digest(done.task_id.encode())[:8]}"
             task = OpenTask(task_id=name, kind="encode", base=state.version, clients=(), site=done.site, asked_at=now)
             self.decisions.ask((task,))
-
-    def send_postponed(self, now: float) -> float:
-        """Send the postponed tasks that are due; when the next one is."""
-        tasks = [task for task in self.state.unsent() if task.attempt > 1] if self.sites else []
-        self.decisions.send(task for task in tasks if task.asked_at <= now)
-        return min((task.asked_at for task in tasks if task.asked_at > now), default=inf)
 
     def check(self, now: float) -> None:
         """Note which sites are offline. Pause if the run needs absent sites; else do without their last scores."""
@@ -109,45 +78,50 @@ class Attendance:
             return
         state, offline = self.state, self.monitor.check(self.state, now)
         if state.awaited_sites(now) and state.offline - offline:  # the outage may be over for the others too
-            self.monitor.restart(offline, now)
+            for site in offline:
+                state.signs[site].silent_since = now
             offline = frozenset()
         self._set_offline(offline)
-        state.roll = self._roll(now)
-        self._pause_if_needed(now, {})
+        state.derive_statuses(now, {site: self._kept_until(site, now) for site in self.sites}, offline)
+        self.pause_if_needed(now, {})
         if state.has_last_version() and not (state.awaited_sites(now) and needs_sites(state, offline)):
             for task in state.unanswered():
-                if task.kind == "evaluate" and task.site in offline - state.roll.sites("silent"):
+                if task.kind == "evaluate" and task.site in offline - state.sites_that_are("silent"):
                     self.decisions.give_up(task, "the site is offline")
 
-    def _roll(self, now: float) -> Roll:
-        """A run that is ending keeps nobody's place."""
-        state, invited = self.state, self.state.sites_asked_to("describe")
+    def _kept_until(self, site: str, now: float) -> float:
+        """Until when the run would wait for a site that is offline or has not joined."""
+        state, signs = self.state, self.state.signs[site]
         if state.stopped == ON_REQUEST or state.awaits_second_sum:
-            return Roll(now, state.refused, state.offline, invited)
-        tasks = invited_tasks(state, now)
-        self.seen |= {task.site for task in tasks if task.site not in state.offline or task.attempt > 1}
-        joins_by = {task.site: given_up_at(state, task) for task in tasks if task.site}
-        return Roll(now, state.refused, state.offline, invited, joins_by, self._returns_by(now, joins_by))
+            return -inf
+        if any(found.site == site for found in state.commit.descriptions):
+            until = self._returns_by(signs.silent_since) if site in state.offline else -inf
+        else:
+            until = self._joins_by(site, now)
+        settles_members = state.joint_start and state.is_first_round and not state.has_last_version()
+        if settles_members and site in state.offline and site not in state.commit.offline:
+            return max(until, state.pause.until if state.pause else now + self.plan.experiment.pause_s)
+        return until
 
-    def _returns_by(self, now: float, joining: Iterable[str]) -> dict[str, float]:
-        """For the offline sites that have shown up. Before a first sum that settles the members, they get a pause."""
-        state, monitor = self.state, self.monitor
-        known = {found.site for found in state.commit.descriptions} | self.seen.intersection(joining)
-        monitor.return_s = self._return_times()
-        found = {site: monitor.given_up_at(site) for site in state.offline & known if monitor.is_quick}
-        if state.joint_start and state.is_first_round and not state.has_last_version():
-            until = state.pause.until if state.pause else now + self.plan.experiment.pause_s
-            found |= {site: max(until, found.get(site, -inf)) for site in state.offline - {*state.commit.offline}}
-        return found
+    def _returns_by(self, silent_since: float) -> float:
+        """For a site that has joined. With older defaults it has a whole deadline."""
+        wait_s = self.monitor.limit_s
+        if self.plan.experiment.switches.notices_dead_sites_early:
+            wait_s = min(wait_s, max(RETURN_S, RETURN_SHARE * (silent_since - self.state.commit.began)))
+        return silent_since + wait_s if self.monitor.is_quick else -inf
 
-    def _return_times(self) -> dict[str, float]:
-        """How long each silent site that has joined is expected. With older defaults that is a whole deadline."""
-        if not self.plan.experiment.switches.notices_dead_sites_early:
-            return {}
-        commit = self.state.commit
-        joined = {found.site for found in commit.descriptions}
-        silent = ((site, since) for site, since in self.monitor.silent_since.items() if site in joined)
-        return {site: max(RETURN_S, RETURN_SHARE * (since - commit.began)) for site, since in silent}
+    def _joins_by(self, site: str, now: float) -> float:
+        """For a site that has missed the start. If it is offline, it must have shown up before."""
+        state, signs = self.state, self.state.signs[site]
+        task = next((task for task in state.open.values() if (task.site, task.kind) == (site, "describe")), None)
+        if task is None or state.joint_start or not self.spec.waits_for_slow_sites:
+            return -inf
+        until = given_up_at(state, task)
+        signs.has_shown_up |= now < until and (site not in state.offline or task.attempt > 1)
+        if site not in state.offline:
+            return until
+        is_expected = signs.has_shown_up and self.monitor.is_quick
+        return min(until, signs.silent_since + self.monitor.limit_s) if is_expected else -inf
 
     def needed_until(self, now: float) -> float | None:
         """When the run gives up absent sites that it cannot do without, after its pause and its retries; else None."""
@@ -175,24 +149,13 @@ class Attendance:
         if sites != self.state.offline:
             self.decisions.decide(Offline(version=self.state.version, sites=tuple(sorted(sites))))
 
-    def pause_end(self, group: str, now: float) -> float | None:
-        """Until when the round of a group waits for a site in place of a retry; None if it does not."""
-        if self.state.pause and self.state.is_training_at(self.state.awaited_sites(now), group):
-            return min(self.state.pause.until, self.state.open.next_due())
-        if joining_sites(self.state) and len(self.state.willing_clients(group)) < self.spec.floor:
-            return min(next_given_up(self.state, now), self.state.open.next_due())
-        return None
-
-    def _pause_if_needed(self, now: float, unready: Mapping[str, str]) -> None:
-        """A version has one pause, of at most `pause_s`. unready: why sites that are there cannot work."""
-        state = self.state
-        may_pause = self.plan.experiment.pause_s and state.stopped != ON_REQUEST
-        if not may_pause or (state.pause and now >= state.pause.until):
-            return
-        absent = sorted({*self._absent_sites(now), *unready})
-        if not state.awaited_sites(now).issuperset(absent) and needs_sites(state, absent):
-            reason = pause_reason(state, absent, unready)
-            self.decisions.decide(Paused(version=state.version, sites=tuple(absent), reason=reason))
+    def pause_if_needed(self, now: float, unready: Mapping[str, str]) -> None:
+        """Pause for the absent sites, if the run needs them. unready: why sites that are there cannot work."""
+        state, absent = self.state, tuple(sorted({*self._absent_sites(now), *unready}))
+        is_allowed = self.plan.experiment.pause_s and state.stopped != ON_REQUEST
+        if is_allowed and may_pause(state, absent, now) and needs_sites(state, absent):
+            reason = pause_reason(state, absent, unready, now)
+            self.decisions.decide(Paused(version=state.version, sites=absent, reason=reason))
 
     def _absent_sites(self, now: float) -> set[str]:
         """Sites that work on nothing, although a task has waited for them until a deadline; and offline members."""

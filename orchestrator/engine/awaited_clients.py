@@ -13,7 +13,7 @@ from quorate.infra.terminal.formatting import duration
 from quorate.orchestrator.engine import stragglers
 from quorate.orchestrator.engine.round_rule import deadline_at
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.site_status import Roll
+from quorate.orchestrator.engine.site_monitor import BUSY_S
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.orchestrator.privacy.key_holder_client import waits_announced_to
@@ -47,20 +47,20 @@ def at_start(
     activity_of: Callable[[OpenTask], Activity | None] = lambda _: None,
     *,
     busy: Collection[str] = (),
-    roll: Roll | None = None,
+    off: Collection[str] = (),
 ) -> Event | None:
     """The sites that describe themselves or encode, or the worker that makes version 0; None if there are none.
 
-    excuses: why tasks were postponed. busy, roll: as in `TaskState`.
+    excuses: why tasks were postponed. busy: see `busy_sites`. off: those that are silent or gone.
     """
     by_site: dict[str | None, list[OpenTask]] = {}
     for task in tasks:
         by_site.setdefault(task.site, []).append(task)
-    who, is_encoding, silent = [], False, roll.sites("silent") if roll else ()
+    who, is_encoding = [], False
     for site, own in by_site.items():
         task = max(own, key=lambda task: (activity_of(task) is not None, task.started_at is not None))
-        is_encoding |= task.kind == "encode" and site not in silent
-        if site in silent:
+        is_encoding |= task.kind == "encode" and site not in off
+        if site in off:
             doing = "offline"
         elif task.started_at is None:
             idle = "no worker has taken the task yet"
@@ -98,9 +98,10 @@ def for_nobody(now: float, version: int) -> Event:
 
 def _on_hold(state: RunState, now: float) -> Event:
     """The expected sites. One that encodes has no limit, because each advance renews its time."""
-    statuses, work = {site: state.roll.status(site) for site in sorted(state.expected)}, _work_by_site(state)
+    statuses = {site: state.statuses[site] for site in sorted(state.expected)}
+    work = _why_idle(state, now) | _work_by_site(state)
     until = max(status.until if status.name == "silent" else inf for status in statuses.values())
-    who = [_doing(site, work.get(site) or _why_idle(state, site) or "not ready yet") for site in statuses]
+    who = [_doing(site, work.get(site, "not ready yet")) for site in statuses]
     return _waiting(who, statuses, now, state.version, until, on_hold=True)
 
 
@@ -109,7 +110,7 @@ def _for_answers(state: RunState, now: float, needed_until: float | None) -> Eve
 
     def limit_of(task: OpenTask) -> float:
         if task.site and task.site in state.offline:
-            return needed_until or state.roll.status(task.site).until
+            return needed_until or state.statuses[task.site].until
         is_member = state.joint_start and task.site and task.kind == "train"  # a pause may follow its task's limit
         return inf if is_member else stragglers.given_up_at(state, task)
 
@@ -120,17 +121,17 @@ def _for_answers(state: RunState, now: float, needed_until: float | None) -> Eve
     if required := [found for group in groups for found in stragglers.required_owners(state, group, now)]:
         slow = [found.task for found in required]
         reasons = sorted({state.policy.explain(found.reason) for found in required})
-        return _waiting(_names(state, slow), _sites(slow), now, state.version, end_of(slow), reasons=reasons)
+        return _waiting(_names(state, slow, now), _sites(slow), now, state.version, end_of(slow), reasons=reasons)
     asked = [task for task in state.training_tasks() if needed_until or not state.lag(task)]
     if asked and groups:
         deadline = max(deadline_at(state.round_numbers(g), state.progress(g)) for g in {task.group for task in asked})
         until = needed_until or (deadline if deadline < inf else end_of(asked))
-        return _waiting(_names(state, asked), _sites(asked), now, state.version, until)
+        return _waiting(_names(state, asked, now), _sites(asked), now, state.version, until)
     tasks = [task for task in state.open.values() if task.kind in ("evaluate", "merge")]
-    who = {}  # a site may owe the scores of several versions
+    who, idle = {}, _why_idle(state, now)  # a site may owe the scores of several versions
     for task in sorted(tasks, key=lambda task: state.activity_of(task) is not None):
         name = f"{'the evaluation' if task.kind == 'evaluate' else 'the merge'} by {task.site or 'the pool'}"
-        who[name] = _doing(name, _in_words(state.activity_of(task)) or _why_idle(state, task.site))
+        who[name] = _doing(name, _in_words(state.activity_of(task)) or idle.get(task.site or ""))
     return _waiting(sorted(who.values()), _sites(tasks), now, state.version, end_of(tasks))
 
 
@@ -138,21 +139,28 @@ def _sites(tasks: Iterable[OpenTask]) -> list[str | None]:
     return [task.site for task in tasks]
 
 
-def _names(state: RunState, tasks: Iterable[OpenTask]) -> list[str]:
+def _names(state: RunState, tasks: Iterable[OpenTask], now: float) -> list[str]:
     """The clients of the tasks, or the sites that have none yet. A site may still be busy with an earlier task."""
-    work, names = _work_by_site(state), set[str]()
+    work, names = _why_idle(state, now) | _work_by_site(state), set[str]()
     for task in tasks:
         site = task.site or ""
-        doing = _in_words(state.activity_of(task)) or work.get(site) or _why_idle(state, site)
+        doing = _in_words(state.activity_of(task)) or work.get(site)
         if task.clients or doing:
             names.update(_doing(name, doing) for name in task.clients or [site])
         else:
-            names.update(_with_reasons(state, [site], {}))
+            names.update(_with_reasons(state, [site], {}, now))
     return sorted(names)
 
 
-def _why_idle(tasks: TaskState, site: str | None) -> str | None:
-    return "offline" if site in tasks.offline else BUSY if site in tasks.busy else None
+def busy_sites(tasks: TaskState, now: float) -> set[str]:
+    """The sites that are online, but let a task of this run wait and work on no other one of it."""
+    working = {task.site for task in (*tasks.open.values(), *tasks.expired.values()) if task.started_at is not None}
+    waiting = {task.site for task in tasks.open.values() if task.sent and now >= task.asked_at + BUSY_S}
+    return {site for site in waiting - working if site and tasks.signs[site].is_claimed}
+
+
+def _why_idle(tasks: TaskState, now: float) -> dict[str, str]:
+    return dict.fromkeys(busy_sites(tasks, now), BUSY) | dict.fromkeys(tasks.offline, "offline")
 
 
 def _doing(name: str, work: str | None) -> str:
@@ -208,7 +216,7 @@ def in_pause(tasks: TaskState, now: float, until: float | None = None) -> Event 
     """The sites for which the run pauses and that are not back yet; None if there are none."""
     idle = {task.site for task in tasks.open.values() if task.started_at is None or task.task_id in tasks.excuses}
     sites = [site for site in tasks.awaited_sites(now) if site in idle]
-    who = _with_reasons(tasks, sites, {})
+    who = _with_reasons(tasks, sites, {}, now)
     if tasks.pause and who:
         return _waiting(who, sites, now, tasks.version, until or tasks.pause.until, paused=True)
     return None
@@ -222,7 +230,7 @@ def with_troubles(waiting: Event | None, tasks: TaskState, run: str = "NAME") ->
     working = {site for site, at in started if at is not None and waiting.at - at >= WORKING_S}
     found = {site: trouble for site, trouble in tasks.troubles.items() if site not in working}
     facts, command, awaited = waiting.facts, way_out(run, tasks.version), set(waiting.facts.get("sites", ()))
-    needed = tasks.roll.sites("silent") & awaited | tasks.offline & tasks.awaited_sites(waiting.at)
+    needed = tasks.sites_that_are("silent") & awaited | tasks.offline & tasks.awaited_sites(waiting.at)
     found |= {site: Trouble(kind="absence", reason=command) for site in needed}
     if facts.get("paused") or facts.get("on_hold") or awaited & {*found, *tasks.offline}:
         facts = facts | {"way_out": command}
@@ -231,14 +239,14 @@ def with_troubles(waiting: Event | None, tasks: TaskState, run: str = "NAME") ->
     return waiting.model_copy(update={"facts": facts | {"troubles": troubles}})
 
 
-def pause_reason(tasks: TaskState, sites: Iterable[str], news: Mapping[str, str]) -> str:
+def pause_reason(tasks: TaskState, sites: Iterable[str], news: Mapping[str, str], now: float = -inf) -> str:
     """Why a run pauses, e.g. `waiting for south (no answer)`. news: what sites have just said."""
-    return f"waiting for {', '.join(_with_reasons(tasks, sites, news))}"
+    return f"waiting for {', '.join(_with_reasons(tasks, sites, news, now))}"
 
 
-def _with_reasons(tasks: TaskState, sites: Iterable[str], news: Mapping[str, str]) -> list[str]:
+def _with_reasons(tasks: TaskState, sites: Iterable[str], news: Mapping[str, str], now: float) -> list[str]:
     said = {tasks.open[name].site or "": reason for name, reason in tasks.excuses.items() if name in tasks.open}
-    reasons = {**dict.fromkeys(tasks.busy, BUSY), **said, **news}
+    reasons = {**dict.fromkeys(busy_sites(tasks, now), BUSY), **said, **news}
     return [f"{site} ({reasons.get(site) or 'no answer'})" for site in sorted(sites)]
 
 

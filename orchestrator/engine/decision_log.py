@@ -21,7 +21,6 @@ from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.publisher import Publisher
 from quorate.orchestrator.engine.refinement import Refinement
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.task_state import ATTEMPTS, KEY_GONE
 from quorate.orchestrator.engine.versions import Versions
 from quorate.schemas.decisions import (
     Asked,
@@ -83,26 +82,11 @@ class DecisionLog:
         if sent := tuple(task.task_id for task in tasks if self._publish(task)):
             self.decide(Sent(version=self.state.version, task_ids=sent))
 
-    def resend(self, task_id: str, attempt: int, reason: str) -> None:
-        """Send a task as a new attempt, or give it up after the last one. Does nothing if that was done already."""
-        task = self.state.open.get(task_id)
-        if task is None or task.attempt != attempt:
-            return
-        if reason != KEY_GONE and self.state.attempts_used(task) >= ATTEMPTS:
-            self.expire(task, f"{reason} ({ATTEMPTS} attempts)")
-            return
-        self.decide(Resent(version=self.state.version, task_id=task_id, attempt=attempt + 1, reason=reason))
-        self.send([self.state.open[task_id]])
-
-    def expire(self, task: OpenTask, reason: str) -> None:
-        """Stop waiting for a task."""
-        self.decide(Expired(version=self.state.version, task_id=task.task_id, reason=reason))
-
     def give_up(self, task: OpenTask, reason: str) -> None:
         """Stop waiting for a task of which its worker has said nothing, and tell monitors."""
         if task.task_id not in self.state.held:
             lost_tasks.report(self.runtime, self.publisher.run, task, reason)
-        self.expire(task, reason)
+        self.decide(Expired(version=self.state.version, task_id=task.task_id, reason=reason))
 
     def retry(self, group: str) -> None:
         """Continue the round of a group with a new deadline, and ask replacements."""
@@ -221,7 +205,7 @@ class DecisionLog:
             return  # a stream whose answer was lost may hold an entry twice
         state.finish_task(state.open[decision.task_id])
         if decision.description is None:
-            state.refuse(decision.site, decision.refused, state.journal, at)
+            state.refuse(decision.site, decision.refused, at)
             return
         state.add_site(decision.description)
         self.versions.introduce_clients()

@@ -18,8 +18,9 @@ from quorate.orchestrator.engine.registration import Registration, is_refusal, r
 from quorate.orchestrator.engine.replay import why_invalid
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.senders import with_own_weights
+from quorate.orchestrator.engine.stragglers import may_keep_encoding
 from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
-from quorate.schemas.decisions import Closed, Decision, Started
+from quorate.schemas.decisions import Closed, Decision, Expired, Postponed, Resent, Started
 from quorate.schemas.events import held_versions
 from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import Event, OpenTask
@@ -46,7 +47,6 @@ class Dispatcher(Listener):
 
     def __post_init__(self) -> None:
         self.runtime, self.publisher = self.decisions.runtime, self.decisions.publisher
-        self.monitor = self.attendance.monitor
 
     def dispatch(self, entry: Entry, *, replaying: bool = False) -> None:
         """Handle one entry. Outside a replay, decisions were applied when they were made."""
@@ -79,7 +79,7 @@ class Dispatcher(Listener):
         for task_id in self.state.open.due(now):
             task = self.state.open[task_id]
             if self.state.spec.waits_for_slow_sites:
-                self.monitor.suspect(task.site)
+                self.state.signs[task.site].is_suspect = True
             self.decisions.give_up(task, self.state.expiry_reason(task))
 
     def check_finish_flag(self) -> None:
@@ -97,11 +97,24 @@ class Dispatcher(Listener):
                 del self.state.open[task.task_id]
         self.check_finish_flag()
 
-    def _ask_again(self, task: OpenTask, reason: str, now: float, *, code: str = "", pending: bool = False) -> None:
-        self.attendance.ask_again(task, f"{code}: {reason}" if code else reason, now, pending=pending)
+    def _keeps_waiting(self, task: OpenTask, reason: str, now: float, *, pending: bool) -> bool:
+        """The rounds do so for a site that encodes, is invited, or is needed."""
+        if may_keep_encoding(self.state, task, reason):
+            return True
+        if task.site:
+            self.attendance.pause_if_needed(now, {task.site: reason[:500]})
+        return task.kind == "describe" or task.site in self.state.awaited_sites(now)
+
+    def _decide(self, decision: Resent | Postponed | Expired) -> None:
+        self.decisions.decide(decision)
+        if isinstance(decision, Resent):
+            self.decisions.send([self.state.open[decision.task_id]])
 
     def _send_due(self, now: float) -> float:
-        wake = min(self.attendance.send_postponed(now), self.monitor.next_check(now), self.state.held.next_due())
+        postponed = [task for task in self.state.unsent() if task.attempt > 1] if self.attendance.sites else []
+        self.decisions.send(task for task in postponed if task.asked_at <= now)
+        later = (task.asked_at for task in postponed if task.asked_at > now)
+        wake = min(self.attendance.monitor.next_check(self.state, now), self.state.held.next_due(), *later)
         return wake if self.decisions.instant else min(wake, now + RENEW_EVERY_S)
 
     def _waiting(self, now: float) -> Event | None:
@@ -144,7 +157,7 @@ class Dispatcher(Listener):
             self.refinement.fail(task, failure.message)
         else:
             if task.site and is_refusal(failure, task.site):
-                self.state.refuse(task.site, failure.message, self.state.journal, at)
+                self.state.refuse(task.site, failure.message, at)
             self.admission.fail_task(task, at, refusal(failure.message), unreadable=failure.unreadable)
 
     def _replay(self, decision: Decision, at: float) -> None:

@@ -9,14 +9,16 @@ from quorate.orchestrator.engine import awaited_clients, lost_tasks
 from quorate.orchestrator.engine.events import read
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.publisher import Publisher
+from quorate.orchestrator.engine.registration import postponed
 from quorate.orchestrator.engine.senders import why_foreign
-from quorate.orchestrator.engine.site_monitor import SiteMonitor
-from quorate.orchestrator.engine.task_state import KEY_GONE, WORKER_GONE, TaskState
+from quorate.orchestrator.engine.task_state import ATTEMPTS, KEY_GONE, WORKER_GONE, TaskState
 from quorate.orchestrator.storage.lease import Lease
 from quorate.orchestrator.storage.outages import rule_out_outage
-from quorate.schemas.decisions import Decision
+from quorate.schemas.decisions import Decision, Expired, Postponed, Resent
 from quorate.schemas.messages import Description, Manifest, TaskFailure
 from quorate.schemas.run_records import Event, OpenTask
+
+ALL_ATTEMPTS = f" ({ATTEMPTS} attempts)"
 
 
 class Listener(ABC):
@@ -26,7 +28,6 @@ class Listener(ABC):
     runtime: Runtime
     lease: Lease
     liveness: LivenessMonitor
-    monitor: SiteMonitor
     publisher: Publisher
     _shown_troubles: object = None
 
@@ -36,8 +37,7 @@ class Listener(ABC):
         if is_due := self.lease.renewal_due():
             self._check_health()
         if is_due or self._shown_troubles != (state.troubles, state.refused):  # short rounds never get a check
-            self._shown_troubles = dict(state.troubles), dict(state.refused)
-            state.busy = self.monitor.busy(state, clock.now())
+            self._shown_troubles = state.troubles, dict(state.refused)
             state.journal.announce(awaited_clients.with_troubles(self._waiting(clock.now()), state, self.lease.run))
         self.read(min(until, self._send_due(clock.now())))
         self.settle(clock.now())
@@ -56,7 +56,7 @@ class Listener(ABC):
         for task, reason in lost:
             if task.task_id in self.state.open:
                 lost_tasks.report_missing(self.runtime, self.lease.run, task, reason)
-                self.monitor.suspect(task.site if reason == WORKER_GONE else None)
+                self.state.signs[task.site].is_suspect |= reason == WORKER_GONE
                 self._ask_again(task, reason, now)
 
     def _content(self, entry: Entry, sites: Sequence[Description] = ()) -> Manifest | TaskFailure | Decision | None:
@@ -71,7 +71,7 @@ class Listener(ABC):
         self.state.note_trouble(answer)
         self.runtime.sent.hear(answer)
         if not replaying and (task := self.state.find(answer)):
-            self.monitor.hear(task.site)
+            self.state.signs[task.site].is_heard = True
 
     def _retry_unless_final(self, failure: TaskFailure, at: float) -> OpenTask | None:
         """Repeat the task of a failure; or return it, if its worker says that it cannot be done."""
@@ -84,10 +84,25 @@ class Listener(ABC):
         elif self.publisher.has_outlived_keys(failure):
             self._ask_again(task, KEY_GONE, at)
         elif failure.code != "client":
-            self._ask_again(task, failure.message, at, code=failure.code)
+            self._ask_again(task, self._note_failure(failure, at), at)
         else:
             return task
         return None
+
+    def _note_failure(self, failure: TaskFailure, at: float) -> str:
+        """Return the reason to repeat a task that has failed."""
+        return f"{failure.code}: {failure.message}"
+
+    def _ask_again(self, task: OpenTask, reason: str, now: float, *, pending: bool = False) -> None:
+        """Resend a task at once, postpone it, or give it up. pending: its site asks for time."""
+        version, name = self.state.version, task.task_id
+        if not pending and (reason == KEY_GONE or self.state.attempts_used(task) < ATTEMPTS):
+            self._decide(Resent(version=version, task_id=name, attempt=task.attempt + 1, reason=reason))
+        elif self._keeps_waiting(task, reason, now, pending=pending):
+            self._decide(postponed(task, version, reason))
+        else:
+            reason = reason if pending else reason + ALL_ATTEMPTS
+            self._decide(Expired(version=version, task_id=name, reason=reason))
 
     @abstractmethod
     def dispatch(self, entry: Entry) -> None:
@@ -102,8 +117,12 @@ class Listener(ABC):
         """Note which tasks have begun. The lost ones are repeated afterwards, if they are still open."""
 
     @abstractmethod
-    def _ask_again(self, task: OpenTask, reason: str, now: float, *, code: str = "", pending: bool = False) -> None:
-        """Resend a task, postpone it or give it up. code: of its failure. pending: its site asks for time."""
+    def _keeps_waiting(self, task: OpenTask, reason: str, now: float, *, pending: bool) -> bool:
+        """Whether a task that cannot be done now is asked again later."""
+
+    @abstractmethod
+    def _decide(self, decision: Resent | Postponed | Expired) -> None:
+        """Carry out a decision about a task."""
 
     @abstractmethod
     def _send_due(self, now: float) -> float:

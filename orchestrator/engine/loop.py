@@ -122,8 +122,8 @@ class Loop:
                     self.drain()
                     self._take_turn()
                 case "deliver":
-                    self.delivery.deliver(now := self.clock.now())
-                    self.dispatcher.listen(min(self.state.open.next_due(), stragglers.next_given_up(self.state, now)))
+                    self.delivery.deliver(self.clock.now())
+                    self.dispatcher.listen(self.state.open.next_due())
                 case "end":
                     return False
         return True
@@ -195,7 +195,7 @@ class Loop:
         state = self.state
         if state.pause or state.expected:
             self.dispatcher.check_finish_flag()
-        match next_step(state, self.clock.now(), self.scheduler.away, must_finish=self.dispatcher.must_finish):
+        match next_step(state, self.scheduler.away, must_finish=self.dispatcher.must_finish):
             case "keep early model":
                 self._end_with_early_model()
             case "finish":
@@ -226,7 +226,7 @@ class Loop:
         if state.first_version and state.is_first_round:
             raise failed_new_start(state, "it was ended")
         for site in state.awaited_sites(self.clock.now()):
-            self.attendance.monitor.suspect(site)
+            state.signs[site].is_suspect = True
         self._stop(ON_REQUEST)
 
     def _why_stop(self) -> str:
@@ -234,7 +234,7 @@ class Loop:
         evaluate = self.plan.experiment.evaluate
         if evaluate.patience:
             reason = validation.why_stop(self.state.judged(), evaluate)
-            may_stop = reason and stragglers.all_have_counted(self.state, self.scheduler.away(), self.clock.now())
+            may_stop = reason and stragglers.all_have_counted(self.state, self.scheduler.away())
             return reason if may_stop else ""
         return self.protected.why_stop() if self.protected else ""
 
@@ -270,10 +270,11 @@ class Loop:
         """
         if self.spec.refill == "at_close" and self.scheduler.train(group):
             return None
+        required = stragglers.required_owners(self.state, group, self.clock.now())
         progress = replace(
             self.state.progress(group),
             next_return=self.scheduler.next_return(group),
-            awaited_until=stragglers.awaited_until(self.state, group, self.clock.now()),
+            awaited_until=min((owners.until for owners in required), default=None),
         )
         verdict = round_rule.decide(self.scheduler.round_numbers(group, progress), progress, self.clock.now())
         if isinstance(verdict, round_rule.Wait | round_rule.Retry) and self.scheduler.train(group):
@@ -293,11 +294,14 @@ class Loop:
 
     def _no_retry_until(self, group: str, progress: round_rule.Progress) -> float | None:
         """Until when asking again would be of no use; None if the round can do so now."""
-        if until := self.attendance.pause_end(group, self.clock.now()):
-            return until
-        if progress.next_return < inf and self.state.members():  # a simulated member is away
+        state = self.state
+        if state.pause and state.is_training_at(state.awaited_sites(self.clock.now()), group):
+            return min(state.pause.until, progress.next_expiry)
+        if stragglers.joining_sites(state) and len(state.willing_clients(group)) < self.spec.floor:
+            return progress.next_expiry
+        if progress.next_return < inf and state.members():  # a simulated member is away
             return progress.next_return
-        is_blocked = not progress.in_flight and self.state.free_slots() <= 0  # other groups hold every slot
+        is_blocked = not progress.in_flight and state.free_slots() <= 0  # other groups hold every slot
         return progress.next_expiry if is_blocked else None
 
     # --- listening

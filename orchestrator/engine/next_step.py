@@ -7,6 +7,7 @@ from typing import Literal
 
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.stragglers import has_settled, must_hold, must_start_anew
+from quorate.orchestrator.engine.task_state import TaskState
 from quorate.schemas.decisions import NO_SECOND_SUM, ON_HOLD, ON_REQUEST
 
 StartStep = Literal["listen", "pause", "resume", "end"]
@@ -29,18 +30,25 @@ class Outlook:
     is_over: bool = False
 
 
-def next_start_step(outlook: Outlook, left_s: float, pause_s: float, *, is_paused: bool) -> StartStep:
-    """Return what the start does. left_s: of its wait or its pause. pause_s: of the pause that would follow."""
-    if is_paused:
-        return "listen" if outlook.needs_absent and left_s > 0 else "resume"
+def may_pause(tasks: TaskState, absent: Collection[str], now: float) -> bool:
+    """Whether a run that needs these sites begins a pause, or adds them to it. Each wait and version has only one."""
+    is_spent = tasks.pause is not None and now >= tasks.pause.until
+    return not is_spent and not tasks.awaited_sites(now).issuperset(absent)
+
+
+def next_start_step(tasks: TaskState, outlook: Outlook, *, would_pause: bool) -> StartStep:
+    """Return what the start does. The first rule that applies decides."""
+    keeps_a_place = any(status.until > -inf for status in tasks.statuses.values())
+    if tasks.pause and tasks.pause.sites:
+        return "listen" if keeps_a_place and outlook.needs_absent else "resume"
     if outlook.is_over:
         return "end"
-    if left_s > 0:
+    if keeps_a_place:
         return "listen"
-    return "pause" if pause_s else "end"
+    return "pause" if would_pause else "end"
 
 
-def next_step(state: RunState, now: float, away: Callable[[], Collection[str]], *, must_finish: bool) -> Step:
+def next_step(state: RunState, away: Callable[[], Collection[str]], *, must_finish: bool) -> Step:
     """Return how the run changes its course, or else its phase. The first rule that applies decides.
 
     away: returns the absent simulated clients. must_finish: an operator has run `quorate finish`.
@@ -50,13 +58,13 @@ def next_step(state: RunState, now: float, away: Callable[[], Collection[str]], 
     if must_finish and _may_finish(state):
         return "finish"
     if state.stopped:
-        return "go on" if state.stopped == ON_HOLD and not must_hold(state, away(), now) else phase(state)
+        return "go on" if state.stopped == ON_HOLD and not must_hold(state, away()) else phase(state)
     if must_start_anew(state):
         return "start anew"
-    if not _is_in_round(state) and must_hold(state, away(), now):
+    if not _is_in_round(state) and must_hold(state, away()):
         return "hold"
     is_between_rounds = not (_is_in_round(state) or state.has_last_version())
-    return "settle" if is_between_rounds and has_settled(state, away(), now) else phase(state)
+    return "settle" if is_between_rounds and has_settled(state, away()) else phase(state)
 
 
 def phase(state: RunState) -> Phase:

@@ -122,7 +122,8 @@ class RunState(TaskState):
     @property
     def expected(self) -> frozenset[str]:
         """The sites whose places the run keeps. Unless it goes on at once, its rounds wait for those that encode."""
-        return self.roll.sites("silent", "encoding") if self.policy.goes_on_at_once else self.roll.sites("silent")
+        names = ("silent", "encoding") if self.policy.goes_on_at_once else ("silent",)
+        return self.sites_that_are(*names)
 
     @property
     def first_version(self) -> int:

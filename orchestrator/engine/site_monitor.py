@@ -7,10 +7,11 @@ The claim of a killed worker lasts up to 15 s, so noticing that can take this lo
 A run that goes on at once (`StragglerPolicy`) does not wait that long: a missed renewal or a lost task is enough.
 """
 
-from collections.abc import Iterable
+from dataclasses import dataclass
 from math import inf
 
 from quorate.infra.state_store.state import StateStore, claim_name
+from quorate.orchestrator.engine.site_status import Signs
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.schemas.experiment import START_S, WEEK_S, Experiment
 from quorate.workers.execution.site import CLAIM_S, RENEW_S
@@ -39,84 +40,50 @@ def silence_s(experiment: Experiment) -> float:
     return min(deadline_s, OFFLINE_S) if gives_up_offline_sites(experiment) else deadline_s
 
 
+@dataclass
 class SiteMonitor:
-    """Watches the sites of one run. limit_s: how long one may be silent.
+    """Updates the `Signs` of a run's sites. limit_s: how long one may be silent. is_quick: GONE_S are enough."""
 
-    is_quick: a site is offline after GONE_S, and is expected back until the limit.
-    answered: sites that have sent something since the last check. claimed: sites whose workers hold their claims.
-    suspects: sites whose last task has lost its heartbeats or is overdue. Their workers may hang despite a claim.
-    """
-
-    def __init__(self, store: StateStore, limit_s: float, *, is_quick: bool = False) -> None:
-        self.store, self.limit_s, self.is_quick = store, limit_s, is_quick
-        self.silent_since: dict[str, float] = {}
-        self.answered: set[str] = set()
-        self.claimed: set[str] = set()
-        self.suspects: set[str] = set()
-        self.return_s: dict[str, float] = {}  # how long a site is expected, if that is less than the limit
-        self.polled_at = -inf
-
-    def hear(self, site: str | None) -> None:
-        """Note that a site has answered."""
-        if site:
-            self.answered.add(site)
-
-    def suspect(self, site: str | None) -> None:
-        """Do not trust the claim of a site until it works or answers again."""
-        if site:
-            self.suspects.add(site)
-
-    def restart(self, sites: Iterable[str], now: float) -> None:
-        """Count the silence of these sites from now on."""
-        self.silent_since |= dict.fromkeys(sites, now)
+    store: StateStore
+    limit_s: float
+    is_quick: bool = False
+    polled_at: float = -inf
 
     def check(self, tasks: TaskState, now: float) -> frozenset[str]:
         """The sites that are offline now. Raises StoreError."""
-        working = {task.site for task in tasks.open.values() if task.site and task.started_at is not None}
-        active = working | self.answered
-        self.answered.clear()
-        self.suspects -= active
-        asked = {task.site for task in tasks.unanswered() if task.site and task.asked_at <= now}
-        earlier = {site: since for site, since in self.silent_since.items() if site not in active}
-        self.silent_since = dict.fromkeys((asked - working) | (tasks.offline - active), now) | earlier
-        if abs(now - self.polled_at) >= POLL_S:  # a virtual clock may be set back
-            self._poll_claims(now)
-        overdue = {site for site in self.silent_since if now >= self.offline_at(site)}
-        return (tasks.offline | overdue) - active - self.claimed
+        working = {task.site for task in tasks.open.values() if task.started_at is not None}
+        owing = {task.site for task in tasks.unanswered() if task.asked_at <= now} - working
+        if must_poll := abs(now - self.polled_at) >= POLL_S:  # a virtual clock may be set back
+            self.polled_at = now
+        offline = set()
+        for site in filter(None, {*tasks.signs, *owing, *tasks.offline}):
+            signs = tasks.signs[site]
+            if is_active := signs.is_heard or site in working:
+                signs.silent_since, signs.is_heard, signs.is_suspect = inf, False, False
+            stays_offline = site in tasks.offline and not is_active
+            if signs.silent_since == inf and (site in owing or stays_offline):
+                signs.silent_since = now
+            if must_poll:
+                self._poll_claim(site, signs, now)
+            if not signs.is_claimed and (stays_offline or now >= self.offline_at(signs)):
+                offline.add(site)
+        return frozenset(offline)
 
-    def busy(self, tasks: TaskState, now: float) -> frozenset[str]:
-        """The sites that are online, but let a task of this run wait and work on no other one of it."""
-        known = (*tasks.open.values(), *tasks.expired.values())
-        waiting = {task.site for task in tasks.open.values() if task.sent and now >= task.asked_at + BUSY_S}
-        return frozenset(self.claimed & waiting - {task.site for task in known if task.started_at is not None})
-
-    def offline_at(self, site: str | None) -> float:
+    def offline_at(self, signs: Signs) -> float:
         """When a site will be offline if it stays silent; infinity if it is known to be there."""
-        if site is None or site in self.claimed:
-            return inf
-        quick_s = 0.0 if site in self.suspects else min(GONE_S, self.limit_s)
-        return self.silent_since.get(site, inf) + (quick_s if self.is_quick else self.limit_s)
+        quick_s = 0.0 if signs.is_suspect else min(GONE_S, self.limit_s)
+        return inf if signs.is_claimed else signs.silent_since + (quick_s if self.is_quick else self.limit_s)
 
-    def unheard(self) -> set[str]:
-        """The sites that owe an answer and have no worker, even if that is too recent to call them offline."""
-        return self.silent_since.keys() - self.claimed
-
-    def given_up_at(self, site: str) -> float:
-        """When a silent site is no longer expected."""
-        return self.silent_since.get(site, -inf) + min(self.limit_s, self.return_s.get(site, inf))
-
-    def next_check(self, now: float) -> float:
-        """When the next site may turn out to be offline, or is no longer expected."""
-        moments = (*map(self.given_up_at, self.silent_since), *map(self.offline_at, self.silent_since))
+    def next_check(self, tasks: TaskState, now: float) -> float:
+        """When the status of a site may next change by the time alone."""
+        moments = [min(self.offline_at(signs), signs.silent_since + self.limit_s) for signs in tasks.signs.values()]
+        moments += [status.until for status in tasks.statuses.values()]
         return min((moment for moment in moments if moment > now), default=inf)
 
-    def _poll_claims(self, now: float) -> None:
-        self.polled_at = now
-        self.claimed.clear()
-        for site in self.silent_since.keys() - self.suspects:
-            if claim := self.store.owner(claim_name(site)):
-                _, left_s = claim
-                renewed_at = now if left_s is None else now + left_s - CLAIM_S
-                self.silent_since[site] = max(self.silent_since[site], renewed_at)
-                if not self.is_quick or now < renewed_at + GONE_S:
-                    self.claimed.add(site)
+    def _poll_claim(self, site: str, signs: Signs, now: float) -> None:
+        signs.is_claimed = False
+        if signs.silent_since < inf and not signs.is_suspect and (claim := self.store.owner(claim_name(site))):
+            _, left_s = claim
+            renewed_at = now if left_s is None else now + left_s - CLAIM_S
+            signs.silent_since = max(signs.silent_since, renewed_at)
+            signs.is_claimed = not self.is_quick or now < renewed_at + GONE_S

@@ -1,46 +1,52 @@
-"""The status of each site (docs/rounds.md). It is derived anew in every turn, and no commit stores it."""
+"""What a run has observed of each site, and the status that follows from it (docs/rounds.md). No commit has either."""
 
-from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from math import inf
 from typing import Literal
+
+from quorate.schemas.events import Trouble
+
+
+@dataclass
+class Signs:
+    """The observations of one site, or of the pool.
+
+    silent_since: its last sign of life; infinity if it works or owes nothing. is_claimed: its worker holds its claim.
+    is_heard: it has sent something since the last check. answered_at: when it has last done a task.
+    is_suspect: its last task has lost its heartbeats or is overdue, so its worker may hang despite a claim.
+    has_shown_up: it was online while it was invited. trouble: what its last answer asks of its owner.
+    """
+
+    silent_since: float = inf
+    is_claimed: bool = False
+    is_heard: bool = False
+    answered_at: float = -inf
+    is_suspect: bool = False
+    has_shown_up: bool = False
+    trouble: Trouble | None = None
+
+    @property
+    def lacks_worker(self) -> bool:
+        """Whether it owes an answer and has no worker, even if that is too recent to call it offline."""
+        return self.silent_since < inf and not self.is_claimed
 
 
 @dataclass(frozen=True)
 class Status:
-    """until: how long the run keeps the place of a site that is `encoding` or `silent`."""
+    """until: how long the run keeps the place of a site that is not ready; minus infinity if it does not."""
 
     name: Literal["invited", "encoding", "ready", "silent", "gone", "refused"]
     until: float = -inf
 
 
-@dataclass(frozen=True)
-class Roll:
-    """What a run knows of its sites at the moment `now`. invited: those that owe their description.
-
-    joins_by: until when it waits for each site that prepares its images. returns_by: likewise for each absent one.
-    """
-
-    now: float = 0.0
-    refused: Collection[str] = ()
-    offline: Collection[str] = ()
-    invited: Collection[str] = ()
-    joins_by: Mapping[str, float] = field(default_factory=dict)
-    returns_by: Mapping[str, float] = field(default_factory=dict)
-
-    def status(self, site: str) -> Status:
-        """Return the status of a site. The first rule that applies decides."""
-        if site in self.refused:
-            return Status("refused")
-        if self.now < self.returns_by.get(site, -inf):
-            return Status("silent", self.returns_by[site])
-        if site in self.offline:
-            return Status("gone")
-        if self.now < self.joins_by.get(site, -inf):
-            return Status("encoding", self.joins_by[site])
-        return Status("invited" if site in self.invited else "ready")
-
-    def sites(self, *names: str) -> frozenset[str]:
-        """Return the sites with one of these statuses, other than `ready`."""
-        known = (*self.refused, *self.offline, *self.invited, *self.joins_by, *self.returns_by)
-        return frozenset(site for site in known if self.status(site).name in names)
+def status(now: float, until: float, *, has_refused: bool, is_off: bool, is_ready: bool, has_begun: bool) -> Status:
+    """Return the status of a site for which the run would wait until then. The first rule that applies decides."""
+    if has_refused:
+        return Status("refused")
+    if is_off:
+        return Status("silent", until) if now < until else Status("gone")
+    if is_ready:
+        return Status("ready")
+    if now < until:
+        return Status("encoding" if has_begun else "invited", until)
+    return Status("invited")

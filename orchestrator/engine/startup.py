@@ -167,7 +167,7 @@ class Startup:
         clients = self._active_clients(found.fitting)
         if clients >= max(1, self.plan.experiment.rounds.floor):
             for site, reason in found.refused.items():
-                self.tasks.refuse(site, reason, self.journal, self.clock.now())
+                self.tasks.refuse(site, reason, self.clock.now())
             return tuple(found.fitting)
         reasons = [f"{site} cannot take part: {reason}" for site, reason in found.refused.items()]
         reasons += self.tasks.given_up

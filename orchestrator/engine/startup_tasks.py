@@ -3,26 +3,24 @@
 from collections import defaultdict
 from collections.abc import Callable, Collection
 from functools import cached_property
-from math import inf
 
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.stream import Entry
 from quorate.orchestrator.engine import awaited_clients
 from quorate.orchestrator.engine.events import record_postponed
-from quorate.orchestrator.engine.listener import Listener
+from quorate.orchestrator.engine.listener import ALL_ATTEMPTS, Listener
 from quorate.orchestrator.engine.liveness import LivenessMonitor
-from quorate.orchestrator.engine.next_step import Outlook, next_start_step
+from quorate.orchestrator.engine.next_step import Outlook, may_pause, next_start_step
 from quorate.orchestrator.engine.publisher import OUTPUTS, Publisher
-from quorate.orchestrator.engine.registration import dispensable_needs, is_refusal, postponed, refusal, why_refused
+from quorate.orchestrator.engine.registration import dispensable_needs, is_refusal, refusal, why_refused
 from quorate.orchestrator.engine.site_monitor import GONE_S, POLL_S, SiteMonitor, gives_up_offline_sites, silence_s
-from quorate.orchestrator.engine.site_status import Roll
-from quorate.orchestrator.engine.task_state import ATTEMPTS, KEY_GONE, TaskState
+from quorate.orchestrator.engine.task_state import ATTEMPTS, Pause, TaskState
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy import key_holder_client
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
-from quorate.schemas.decisions import Resent
+from quorate.schemas.decisions import Expired, Postponed, Resent
 from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import START_S
 from quorate.schemas.messages import BlobRef, Manifest, TaskFailure
@@ -60,14 +58,17 @@ class StartupTasks(TaskState, Listener):
 
     def record_offline(self, encoding: Collection[str] = ()) -> tuple[str, ...]:
         """Record and return the sites that still owe an answer and have no worker. encoding: may be between tasks."""
-        offline = tuple(sorted(site for site in self.monitor.unheard() if site in self.offline or site not in encoding))
+        offline = tuple(sorted(site for site in self._without_worker() if site in self.offline or site not in encoding))
         for site in offline:
             self.journal.record("offline", self.clock.now(), 0, site=site)
         return offline
 
     def are_off(self, sites: Collection[str]) -> bool:
         """Whether none of these sites shows a sign of life, or waits for its owner."""
-        return self.offline.union(self.monitor.unheard() - self.troubles.keys()).issuperset(sites)
+        return self.offline.union(self._without_worker() - self.troubles.keys()).issuperset(sites)
+
+    def _without_worker(self) -> set[str]:
+        return {site for site, signs in self.signs.items() if site and signs.lacks_worker}
 
     def ask(
         self, asked: list[OpenTask], setting: BlobRef, judge: Callable[[set[str]], Outlook] = lambda _: Outlook()
@@ -82,75 +83,74 @@ class StartupTasks(TaskState, Listener):
         self.open.update({task.task_id: task for task in asked})
         self.read(self.clock.now())
         self.settle(self.clock.now())
-        self.began, self.end, self.may_pause = self.clock.now(), self.clock.now() + self.start_s, True
+        self.began, self.end, self.pause = self.clock.now(), self.clock.now() + self.start_s, None
         while True:
             self.outlook = judge(absent := self._absent_sites())
-            now = self.clock.now()
-            until, pause_s = self._ends_at(now), self._pause_s(now, self.offline)
-            match next_start_step(self.outlook, until - now, pause_s, is_paused=bool(self.pause)):
+            until = self._derive_statuses(now := self.clock.now())
+            pause_s = self._pause_s(now, self.offline)
+            match next_start_step(self, self.outlook, would_pause=pause_s > 0):
                 case "listen":
                     self.listen(until)
                 case "pause":
-                    self.begin_pause(absent, now, pause_s, awaited_clients.pause_reason(self, absent, {}))
+                    self.begin_pause(absent, now, pause_s, awaited_clients.pause_reason(self, absent, {}, now))
                 case "resume":
                     self._resume(now)
                 case "end":
                     return self.answers
 
-    def _ends_at(self, now: float) -> float:
-        """When the wait or the pause ends unless a site stirs."""
-        if self.pause:
-            return self.pause.until if self._absent_sites() else now
-        tasks = self.open.values()
-        end = max((self._given_up_at(task) for task in tasks), default=now)
-        if all(task.started_at is None for task in tasks):
-            end = min(end, self.began + self.outlook.idle_s)
-        online = (task.site for task in tasks if task.site not in self.offline)
-        offline_at = max((max(now + POLL_S, self.monitor.offline_at(site)) for site in online), default=now)
-        return end if self.outlook.awaits_offline else min(end, offline_at)
+    def _derive_statuses(self, now: float) -> float:
+        """Return when the wait or the pause ends unless a site stirs."""
+        is_idle = all(task.started_at is None for task in self.open.values())
+        end = min(self.end, self.began + self.outlook.idle_s) if is_idle else self.end
+        limits: dict[str | None, float] = {}
+        for task in self.open.values():
+            limits[task.site] = max(limits.get(task.site, now), self._given_up_at(task, now, end))
+        quiet = (site for site in limits if site and now >= self.signs[site].silent_since + GONE_S)
+        idle = {task.site for task in self.open.values() if task.kind == "describe" and task.started_at is None}
+        self.derive_statuses(now, limits, [site for site in quiet if self.are_off([site])], idle)
+        return max(limits.values(), default=now)
 
-    def _given_up_at(self, task: OpenTask) -> float:
-        """A site that works has `start_s` from its last advance, but ten times that at most."""
-        if task.site is None or task.started_at is None:
-            return self.end
-        return max(self.end, min(self.advanced_at(task) + self.start_s, task.started_at + stretched(self.start_s)))
+    def _given_up_at(self, task: OpenTask, now: float, end: float) -> float:
+        """A site that works has `start_s` from its last advance, but ten times that at most. end: for the others."""
+        if self.pause and self.pause.sites:
+            return self.pause.until if task.site in self.pause.sites else now
+        if task.site and task.started_at is not None:
+            return max(end, min(self.advanced_at(task) + self.start_s, task.started_at + stretched(self.start_s)))
+        if self.outlook.awaits_offline:
+            return end
+        offline_at = max(now + POLL_S, self.monitor.offline_at(self.signs[task.site]))
+        return now if task.site in self.offline else min(end, offline_at)
 
     def _pause_s(self, at: float, offline: Collection[str]) -> float:
         """How long the run would pause for the absent sites, if its wait ended then and these were offline."""
         absent, experiment = self._absent_sites(), self.plan.experiment
         is_given_up = gives_up_offline_sites(experiment) and absent.issubset(offline)
-        is_needed = self.may_pause and absent and not is_given_up and self.outlook.needs_absent
-        return experiment.pause_s + max(0.0, self.end - at) if is_needed else 0.0
+        is_needed = self.outlook.needs_absent and not is_given_up
+        return experiment.pause_s + max(0.0, self.end - at) if is_needed and may_pause(self, absent, at) else 0.0
 
     def _resume(self, now: float) -> None:
         """End the pause, and wait once more, because the outage may be over for the other sites too."""
         self.end_pause(now if self.awaited_sites(now) else None)
-        self.monitor.restart(self.offline, now)
-        self.offline, self.may_pause = frozenset(), False
+        for site in self.offline:
+            self.signs[site].silent_since = now
+        self.offline, self.pause = frozenset(), Pause(frozenset(), now, now)  # this wait has had its pause
         self.began, self.end = now, max(self.end, now + min(self.start_s, ABSENT_S))
 
     def _absent_sites(self) -> set[str]:
         """The sites that owe all their answers; in a pause, those of its sites that still owe one."""
-        if self.pause:
-            return self._open_sites() & self.pause.sites
-        return self._open_sites() - {task.site for task in self.asked if task.task_id in self.answers}
-
-    def _open_sites(self) -> set[str]:
-        return {task.site for task in self.open.values() if task.site}
-
-    def _limit(self, now: float) -> float:
-        """When the open tasks are given up unless a site stirs: after the wait, the pause, and one more wait."""
-        end = self._ends_at(now)
-        pause_s = 0.0 if self.pause else self._pause_s(end, self.monitor.unheard())
-        return end + pause_s + (min(self.start_s, ABSENT_S) if self.pause or pause_s else 0.0)
+        owing = {task.site for task in self.open.values() if task.site}
+        if self.pause and self.pause.sites:
+            return owing & self.pause.sites
+        return owing - {task.site for task in self.asked if task.task_id in self.answers}
 
     def _waiting(self, now: float) -> Event | None:
-        until, since = self._limit(now), self.monitor.silent_since
-        off = (site for site in self._open_sites() if now >= since.get(site, inf) + GONE_S and self.are_off([site]))
-        joins_by, returns_by = dict.fromkeys(self.sites_asked_to("encode"), inf), dict.fromkeys(off, until)
-        self.roll = Roll(now, self.refused, self.offline, self.sites_asked_to("describe"), joins_by, returns_by)
+        """The limit covers the wait, the pause, and one more wait."""
+        until = self._derive_statuses(now)
+        if (pause_s := self._pause_s(until, self._without_worker())) or self.awaited_sites(now):
+            until += pause_s + min(self.start_s, ABSENT_S)
+        busy, off = awaited_clients.busy_sites(self, now), self.sites_that_are("silent", "gone")
         return awaited_clients.in_pause(self, now, until) or awaited_clients.at_start(
-            self.open.values(), now, until, self.excuses, self.activity_of, busy=self.busy, roll=self.roll
+            self.open.values(), now, until, self.excuses, self.activity_of, busy=busy, off=off
         )
 
     def _send_due(self, now: float) -> float:
@@ -200,32 +200,38 @@ class StartupTasks(TaskState, Listener):
         reason = why_refused(failure.message, self.plan.first_setting)
         self._answer(task, reason)
         if task.site and is_refusal(failure, task.site):
-            self.refuse(task.site, reason, self.journal, at)
+            self.refuse(task.site, reason, at)
         else:
             self._show_dropout(task, reason)
 
     def _show_dropout(self, task: OpenTask, reason: str) -> None:
         """Name a site that cannot describe its data at once, because the wait for the others may take days."""
-        if task.site and task.kind == "describe":
-            self.troubles.setdefault(task.site, Trouble(kind="refusal", reason=reason[:500]))
+        if task.site and task.kind == "describe" and task.site not in self.troubles:
+            self.signs[task.site].trouble = Trouble(kind="refusal", reason=reason[:500])
 
     def _answer(self, task: OpenTask, answer: Manifest | str) -> None:
         del self.open[task.task_id]
         self.answers[task.task_id] = answer
 
-    def _ask_again(self, task: OpenTask, reason: str, now: float, *, code: str = "", pending: bool = False) -> None:
+    def _note_failure(self, failure: TaskFailure, at: float) -> str:
+        self.failures[failure.task_id].append(at)
+        return failure.message
+
+    def _keeps_waiting(self, task: OpenTask, reason: str, now: float, *, pending: bool) -> bool:
         """At a site only failures within `start_s` count, because an outage loses tasks and lets grants expire."""
-        failures, counts = self.failures[task.task_id], not pending and reason != KEY_GONE
-        if code:
-            failures[:] = [*(before for before in failures if before > now - self.start_s), now]
-        if counts and (len(failures) if task.site else self.attempts_used(task)) >= ATTEMPTS:
-            self.expired[task.task_id] = self.open.pop(task.task_id)
-            self.given_up.append(f"{task.kind} failed at {task.site or 'the pool'} ({ATTEMPTS} attempts): {reason}")
-            self._show_dropout(task, reason)
-        elif pending or (counts and task.attempt >= ATTEMPTS):
-            decision = postponed(task, 0, reason)
-            record_postponed(self, self.journal, decision, self.clock.now())
-            self.postpone(decision, self.clock.now())
-        else:
-            again = Resent(version=0, task_id=task.task_id, attempt=task.attempt + 1, reason=reason)
-            self.mark_resent(again, self.clock.now())
+        failures = sum(at > now - self.start_s for at in self.failures[task.task_id])
+        return pending or (task.site is not None and failures < ATTEMPTS)
+
+    def _decide(self, decision: Resent | Postponed | Expired) -> None:
+        """The start logs no decisions: a new loop makes them again from the answers in the stream."""
+        match decision:
+            case Resent():
+                self.mark_resent(decision, self.clock.now())
+            case Postponed():
+                record_postponed(self, self.journal, decision, self.clock.now())
+                self.postpone(decision, self.clock.now())
+            case Expired():
+                task = self.expired[decision.task_id] = self.open.pop(decision.task_id)
+                reason = decision.reason.removesuffix(ALL_ATTEMPTS)
+                self.given_up.append(f"{task.kind} failed at {task.site or 'the pool'}{ALL_ATTEMPTS}: {reason}")
+                self._show_dropout(task, reason)

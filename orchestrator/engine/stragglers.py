@@ -48,7 +48,7 @@ def required_owners(state: RunState, group: str, now: float) -> list[Required]:
     if too_few := _why_too_few(state, group):
         found = [(task, too_few) for task in live]
     else:
-        found = _with_reasons(state, live + _awaited_in_rounds(state, now))
+        found = _with_reasons(state, live + _awaited_in_rounds(state))
     if always := state.policy.why_rounds_wait(len(state.willing_clients())):
         found = [(task, always if task.kind == "train" else reason) for task, reason in found]
     return [Required(task, reason, given_up_at(state, task)) for task, reason in found]
@@ -115,11 +115,6 @@ def _why_joins_now(state: RunState) -> Reason | None:
     return Reason.MIN_UPDATES if _versions_left(state) <= state.spec.min_updates + 1 else None
 
 
-def awaited_until(state: RunState, group: str, now: float) -> float | None:
-    """When the first of the required owners is given up; None if there are none."""
-    return min((required.until for required in required_owners(state, group, now)), default=None)
-
-
 def needs_sites(state: RunState, absent: Collection[str]) -> bool:
     """Whether a round, or the last evaluation, stays below its floor without these sites. The run then pauses."""
     if not state.has_last_version():
@@ -139,14 +134,14 @@ def _round_needs(state: RunState, absent: Collection[str], group: str) -> bool:
     return len(present) < max(floor, state.fewest_clients(group)) or state.rounds[group].retries >= state.spec.retries
 
 
-def must_hold(state: RunState, away: Collection[str], now: float) -> bool:
+def must_hold(state: RunState, away: Collection[str]) -> bool:
     """Whether the run can do nothing more until an expected site answers."""
     if not state.expected or must_start_anew(state):
         return False
     if not _versions_left(state):
         return bool(state.pending_restart and joining_sites(state))
     is_idle = all(task.site in state.offline for task in state.training_tasks())
-    return (is_idle and needs_other_versions(state)) or has_settled(state, away, now)
+    return (is_idle and needs_other_versions(state)) or has_settled(state, away)
 
 
 def must_start_anew(state: RunState) -> bool:
@@ -187,17 +182,17 @@ def groups_to_serve(state: RunState) -> list[str]:
     return [group for group in groups if needs[group]]
 
 
-def has_settled(state: RunState, away: Collection[str], now: float) -> bool:
+def has_settled(state: RunState, away: Collection[str]) -> bool:
     """Whether all live clients are done, and the rounds wait for no new site. away: absent simulated clients."""
     last = {accepted.client for accepted in state.commit.counted}
-    if not (state.spec.tolerance and last) or _awaited_in_rounds(state, now):
+    if not (state.spec.tolerance and last) or _awaited_in_rounds(state):
         return False
     return _are_done(state, last | _live_clients(state, away))
 
 
-def all_have_counted(state: RunState, away: Collection[str], now: float) -> bool:
+def all_have_counted(state: RunState, away: Collection[str]) -> bool:
     """Whether all live clients have their `min_updates`, and no site is about to join."""
-    return not joining_tasks(state, now) and not any(_lacking(state, client) for client in _live_clients(state, away))
+    return not joining_tasks(state) and not any(_lacking(state, client) for client in _live_clients(state, away))
 
 
 def slow_sites(state: RunState) -> set[str]:
@@ -215,27 +210,15 @@ def may_keep_encoding(state: RunState, task: OpenTask, reason: str) -> bool:
     return state.spec.waits_for_slow_sites and is_encoding
 
 
-def invited_tasks(state: RunState, now: float) -> list[OpenTask]:
-    """The tasks of the sites that have missed the start, can still train, and have not been given up."""
-    if not state.spec.waits_for_slow_sites or state.joint_start:
-        return []
-    return [task for task in state.open.values() if task.kind == "describe" and now < given_up_at(state, task)]
+def joining_tasks(state: RunState) -> list[OpenTask]:
+    """The invitations of the sites that are reading or encoding their images."""
+    encoding = state.sites_that_are("encoding")
+    return [task for task in state.open.values() if task.site in encoding and task.kind == "describe"]
 
 
-def joining_tasks(state: RunState, now: float) -> list[OpenTask]:
-    """Those of the sites that are reading or encoding their images."""
-    return [task for task in invited_tasks(state, now) if task.site not in state.offline]
-
-
-def _awaited_in_rounds(state: RunState, now: float) -> list[OpenTask]:
+def _awaited_in_rounds(state: RunState) -> list[OpenTask]:
     """The joining tasks, if the run cannot hold for them."""
-    return [] if state.policy.goes_on_at_once else joining_tasks(state, now)
-
-
-def next_given_up(state: RunState, now: float) -> float:
-    """When the run may next stop expecting a site that has missed the start."""
-    moments = (given_up_at(state, task) for task in invited_tasks(state, now))
-    return min((moment for moment in moments if moment > now), default=inf)
+    return [] if state.policy.goes_on_at_once else joining_tasks(state)
 
 
 def given_up_at(state: RunState, task: OpenTask) -> float:

@@ -6,6 +6,7 @@ A task takes a slot of `in_flight` until it is answered or expires. With `min_up
 none. The clients of one task share its deadline, and their results equal those of separate tasks to within 1e-5.
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from math import inf
@@ -15,7 +16,7 @@ from quorate.infra.clock import TimerQueue
 from quorate.infra.state_store.stream import START
 from quorate.orchestrator.engine import groups
 from quorate.orchestrator.engine.round_rule import share
-from quorate.orchestrator.engine.site_status import Roll
+from quorate.orchestrator.engine.site_status import Signs, Status, status
 from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.activity import Activity
 from quorate.schemas.decisions import Postponed, Resent
@@ -26,6 +27,7 @@ from quorate.schemas.messages import (
     DISK_FULL,
     KEY_EXPIRED,
     QUOTA_USED,
+    STARTING,
     STILL_ENCODING,
     VISITORS,
     Manifest,
@@ -63,16 +65,13 @@ class TaskState:
     updates are held meanwhile.
     excuses: why open tasks were postponed. refused: why sites do not take part. offline: see `site_monitor`.
     spare_attempts: by task, how often it may still fail. Asking for more time to encode uses up an attempt too.
-    busy: sites that are online, but have not begun their tasks. They are only displayed.
-    troubles: by site, what its last answer has shown that its owner must do. They are only displayed.
     has_newcomers: a site has just joined, and is asked in the open round.
     activities: by task, what its worker has last said that it does, and since when. Only a living loop knows them.
-    answered_at: when each site, or the pool, has last answered a task. Only a living loop knows that too.
     failed: by task, the attempts whose workers have said that they failed.
     needless: by task, the attempts that were made for a worker that had only stalled. Only a living loop knows them.
     renewed: by task, the attempts that were made for expired keys. No commit stores them either.
     cursor: the last entry of the stream that was taken in. journal: the events since the last commit.
-    roll: gives the status of each site, as of the last turn. Only a living loop has one.
+    signs, statuses: by site, or None for the pool, as of the last turn (`site_status`). Only a living loop has them.
     """
 
     spec: Rounds
@@ -90,16 +89,14 @@ class TaskState:
     excuses: dict[str, str] = field(default_factory=dict, compare=False)
     refused: dict[str, str] = field(default_factory=dict)
     spare_attempts: dict[str, int] = field(default_factory=dict, compare=False, kw_only=True)
-    troubles: dict[str, Trouble] = field(default_factory=dict, compare=False)
     offline: frozenset[str] = field(default=frozenset(), kw_only=True)
-    busy: frozenset[str] = field(default=frozenset(), compare=False, kw_only=True)
     has_newcomers: bool = field(default=False, kw_only=True)
     activities: dict[str, tuple[Activity, float]] = field(default_factory=dict, compare=False, kw_only=True)
-    answered_at: dict[str | None, float] = field(default_factory=dict, compare=False, kw_only=True)
     failed: dict[str, set[int]] = field(default_factory=dict, compare=False, kw_only=True)
     needless: dict[str, set[int]] = field(default_factory=dict, compare=False, kw_only=True)
     renewed: dict[str, set[int]] = field(default_factory=dict, compare=False, kw_only=True)
-    roll: Roll = field(default_factory=Roll, compare=False, kw_only=True)
+    signs: dict[str | None, Signs] = field(default_factory=lambda: defaultdict(Signs), compare=False, kw_only=True)
+    statuses: dict[str | None, Status] = field(default_factory=dict, compare=False, kw_only=True)
     journal: Journal = field(default_factory=lambda: Journal(lambda _: None), repr=False, compare=False, kw_only=True)
 
     def __post_init__(self) -> None:
@@ -204,7 +201,7 @@ class TaskState:
 
         With `task_s`, a round outlasts its deadline. So the moment between two tasks of a worker counts as work too.
         """
-        between = (site for site, at in self.answered_at.items() if now < at + self.spec.deadline_s)
+        between = (site for site, signs in self.signs.items() if now < signs.answered_at + self.spec.deadline_s)
         return {task.site for task in tasks if task.started_at is not None}.union(between if self.spec.task_s else ())
 
     def images_of(self, task: OpenTask) -> int:
@@ -255,6 +252,28 @@ class TaskState:
 
     # --- sites that are away or refuse
 
+    def derive_statuses(
+        self, now: float, limits: Mapping[str | None, float], off: Collection[str], idle: Collection[str | None] = ()
+    ) -> None:
+        """Give each site its status. limits: until when the run would wait. idle: have not begun to list their data."""
+        unready = {task.site for task in self.open.values() if task.kind in STARTING}
+        self.statuses = {}
+        for site, until in limits.items():
+            is_ready = site not in unready
+            has_refused = is_ready and site in self.refused  # otherwise it has been asked again
+            self.statuses[site] = status(
+                now, until, has_refused=has_refused, is_off=site in off, is_ready=is_ready, has_begun=site not in idle
+            )
+
+    def sites_that_are(self, *names: str) -> frozenset[str]:
+        """The sites with one of these statuses."""
+        return frozenset(site for site, found in self.statuses.items() if site and found.name in names)
+
+    @property
+    def troubles(self) -> dict[str, Trouble]:
+        """What the owners of sites must do."""
+        return {site: signs.trouble for site, signs in self.signs.items() if site and signs.trouble}
+
     def begin_pause(self, sites: Collection[str], at: float, limit_s: float, reason: str = "") -> None:
         """Let the tasks of these sites wait for them. A pause that has begun already keeps its start."""
         was = self.pause or Pause(frozenset(), at, at + limit_s)
@@ -284,11 +303,11 @@ class TaskState:
         self.spare_attempts = {name: left for name, left in self.spare_attempts.items() if name in self.open}
         self.spare_attempts[decision.task_id] = ATTEMPTS if is_encoding else spare - 1
 
-    def refuse(self, site: str, reason: str, journal: Journal, at: float) -> None:
+    def refuse(self, site: str, reason: str, at: float) -> None:
         """Note and record, once, that a site does not take part."""
         if site not in self.refused:
             self.refused[site] = reason[:500]
-            journal.record("refused", at, self.version, site=site, reason=reason[:500])
+            self.journal.record("refused", at, self.version, site=site, reason=reason[:500])
 
     def note_trouble(self, answer: Manifest | TaskFailure) -> None:
         """Note a failed attempt, and whether a site's answer asks for its owner. Any other ends the site's trouble."""
@@ -297,11 +316,11 @@ class TaskState:
             self.failed = self._with_attempts(self.failed, task, [answer.attempt])
         if task is None or task.site is None:
             return
-        self.troubles.pop(task.site, None)
+        self.signs[task.site].trouble = None
         if isinstance(answer, TaskFailure) and answer.pending and answer.refused:
-            self.troubles[task.site] = Trouble(kind="approval")
+            self.signs[task.site].trouble = Trouble(kind="approval")
         elif isinstance(answer, TaskFailure) and answer.message.endswith((DISK_FULL, QUOTA_USED)):
-            self.troubles[task.site] = Trouble(kind="disk")
+            self.signs[task.site].trouble = Trouble(kind="disk")
 
     # --- staleness
 

@@ -164,7 +164,7 @@ class Versions:
 
         A stand-in may be as old as two of the slowest tasks. Older ones are of clients that are seldom asked.
         """
-        state, stand_ins = self.state, [a.client for a in self.aggregation.standing_in(counted)]
+        state, stand_ins = self.state, [a.client for a in self.state.stand_ins(counted)]
         if self.plan.aggregator.recalls or self.plan.method.traits.ensembles or self.spec.keep_latest:
             state.latest |= {a.client: a for a in counted}
         if self.spec.keep_latest:

@@ -119,7 +119,7 @@ def test_a_missed_renewal_or_a_lost_worker_makes_a_site_offline(age_s, is_suspec
     store.owner = lambda _: ("a worker", CLAIM_S - age_s)
     tasks.open["t"] = OpenTask(task_id="t", kind="train", base=0, clients=("south",), site="south", asked_at=0)
     monitor = SiteMonitor(store, DEADLINE_S, is_quick=True)
-    monitor.suspect("south" if is_suspect else None)
+    tasks.signs["south"].is_suspect = is_suspect
     assert next((now for now in range(20) if monitor.check(tasks, now)), None) == offline_at
 
 

@@ -134,6 +134,7 @@ def test_all_processes_of_a_deferred_site_go_on_encoding(images, tmp_path):
     loop = Loop(plan(made), runtime, commits_of(sites), Lease("r", "test", runtime.state), lambda _: None)
     loop.load(commits_of(sites).last())
     loop.state.open["begun"] = OpenTask(task_id="begun", kind="encode", base=0, clients=(), site="south", asked_at=0)
+    loop.attendance.check(10.0)
 
     def tasks_after(encodes):
         answer = Manifest(run="r", task_id="begun", attempt=1, worker="w", seconds=1, encodes=encodes)

@@ -146,7 +146,7 @@ def test_the_rounds_wait_for_a_late_site_while_it_advances():
     for now in (1000, 2000):
         state.note_activities({"late": Activity(work="hashing files", percent=7)}, now)
     assert stragglers.given_up_at(state, task) == 1000 + state.spec.task_ttl_s
-    assert awaited_clients._names(state, [task]) == ["south (hashing files, 7 %)"]
+    assert awaited_clients._names(state, [task], now) == ["south (hashing files, 7 %)"]
 
 
 def test_heartbeats_and_the_log_say_what_a_task_does(tmp_path, monkeypatch):

@@ -18,7 +18,7 @@ from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine import awaited_clients, encoding
 from quorate.orchestrator.engine.groups import Roster
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.site_status import Roll
+from quorate.orchestrator.engine.site_status import Status
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.progress_display import SITES_EVERY_S, ProgressDisplay
@@ -140,8 +140,10 @@ def test_a_site_that_owes_two_evaluations_is_named_once_with_its_work():
 
 def test_a_site_that_has_not_begun_to_join_has_images_to_encode_unless_it_says_otherwise():
     state = beside_late_site()
-    state.open["describe-late-0"], state.busy = task("describe", "late", started_at=None), frozenset({"late"})
-    assert "encode" in waiting(awaited_clients.in_round(state, 2.0)).doing["late"]
+    state.open["describe-late-0"] = task("describe", "late", started_at=None).model_copy(update={"sent": True})
+    state.signs["late"].is_claimed = True
+    assert awaited_clients.busy_sites(state, 9.0) == {"late"}
+    assert "encode" in waiting(awaited_clients.in_round(state, 9.0)).doing["late"]
     state.excuses["describe-late-0"] = "the owner has not approved it yet"
     assert "late" not in waiting(awaited_clients.in_round(state, 2.0)).doing
 
@@ -149,7 +151,7 @@ def test_a_site_that_has_not_begun_to_join_has_images_to_encode_unless_it_says_o
 def test_a_site_that_is_online_has_the_limit_of_its_task():
     state = beside_late_site()
     usual = waiting(awaited_clients.in_round(state, 2.0)).left_s
-    state.roll = Roll(returns_by={"west": 9.0})
+    state.statuses = {"west": Status("silent", 9.0)}
     assert waiting(awaited_clients.in_round(state, 2.0)).left_s == usual > 7
 
 
@@ -157,7 +159,7 @@ def test_a_run_on_hold_says_for_whom_it_waits(displays):
     state = beside_late_site()
     state.stopped, state.offline = ON_HOLD, frozenset({"west"})
     state.policy = replace(state.policy, goes_on_at_once=True)
-    state.roll = Roll(joins_by={"late": 600.0}, returns_by={"west": 15.0})
+    state.statuses = {"late": Status("encoding", 600.0), "west": Status("silent", 15.0)}
     assert not waiting(awaited_clients.in_round(state, 2.0)).on_hold, "the model has no scores yet"
     watched, reported, *others = displays(awaited_clients.in_round(state, 2.0, delivered=state.version))
     assert f"waiting for late {IN_WORDS}, west (offline)" in reported

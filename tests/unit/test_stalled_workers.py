@@ -63,7 +63,7 @@ class Watched:
             for task in started:
                 self.state.mark_started(task.task_id, now)
             for task, reason in lost:
-                self.sites.suspect(task.site)
+                self.state.signs[task.site].is_suspect = True
                 self.repeat(task, reason)
                 reasons.append(reason)
             self.offline = self.state.offline = self.sites.check(self.state, now)
