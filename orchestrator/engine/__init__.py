@@ -13,7 +13,7 @@ a crash, or with `--resume`, `Loop.replay` continues from the last commit (`repl
 Waiting: the start (`startup_tasks`) and the rounds (`dispatch`) both wait through `listener`, and `awaited_clients`
 says for whom. `site_status` has the status of each site, and `next_step` says what the start or the rounds do next.
 
-What goes wrong: `liveness` notices dead workers, and `site_monitor` offline sites. `attendance` repeats their tasks,
-and pauses the run for those that it needs. `round_rule` says whether a round is retried, and `stragglers` which owners
+What goes wrong: `liveness` notices dead workers, and `site_monitor` offline sites. `listener` repeats their tasks,
+and `attendance` pauses the rounds for them. `round_rule` says whether a round is retried, and `stragglers` which owners
 it needs and why. `lost_tasks` tells monitors why a task was given up.
 """

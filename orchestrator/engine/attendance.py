@@ -14,6 +14,7 @@ from quorate.orchestrator.engine.awaited_clients import pause_reason
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.lost_tasks import NOT_BEGUN
 from quorate.orchestrator.engine.next_step import may_pause
+from quorate.orchestrator.engine.registration import LONGEST_PAUSE_S
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.scheduler import lacking_member
 from quorate.orchestrator.engine.site_monitor import SiteMonitor, silence_s
@@ -124,7 +125,10 @@ class Attendance:
         return min(until, signs.silent_since + self.monitor.limit_s) if is_expected else -inf
 
     def needed_until(self, now: float) -> float | None:
-        """When the run gives up absent sites that it cannot do without, after its pause and its retries; else None."""
+        """When the run gives up absent sites that it cannot do without, after its pause and its retries; else None.
+
+        One that is online may use the time of its tasks beyond that, unless it has said that it cannot do them.
+        """
         state, deadline_s = self.state, self.spec.deadline_s
         absent = state.offline | state.awaited_sites(now)
         if not absent or state.stopped == ON_REQUEST or not needs_sites(state, absent):
@@ -132,7 +136,10 @@ class Attendance:
         current = state.rounds[state.groups_online()[0]]
         deadline = current.opened_at + deadline_s
         until = state.pause.until if state.pause else max(now, deadline) + self.decisions.pause_s(absent)
-        if state.has_last_version() or state.may_start_without(absent):
+        if online := [task for task in state.unanswered() if task.site in absent - state.offline]:
+            is_stuck = all(task.task_id in state.excuses for task in online)
+            until += LONGEST_PAUSE_S if is_stuck else inf  # it is asked once more
+        if state.has_last_version() or (state.may_start_without(absent) and not online):
             return until
         return max(until, deadline) + (self.spec.retries - current.retries) * deadline_s
 

@@ -6,6 +6,7 @@ The displays show it; the journal does not keep it.
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
+from itertools import starmap
 from math import inf
 
 from quorate.infra.clock import Clock
@@ -81,13 +82,13 @@ def in_round(
 
     needed_until: when it gives up absent sites that it needs. delivered: the latest version that was delivered.
     """
-    if paused := in_pause(state, now, needed_until):
+    if paused := in_pause(state, now, needed_until or inf):
         if state.joint_start and not state.has_last_version():
             paused.facts["reasons"] = [state.policy.explain(Reason.JOINT_START)]
         return _with_work(paused, state)
     if state.stopped == ON_HOLD and state.expected and delivered == state.version:
         return _with_work(_on_hold(state, now), state)
-    waiting = _with_work(_for_answers(state, now, needed_until), state)
+    waiting = _with_work(_for_updates(state, now, needed_until) or _for_results(state, now, needed_until), state)
     return waiting if waiting.facts["who"] or waiting.facts["doing"] else None
 
 
@@ -105,34 +106,47 @@ def _on_hold(state: RunState, now: float) -> Event:
     return _waiting(who, statuses, now, state.version, until, on_hold=True)
 
 
-def _for_answers(state: RunState, now: float, needed_until: float | None) -> Event:
-    """The clients that train for the open round, or who evaluates. A site that is online has its task's limit."""
+def _for_updates(state: RunState, now: float, needed_until: float | None) -> Event | None:
+    """The clients that keep a round open. Below the floor, retries and a pause may follow, so there is no limit."""
+    if state.has_last_version():
+        return None
+    required = [found for group in state.rounds for found in stragglers.required_owners(state, group, now)]
+    online = [task for task in state.training_tasks() if needed_until or task.site not in state.offline]
+    if not (tasks := [found.task for found in required] or online or state.training_tasks()):
+        return None
+    rounds = [(state.round_numbers(group), state.progress(group)) for group in {t.group for t in tasks if t.clients}]
+    if not all(progress.reaches(spec.floor) for spec, progress in rounds):
+        until = max(needed_until or inf, _given_up_at(state, tasks) if required else now)
+    else:
+        until = _given_up_at(state, tasks) if required else max(starmap(deadline_at, rounds))
+    reasons = sorted({state.policy.explain(found.reason) for found in required})
+    return _waiting(_names(state, tasks, now), _sites(tasks), now, state.version, until, reasons=reasons)
 
-    def limit_of(task: OpenTask) -> float:
-        if task.site and task.site in state.offline:
-            return needed_until or state.statuses[task.site].until
-        is_member = state.joint_start and task.site and task.kind == "train"  # a pause may follow its task's limit
-        return inf if is_member else stragglers.given_up_at(state, task)
 
-    def end_of(tasks: Iterable[OpenTask]) -> float:
-        return max(map(limit_of, tasks), default=now)
+def _given_up_at(state: RunState, tasks: Iterable[OpenTask]) -> float:
+    """When the last task is given up. A site that encodes has no limit, because each advance renews its time."""
+    limits = [-inf]
+    for task in tasks:
+        if task.site in state.offline:
+            limits.append(state.statuses[task.site].until)
+        elif state.excuses.get(task.task_id, "").startswith(STILL_ENCODING):
+            return inf
+        else:
+            limits.append(state.expires_at(task))
+    return max(limits)
 
-    groups = () if state.has_last_version() else state.rounds
-    if required := [found for group in groups for found in stragglers.required_owners(state, group, now)]:
-        slow = [found.task for found in required]
-        reasons = sorted({state.policy.explain(found.reason) for found in required})
-        return _waiting(_names(state, slow, now), _sites(slow), now, state.version, end_of(slow), reasons=reasons)
-    asked = [task for task in state.training_tasks() if needed_until or not state.lag(task)]
-    if asked and groups:
-        deadline = max(deadline_at(state.round_numbers(g), state.progress(g)) for g in {task.group for task in asked})
-        until = needed_until or (deadline if deadline < inf else end_of(asked))
-        return _waiting(_names(state, asked, now), _sites(asked), now, state.version, until)
+
+def _for_results(state: RunState, now: float, needed_until: float | None) -> Event:
+    """Who evaluates or merges. The run may pause for the last scores too."""
     tasks = [task for task in state.open.values() if task.kind in ("evaluate", "merge")]
+    until = _given_up_at(state, tasks)
+    if stragglers.needs_sites(state, {task.site for task in tasks if task.site}):
+        until = max(until, needed_until or inf)
     who, idle = {}, _why_idle(state, now)  # a site may owe the scores of several versions
     for task in sorted(tasks, key=lambda task: state.activity_of(task) is not None):
         name = f"{'the evaluation' if task.kind == 'evaluate' else 'the merge'} by {task.site or 'the pool'}"
         who[name] = _doing(name, _in_words(state.activity_of(task)) or idle.get(task.site or ""))
-    return _waiting(sorted(who.values()), _sites(tasks), now, state.version, end_of(tasks))
+    return _waiting(sorted(who.values()), _sites(tasks), now, state.version, until)
 
 
 def _sites(tasks: Iterable[OpenTask]) -> list[str | None]:
@@ -144,11 +158,8 @@ def _names(state: RunState, tasks: Iterable[OpenTask], now: float) -> list[str]:
     work, names = _why_idle(state, now) | _work_by_site(state), set[str]()
     for task in tasks:
         site = task.site or ""
-        doing = _in_words(state.activity_of(task)) or work.get(site)
-        if task.clients or doing:
-            names.update(_doing(name, doing) for name in task.clients or [site])
-        else:
-            names.update(_with_reasons(state, [site], {}, now))
+        doing = _in_words(state.activity_of(task)) or work.get(site) or state.excuses.get(task.task_id)
+        names.update(_doing(name, doing) for name in task.clients or [site])
     return sorted(names)
 
 
@@ -180,7 +191,7 @@ def _work_by_site(tasks: TaskState) -> dict[str, str]:
     """
     unanswered = [(task.site, task) for task in tasks.unanswered() if task.site and task.site not in tasks.offline]
     excuses = {site: tasks.excuses[task.task_id] for site, task in unanswered if task.task_id in tasks.excuses}
-    joining = {site for site, task in unanswered if task.kind == "describe"}
+    joining = {site for site, task in unanswered if task.kind == "describe" and (task.sent or task.attempt == 1)}
     work = dict.fromkeys(joining - excuses.keys(), "encoding or about to encode")
     work |= {site: USUAL_WORK[task.kind] for site, task in unanswered if task.started_at is not None}
     work |= {site: "encoding images" for site, excuse in excuses.items() if excuse.startswith(STILL_ENCODING)}
@@ -230,7 +241,7 @@ def with_troubles(waiting: Event | None, tasks: TaskState, run: str = "NAME") ->
     working = {site for site, at in started if at is not None and waiting.at - at >= WORKING_S}
     found = {site: trouble for site, trouble in tasks.troubles.items() if site not in working}
     facts, command, awaited = waiting.facts, way_out(run, tasks.version), set(waiting.facts.get("sites", ()))
-    needed = tasks.sites_that_are("silent") & awaited | tasks.offline & tasks.awaited_sites(waiting.at)
+    needed = tasks.sites_that_are("silent", "gone") & awaited | tasks.offline & tasks.awaited_sites(waiting.at)
     found |= {site: Trouble(kind="absence", reason=command) for site in needed}
     if facts.get("paused") or facts.get("on_hold") or awaited & {*found, *tasks.offline}:
         facts = facts | {"way_out": command}

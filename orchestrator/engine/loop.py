@@ -270,11 +270,10 @@ class Loop:
         """
         if self.spec.refill == "at_close" and self.scheduler.train(group):
             return None
-        required = stragglers.required_owners(self.state, group, self.clock.now())
         progress = replace(
             self.state.progress(group),
             next_return=self.scheduler.next_return(group),
-            awaited_until=min((owners.until for owners in required), default=None),
+            awaited_until=inf if stragglers.required_owners(self.state, group, self.clock.now()) else None,
         )
         verdict = round_rule.decide(self.scheduler.round_numbers(group, progress), progress, self.clock.now())
         if isinstance(verdict, round_rule.Wait | round_rule.Retry) and self.scheduler.train(group):

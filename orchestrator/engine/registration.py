@@ -81,7 +81,7 @@ class Registration:
             found = tried_at_key_holder(found, self.decisions.plan.experiment, commit.run, self.key_holder)
         if isinstance(found, str):
             return self._join(task, None, found)
-        agreed = self._agreed()
+        agreed = self.decisions.versions.setting()
         classes = (*(agreed.classes or ()), *agreed.left_out_labels)
         refused = (
             objection(found, commit.descriptions, fingerprint=agreed.fingerprint, classes=classes)
@@ -93,11 +93,8 @@ class Registration:
 
     def fail(self, failure: TaskFailure) -> None:
         """Refuse a site that says it cannot take part."""
-        reason = why_refused(failure.message, self._agreed())
+        reason = why_refused(failure.message, self.decisions.versions.setting())
         self._join(self.state.open[failure.task_id], None, reason)
-
-    def _agreed(self) -> Setting:
-        return Setting.model_validate_json(self.blobs.get(self.state.commit.setting))
 
     def _join(self, task: OpenTask, found: Description | None, refused: str) -> None:
         site, version = task.site or "pool", self.state.version

@@ -38,12 +38,12 @@ from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.renamed_classes import Renames
 from quorate.orchestrator.privacy.mechanism import tried_at_key_holder
 from quorate.orchestrator.simulation.simulator import Simulator
-from quorate.orchestrator.storage import sum_members
-from quorate.orchestrator.storage.commits import Commits
+from quorate.orchestrator.storage import keys, sum_members
+from quorate.orchestrator.storage.commits import Commits, put_once
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.base import canonical
-from quorate.schemas.errors import BlobExists, ConfigError, RunFailed
+from quorate.schemas.errors import BlobCorrupt, BlobExists, BlobMissing, ConfigError, RunFailed
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef, Description, Manifest
 from quorate.schemas.names import unknown_names
@@ -92,8 +92,8 @@ class Startup:
         facts |= {"personal_models": True} if self.plan.method.has_personal_models else {}
         facts |= {} if self.plan.method.traits.trains_shared else {"untrained_shared": True}
         self.journal.record("started", began, 0, experiment=experiment.model_dump(mode="json"), **facts)
-        if since:
-            self.journal.events[0] = self.journal.events[0].model_copy(update={"wall": since})
+        started = self.journal.events[0]
+        self.journal.events[0] = started.model_copy(update={"wall": self._first_attempt(since or started.wall)})
         self.tasks.publisher.warn_of_keys(self.journal, 0)
         described = self.describe()
         self.plan = self.tasks.plan = self.plan.among(described)
@@ -113,6 +113,15 @@ class Startup:
             return self.commits.write(commit)
         except BlobExists:  # another loop was faster
             return self.commits.last() or commit
+
+    def _first_attempt(self, own: float) -> float:
+        """When the run's first loop began, in Unix seconds. The store keeps that for later ones, until the run ends."""
+        key = keys.start(self.run, "began", 1)
+        put_once(self.runtime.blobs, key, str(own).encode())
+        try:
+            return min(own, float(self.runtime.blobs.read(key, limit=100)))
+        except (BlobCorrupt, BlobMissing, ValueError):  # only the reported time depends on it
+            return own
 
     def _record_described(self, setting: Setting, descriptions: tuple[Description, ...]) -> tuple[Description, ...]:
         """Record what the sites hold. Returns the descriptions without their large parts, as commits repeat them."""

@@ -29,11 +29,10 @@ MAX_ENCODING_ATTEMPTS = 200
 
 @dataclass(frozen=True)
 class Required:
-    """The owners of a task, or a site that is joining, for which a round stays open. until: when it gives them up."""
+    """The owners of a task, or a site that is joining, for which a round stays open."""
 
     task: OpenTask
     reason: Reason
-    until: float
 
 
 def required_owners(state: RunState, group: str, now: float) -> list[Required]:
@@ -49,9 +48,8 @@ def required_owners(state: RunState, group: str, now: float) -> list[Required]:
         found = [(task, too_few) for task in live]
     else:
         found = _with_reasons(state, live + _awaited_in_rounds(state))
-    if always := state.policy.why_rounds_wait(len(state.willing_clients())):
-        found = [(task, always if task.kind == "train" else reason) for task, reason in found]
-    return [Required(task, reason, given_up_at(state, task)) for task, reason in found]
+    always = state.policy.why_rounds_wait(len(state.willing_clients()))
+    return [Required(task, always if always and task.kind == "train" else reason) for task, reason in found]
 
 
 def _with_reasons(state: RunState, tasks: list[OpenTask]) -> list[tuple[OpenTask, Reason]]:
@@ -222,12 +220,7 @@ def _awaited_in_rounds(state: RunState) -> list[OpenTask]:
 
 
 def given_up_at(state: RunState, task: OpenTask) -> float:
-    """Until when the run waits for a task.
-
-    It does not wait for a late site that fails or awaits an approval.
-    """
-    if task.kind != "describe":
-        return state.expires_at(task)
+    """Until when the run waits for the answer to an invitation: not at all if its site fails or awaits an approval."""
     if _is_stuck(state, task):
         return -inf
     began = max(task.started_at or task.asked_at, state.resumed_at)

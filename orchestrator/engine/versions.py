@@ -137,7 +137,7 @@ class Versions:
         state, self.last_setting = self.state, None
         if not state.stopped:
             return
-        experiment = self._setting().experiment
+        experiment = self.setting().experiment
         rounds = experiment.rounds.model_copy(update={"versions": state.version - state.first_version})
         lacks = self._lacking_sites() if state.stopped == ON_HOLD else ()
         self.last_setting = self._put_setting(experiment=experiment.model_copy(update={"rounds": rounds}), lacks=lacks)
@@ -149,11 +149,12 @@ class Versions:
         is_known = all(releases.LACKING_SITES.is_known_to(found.release) for found in state.commit.descriptions)
         return tuple(sorted(state.sites_asked_to("describe") | waiting)) if is_known else ()
 
-    def _setting(self) -> Setting:
+    def setting(self) -> Setting:
+        """What the sites have agreed on. Raises BlobError."""
         return Setting.model_validate_json(self.commits.blobs.get(self.state.commit.setting))
 
     def _put_setting(self, **changes: object) -> BlobRef:
-        return self.commits.put_setting(canonical(self._setting().model_copy(update=changes)))
+        return self.commits.put_setting(canonical(self.setting().model_copy(update=changes)))
 
     def _read_model(self, models: dict[str, BlobRef], server: BlobRef | None, assignment: dict[str, str]) -> State:
         tensors = {group: self.commits.get_model(blob) for group, blob in models.items()}

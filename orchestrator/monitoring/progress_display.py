@@ -293,6 +293,8 @@ class ProgressDisplay(LiveDisplay):
         if not facts.starts_anew:
             self.time_left.note_version(event.wall)
         self.waiting, self.is_on_hold = self.waiting.lasting(), False
+        if not self.waiting.joining:  # short rounds need no line about their sites
+            self.told_at = time.monotonic()
 
     def _closed(self, facts: events.ClosedEvent) -> None:
         self.arrived, self.spent = 0, f"  epsilon {facts.privacy.rounded:g}" if facts.privacy else ""

@@ -18,7 +18,7 @@ from tests.support.embedded import Killed
 from tests.support.four_sites import NARROW, images, joint
 from tests.support.hospitals import PENDING, REFUSES, Trouble
 from tests.support.slow_encoder import SLOW_BACKBONE
-from tests.support.ticking import Crash, Work, ticking
+from tests.support.ticking import Crash, Work, assert_true_waits, ticking
 
 __all__ = ["images", "ticking"]
 
@@ -93,10 +93,11 @@ def decisions(sites, trouble, run, defaults, act=""):
     )
     sites.troubles = [replace(found) for found in TROUBLES[trouble]]
     sites.settings = {"east": {"policy": {"same_members": True}}} if run == "same-members" else {}
-    acts, seen = [act] if act else [], set()
+    acts, seen, events = [act] if act else [], set(), []
 
     def watch(event):
         seen.add(event.event)
+        events.append(event)
         if event.event in SHOWN_EVENTS or (event.event in START_EVENTS and "loaded" not in seen):
             sites.decisions.append(json.dumps(event.facts | {"kind": event.event, "at": sites.clock.now()}))
         if acts and event.at >= 18:
@@ -107,6 +108,7 @@ def decisions(sites, trouble, run, defaults, act=""):
     while "finished" not in seen:
         with contextlib.suppress(Killed):
             sites.run(made, watch=watch)
+    assert_true_waits(events, {found.site for found in sites.troubles})
     found = (decision for decision in map(json.loads, sites.decisions) if decision["kind"] != "sent")
     for at, together in groupby(found, lambda decision: decision["at"]):
         yield f"{at:5g}  {'; '.join(in_words(decision['kind'], decision) for decision in together)}"

@@ -29,11 +29,12 @@ from quorate.orchestrator.storage.waiting import save_waiting
 from quorate.schemas.events import KEY_HOLDER
 from quorate.status.live_page import render
 from quorate.status.snapshot import Snapshots
+from tests.support.embedded import Killed
 from tests.support.four_sites import FOUR, NARROW, images, joint
-from tests.support.hospitals import Trouble
+from tests.support.hospitals import PENDING, Trouble
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.small_runs import events
-from tests.support.ticking import Crash, Work, ticking
+from tests.support.ticking import Crash, Work, assert_true_waits, ticking
 
 __all__ = ["images", "ticking"]
 
@@ -208,3 +209,25 @@ def test_the_wait_for_a_member_that_has_just_died_promises_no_limit_that_the_pau
     (finished,), (paused,) = events(found.events, "finished"), events(found.events, "paused")
     waits = [e for e in events(found.events, "waiting") if e.version and e.at < paused.at and e.facts["sites"]]
     assert waits and all(e.at + e.facts["left_s"] >= finished.at - 1 for e in waits if e.facts.get("has_limit", True))
+
+
+@pytest.mark.parametrize("min_updates", [0, 2])
+@pytest.mark.parametrize("failure", [None, PENDING], ids=["dead", "pending"])
+@pytest.mark.parametrize(("kind", "base"), [("describe", 0), ("encode", 0), ("train", 1), ("evaluate", 2)])
+def test_no_limit_is_exceeded_for_a_needed_site_that_never_answers(ticking, kind, base, failure, min_updates):
+    ticking.troubles, seen = [Trouble("south", kind, base, failure=failure)], []
+    rounds = {"versions": 2, "quorum": 4, "floor": 4, "deadline_s": 8, "retries": 1, "min_updates": min_updates}
+    ticking.run(experiment(rounds=ROUNDS | rounds, start_s=20, pause_s=200), watch=seen.append)
+    assert_true_waits(seen, {"south"})
+    assert any(e.facts.get("paused") and e.facts["left_s"] for e in events(seen, "waiting"))
+
+
+def test_the_time_of_a_run_includes_a_loop_that_was_killed_before_version_0(ticking):
+    def kill(event):
+        if event.at >= 20:
+            raise Killed
+
+    ticking.troubles = [Work("south", "describe", seconds=25)]
+    with pytest.raises(Killed):
+        ticking.run(experiment(), watch=kill)
+    assert ticking.run(experiment()).report.seconds == pytest.approx(25)

@@ -150,6 +150,8 @@ def test_a_site_that_has_not_begun_to_join_has_images_to_encode_unless_it_says_o
 
 def test_a_site_that_is_online_has_the_limit_of_its_task():
     state = beside_late_site()
+    assert not waiting(awaited_clients.in_round(state, 2.0)).has_limit, "a pause may follow below the floor"
+    state.open["west"] = task("evaluate", "west")
     usual = waiting(awaited_clients.in_round(state, 2.0)).left_s
     state.statuses = {"west": Status("silent", 9.0)}
     assert waiting(awaited_clients.in_round(state, 2.0)).left_s == usual > 7

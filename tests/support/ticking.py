@@ -103,3 +103,22 @@ def ticking(images, tmp_path, monkeypatch):
     monkeypatch.setattr(Lease, "renewal_due", renewal_due)
     monkeypatch.setattr(encoding, "TASKS", 1)
     return sites
+
+
+def assert_true_waits(events, troubled):
+    """Time passes only while a troubled site is named, and no wait outlasts a limit that was announced for it.
+
+    A wait ends with the next step of the run, or when one of its sites is no longer named.
+    """
+    limits, last = {}, None
+    for event in events:
+        assert all(event.at <= until + 1 for until in limits.values()), (limits, event)
+        if event.event in ("described", "loaded", "closed", "stopped", "delivered"):
+            limits, last = {}, None
+        elif event.event == "waiting":
+            sites = frozenset(event.facts["sites"])
+            if last and event.at > last.at:
+                assert troubled & {*last.facts["sites"]} and sites & {*last.facts["sites"]} <= troubled, (last, event)
+            limits, last = {named: until for named, until in limits.items() if named <= sites}, event
+            if sites and event.facts.get("has_limit", True):
+                limits[sites] = min(limits.get(sites, inf), event.at + event.facts["left_s"])
