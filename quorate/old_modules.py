@@ -92,7 +92,7 @@ MOVED = {
     "orchestrator.command": "orchestrator.api.launcher orchestrator.cli.data",
     "orchestrator.compare": "orchestrator.reports.comparison",
     "orchestrator.descriptions": "orchestrator.engine.registration",
-    "orchestrator.desk": "orchestrator.engine.decision_log",
+    "orchestrator.desk": "orchestrator.engine.decision_log orchestrator.engine.task_state",
     "orchestrator.exchange": "orchestrator.engine.startup",
     "orchestrator.export": "orchestrator.export.bundle",
     "orchestrator.extras": "infra.settings",
