@@ -319,6 +319,7 @@ class RunState(TaskState):
             "tried": (*current.tried, *clients),
         }
         waited = decision.group not in busy and len(self.rounds) > 1  # others may have held every slot until now
+        waited |= current.since > current.opened_at  # or the run was on hold
         if clients and not current.tried and (waited or not instant):  # or the loop was storing a large model
             more["opened_at"] = at
         self.rounds[decision.group] = current.model_copy(update=more)
