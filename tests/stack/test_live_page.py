@@ -138,7 +138,7 @@ def test_a_site_awaits_its_owner_is_slow_dies_and_returns(federation: Federation
 
         expect(cells(page, "north", "counted")).to_have_count(2)
         expect(cells(page, "south", "working")).to_have_count(1)
-        only_south = re.compile(r"^waiting for south[^,]*, at most \d+ [sh] more(, because [^,]*)?$")
+        only_south = re.compile(r"^waiting for south[^,]*$")  # no limit: the floor needs it, so a pause may follow
         expect(page.locator("#runs .waits")).to_have_text(only_south)
         expect(page.locator("#to-do")).to_have_text("Nobody has to act.")
         expect(page.locator("#run-jan .facts")).to_contain_text(re.compile(r"accuracy, mean\s*\d+\.\d %"))
