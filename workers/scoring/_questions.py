@@ -10,7 +10,6 @@ for rare classes in the second question. With several variants, the other owners
 import math
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from functools import partial
 from random import Random
 from typing import TypeVar
@@ -18,13 +17,10 @@ from typing import TypeVar
 from quorate.compute.lasting_threads import side_by_side
 from quorate.learning.linear.own_model import Head, OutOfTime
 from quorate.learning.linear.personal_model import folder_name
-from quorate.learning.method import Examples, Method
-from quorate.learning.setting import Setting
-from quorate.schemas.messages import _MOST_VISITING, _OWN_MODEL, ClientResult, ClientSlot, Task
+from quorate.learning.method import Examples
+from quorate.schemas.messages import _MOST_VISITING, _OWN_MODEL, ClientResult, ClientSlot
 from quorate.schemas.scores._paired import Asked, Paired
-from quorate.workers.execution.blob_client import BlobClient
-from quorate.workers.execution.private_state import PrivateStore
-from quorate.workers.execution.resources import Resources
+from quorate.workers.execution.task_inputs import TaskInputs
 from quorate.workers.scoring import _own_models
 from quorate.workers.scoring.alone import Alone, Comparison, compare
 from quorate.workers.scoring.owner_scores import Evaluation
@@ -32,31 +28,30 @@ from quorate.workers.scoring.owner_scores import Evaluation
 T = TypeVar("T")
 
 
-@dataclass(frozen=True)
 class Questions:
     """Adds the answers to `results`, as far as they do not make the whole task overdue.
 
     clients: those that train. visitors: by owner, the own models that are scored on the other owners' images: one
     fitted as the images are, and one with all classes counting the same. The first is better where owners have the same
     mix of classes, and the second where they differ. Each is a head for each turn, or one for all.
+    _has_shared_model: the model that one client of the task gets by joining is the one that another has scored.
     """
 
-    task: Task
-    setting: Setting
-    method: Method
-    resources: Resources
-    private: PrivateStore
-    blobs: BlobClient
-    clients: Mapping[str, Evaluation]
-    results: dict[str, ClientResult]
-    visitors: dict[str, list[list[Head]]] = field(default_factory=dict)
+    def __init__(self, inputs: TaskInputs, clients: Mapping[str, Evaluation], results: dict[str, ClientResult]) -> None:
+        self.inputs, self.clients, self.results = inputs, clients, results
+        self.task, self.setting, self.site = inputs.task, inputs.setting, inputs.resources.site
+        self.visitors: dict[str, list[list[Head]]] = {}
+        self._trained = [s for s in self.task.clients if s.client in clients and len(clients[s.client].train)]
+        self._is_balanced = self.setting.experiment.evaluate.score != "accuracy"
+        self._has_shared_model = not (inputs.method.has_personal_models or inputs.method.traits.mixed)
+        is_allowed = self.site and self.site.data.policy.share_own_model and not self.setting.experiment.is_protected
+        self._may_share = bool(is_allowed) and self._has_shared_model
 
     def ask(self, most: int) -> None:
         """Ask a sample of at most so many clients. All make a personal model, and do that first, if they need one."""
-        everyone = self._trained
-        sample = self._sample(everyone, most)
-        travelling = {slot.client for slot in self._sample(sample, _MOST_VISITING) if not self.resources.site}
-        asked = everyone if self.setting.experiment.evaluate.personal else sample
+        sample = self._sample(self._trained, most)
+        travelling = {slot.client for slot in self._sample(sample, _MOST_VISITING) if not self.site}
+        asked = self._trained if self.setting.experiment.evaluate.personal else sample
         largest = max((len(self.clients[slot.client].owner.images) for slot in asked), default=0)
         compared = side_by_side((partial(_in_time, self._comparing(slot.client)) for slot in asked), largest)
         for slot, found in zip(asked, compared, strict=True):
@@ -78,10 +73,10 @@ class Questions:
                 with suppress(OutOfTime):
                     alone, turn = self._alone(slot.client), self.clients[slot.client].kept
                     heads = [alone.fit(turn, balanced=balanced).head for balanced in (False, True)]
-                    self._update(slot.client, own_model=_own_models.send(heads, target, self.blobs))
+                    self._update(slot.client, own_model=_own_models.send(heads, target, self.inputs.blobs))
 
     def _comparing(self, client: str) -> Callable[[], Comparison]:
-        found, features, cached = self.clients[client], self._features(client), self.method.traits.cached
+        found, features, cached = self.clients[client], self._features(client), self.inputs.method.traits.cached
         return partial(compare, found, features, self.setting, cached=cached, until=self._until)
 
     def _answer_first(self, slot: ClientSlot, found: Comparison | None, *, travels: bool) -> None:
@@ -91,7 +86,7 @@ class Questions:
             self._note(client, "alone_overdue")
             return
         apart = slot.model_copy(update={"client": folder_name(client, self.task.base)})
-        personal = self.private.write(self.task.run, apart, found.personal)
+        personal = self.inputs.private.write(self.task.run, apart, found.personal)
         self._update(client, baselines=found.baselines, personal_predictions=found.predictions, private=personal)
         self._answer(client, found.pairs)
         if travels and found.heads:
@@ -130,14 +125,14 @@ class Questions:
         classes = len(self.setting.classes) if features.y.dim() == 1 else features.y.shape[1]
         sent = {name: ref for name, ref in self.task.inputs.items() if name.startswith(f"{_OWN_MODEL}/")}
         for name in sorted(sent)[:_MOST_VISITING]:
-            if heads := _own_models.receive(sent[name], classes, features.x.shape[1], self.blobs):
+            if heads := _own_models.receive(sent[name], classes, features.x.shape[1], self.inputs.blobs):
                 self.visitors[name.partition("/")[2]] = [[head] for head in heads]
 
     def _alone(self, client: str) -> Alone:
         return Alone(self.clients[client], self._features(client), self.setting, self._until)
 
     def _features(self, client: str) -> Examples:
-        return self.resources.examples_in_chunks(self.setting, self.clients[client].owner)[0]
+        return self.inputs.resources.examples_in_chunks(self.setting, self.clients[client].owner)[0]
 
     def _sample(self, slots: Sequence[ClientSlot], most: int) -> Sequence[ClientSlot]:
         return slots if len(slots) <= most else Random(self.task.seed).sample(slots, most)
@@ -152,27 +147,9 @@ class Questions:
         self.results[client] = self.results[client].model_copy(update=fields)
 
     @property
-    def _trained(self) -> list[ClientSlot]:
-        return [s for s in self.task.clients if s.client in self.clients and len(self.clients[s.client].train)]
-
-    @property
-    def _is_balanced(self) -> bool:
-        return self.setting.experiment.evaluate.score != "accuracy"
-
-    @property
-    def _has_shared_model(self) -> bool:
-        """Whether the model that one client of the task gets by joining is the one that another has scored."""
-        return not (self.method.has_personal_models or self.method.traits.mixed)
-
-    @property
-    def _may_share(self) -> bool:
-        site = self.resources.site
-        is_allowed = site and site.data.policy.share_own_model and not self.setting.experiment.is_protected
-        return bool(is_allowed) and self._has_shared_model
-
-    @property
     def _until(self) -> float:
-        return math.inf if self.blobs.files else self.blobs.retry_until  # a run in one process has a virtual clock
+        """A run in one process has a virtual clock, and so no limit."""
+        return math.inf if self.inputs.blobs.files else self.inputs.blobs.retry_until
 
 
 def _in_time(fit: Callable[[], T]) -> T | None:

@@ -1,9 +1,7 @@
 """The model that a run has started from, as an evaluation scores it beside the run's own."""
 
 import math
-from collections.abc import Callable
 from dataclasses import dataclass, replace
-from functools import partial
 
 import structlog
 from pydantic import ValidationError
@@ -23,10 +21,11 @@ from quorate.learning.opening import with_opening
 from quorate.learning.setting import Setting
 from quorate.models._inner_blocks import inner_blocks
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.messages import _EARLIER, ALL, Task
+from quorate.schemas.messages import _EARLIER, ALL
 from quorate.schemas.scores.class_changes import AS_TRAINED, EARLIER_MODEL, EarlierClasses, EarlierFacts
 from quorate.workers.execution.failures import redact_urls
 from quorate.workers.execution.resources import Resources
+from quorate.workers.execution.task_inputs import TaskInputs
 from quorate.workers.governance import refusals
 from quorate.workers.scoring.owner_scores import Scored
 from quorate.workers.scoring.scorer import Scorer
@@ -39,17 +38,17 @@ class EarlierScorer(Scorer):
     """Applies a model with its own method and classes, and answers with the classes of the run.
 
     places: the column of each of its logits. Merged classes share one. A column without any is minus infinity.
-    examples: gives those of an owner, if the model takes other inputs than the run's.
+    inputs: give the examples of an owner, if the model takes other ones than the run's.
     """
 
     places: tuple[int | None, ...]
     columns: int
     zero_shot_share: float = 0.0
-    examples: Callable[[Owner], Examples] | None = None
+    inputs: TaskInputs | None = None
 
     def tested(self, owner: Owner, examples: Examples) -> Scored:
         """The logits for all images that an owner tests on."""
-        return super().tested(owner, self.examples(owner) if self.examples else examples)
+        return super().tested(owner, self.inputs.examples(owner)[0] if self.inputs else examples)
 
     def logits(self, model: nn.Module, examples: Examples, part: Indices) -> Scored:
         """What the model makes of some of the examples."""
@@ -71,11 +70,12 @@ class EarlierScorer(Scorer):
         return self._models[folds]
 
 
-def earlier_scorer(task: Task, setting: Setting, method: Method, resources: Resources) -> Scorer | None:
+def earlier_scorer(inputs: TaskInputs) -> Scorer | None:
     """That of the earlier model, if the task has one that this worker may build. Raises BlobError, CodecError."""
+    task, setting, method, resources = inputs.task, inputs.setting, inputs.method, inputs.resources
     if AS_TRAINED in task.inputs:
         try:
-            return _as_trained(task, setting, method, resources)
+            return _as_trained(inputs)
         except (ConfigError, ValidationError) as e:
             log.warning("the earlier method is not used here", error=redact_urls(str(e)))
     if _EARLIER in task.inputs:
@@ -86,8 +86,9 @@ def earlier_scorer(task: Task, setting: Setting, method: Method, resources: Reso
     return None
 
 
-def _as_trained(task: Task, setting: Setting, method: Method, resources: Resources) -> EarlierScorer:
+def _as_trained(inputs: TaskInputs) -> EarlierScorer:
     """Build the model from the facts of its own file. Raises ConfigError, ValidationError."""
+    task, setting, resources = inputs.task, inputs.setting, inputs.resources
     data = resources.blobs.get(task.inputs[AS_TRAINED])
     facts = EarlierFacts.model_validate_json(metadata(data)[AS_TRAINED])
     own = _setting_of(facts, setting)
@@ -95,9 +96,9 @@ def _as_trained(task: Task, setting: Setting, method: Method, resources: Resourc
         refusals.raise_first(refusals.of_task(resources.site.data, task, own.experiment))
     earlier = _method_of(facts, setting, resources)
     scorer = replace(_scorer(data, own, earlier, facts.group), zero_shot_share=facts.zero_shot_share)
-    if (earlier.traits.cached, own.statistics) == (method.traits.cached, setting.statistics):
+    if (earlier.traits.cached, own.statistics) == (inputs.method.traits.cached, setting.statistics):
         return scorer
-    return replace(scorer, examples=partial(_examples, resources, own, earlier))
+    return replace(scorer, inputs=replace(inputs, setting=own, method=earlier))
 
 
 def _setting_of(facts: EarlierFacts, setting: Setting) -> Setting:
@@ -119,12 +120,6 @@ def _method_of(facts: EarlierFacts, setting: Setting, resources: Resources) -> M
     if facts.standardised:
         return with_opening(method)
     return method.variant(facts.group) if method.traits.mixed else method
-
-
-def _examples(resources: Resources, setting: Setting, method: Method, owner: Owner) -> Examples:
-    if method.traits.cached:
-        return resources.examples_in_chunks(setting, owner)[0]
-    return resources.image_examples(setting, owner)
 
 
 def _scorer(data: bytes, setting: Setting, method: Method, group: str) -> EarlierScorer:

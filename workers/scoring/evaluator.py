@@ -18,11 +18,8 @@ from quorate.data.encoding.lazy_images import images_used
 from quorate.data.splitting.owners import Owner
 from quorate.infra import activity
 from quorate.learning.linear.frozen_probe import Probe
-from quorate.learning.linear.visitors import OnEmbedding, can_mix, is_scored_as_visitor
-from quorate.learning.pipeline import (
-    of_method,
-)
-from quorate.learning.readout import Cosine
+from quorate.learning.linear.visitors import can_mix, is_scored_as_visitor
+from quorate.learning.pipeline import of_method
 from quorate.learning.training import one_thread
 from quorate.schemas.disclosure import DOUBT, VISITOR_COUNTS
 from quorate.schemas.errors import DataError
@@ -109,10 +106,8 @@ class Evaluator:
 
     def _zero_shot(self, owner: Owner) -> tuple[Scored, int]:
         """Zero-shot's scores on the owner's tested images, and how many images had to be encoded for them."""
-        setting = self.inputs.setting
-        features, encodes = self.inputs.resources.examples_in_chunks(setting, owner)
-        model = OnEmbedding(Cosine(setting.texts, setting.scale), setting.dim)
-        return self._scorer.logits(model, features, owner.parts.tested), encodes
+        features, encodes = self.inputs.resources.examples_in_chunks(self.inputs.setting, owner)
+        return self._scorer.zero_shot(features, owner.parts.tested), encodes
 
     def _result(self, slot: ClientSlot, found: Evaluation, metrics: dict[str, float], encodes: int) -> ClientResult:
         per_class = self._experiment.evaluate.per_class
@@ -157,10 +152,8 @@ class Evaluator:
 
     def _compare(self, clients: dict[str, Evaluation], results: dict[str, ClientResult]) -> None:
         """Add to the results what the verdict needs, and the personal models."""
-        inputs, spec = self.inputs, self._experiment.evaluate
-        questions = (CaptionQuestions if self._experiment.objective == "captions" else Questions)(
-            inputs.task, inputs.setting, inputs.method, inputs.resources, inputs.private, inputs.blobs, clients, results
-        )
+        kind = CaptionQuestions if self._experiment.objective == "captions" else Questions
+        questions, spec = kind(self.inputs, clients, results), self._experiment.evaluate
         if self._may_be_last and isinstance(questions, CaptionQuestions):
             questions.pool()
         if self._may_be_last and (spec.alone or spec.personal):
@@ -203,9 +196,7 @@ class Evaluator:
     @cached_property
     def _earlier(self) -> Scorer | None:
         """The model that the run has started from, if the run may end here."""
-        if not self._may_be_last:
-            return None
-        return earlier_scorer(self.inputs.task, self.inputs.setting, self.inputs.method, self.inputs.resources)
+        return earlier_scorer(self.inputs) if self._may_be_last else None
 
     @property
     def _experiment(self) -> Experiment:

@@ -41,7 +41,7 @@ class CaptionQuestions(Questions):
     def pool(self) -> None:
         """Give the first client the recalls among the test images of all, if they are simulated and share a model."""
         found = [self.clients[client] for client in self._tested]
-        if len(found) > 1 and self._has_shared_model and not self.resources.site:
+        if len(found) > 1 and self._has_shared_model and not self.site:
             joint, zero_shot = _pooled([own.test for own in found]), _pooled([own.zero_shot for own in found])
             self._update(self._tested[0], pooled_recalls=joint.recalls(zero_shot))
 

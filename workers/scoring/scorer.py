@@ -16,7 +16,7 @@ from quorate.learning.inference._familiar import Distance, distance_of
 from quorate.learning.linear.folds import OUTSIDE_THE_OUTLINE, next_fold
 from quorate.learning.linear.visitors import OnEmbedding, visitors_model
 from quorate.learning.method import Examples, Method
-from quorate.learning.readout import WithZeroShot
+from quorate.learning.readout import Cosine, WithZeroShot
 from quorate.learning.setting import Setting
 from quorate.learning.training import logits_of, one_thread
 from quorate.schemas.zero_shot_share import ACCURACIES, may_unmix, shares
@@ -55,6 +55,11 @@ class Scorer:
     def logits(self, model: nn.Module, examples: Examples, part: Indices) -> Scored:
         """What a model makes of some of the examples."""
         return Scored.of(model, select(examples, part), self.setting.texts.device)
+
+    def zero_shot(self, features: Examples, part: Indices) -> Scored:
+        """The same for the frozen backbone."""
+        setting = self.setting
+        return self.logits(OnEmbedding(Cosine(setting.texts, setting.scale), setting.dim), features, part)
 
     @one_thread()
     def scored(self, model: nn.Module, owner: Owner, examples: Examples, part: Indices) -> Scored:

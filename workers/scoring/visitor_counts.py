@@ -10,9 +10,8 @@ from torch import nn
 from quorate.data.images import Indices
 from quorate.data.splitting.owners import Owner
 from quorate.learning.linear.model_tensors import ModelTensors
-from quorate.learning.linear.visitors import OnEmbedding, unmixed_model
+from quorate.learning.linear.visitors import unmixed_model
 from quorate.learning.method import Examples
-from quorate.learning.readout import Cosine
 from quorate.schemas.scores.visitors import MixCounts
 from quorate.schemas.zero_shot_share import shares
 from quorate.workers.scoring._pairing import grouped_pairs, units_in
@@ -40,9 +39,8 @@ class VisitorCounts:
         self, owner: Owner, examples: Examples, images: Indices, folds: tuple[int, ...]
     ) -> Iterator[tuple[int, MixCounts]]:
         scorer, setting, units = self.scorer, self.scorer.setting, units_in(owner, images)
-        untrained = OnEmbedding(Cosine(setting.texts, setting.scale), setting.dim)
-        models = (scorer._without(*folds), self._unmixed(folds), untrained)
-        main, own, zero_shot = (scorer.logits(model, examples, images) for model in models)
+        main = scorer.logits(scorer._without(*folds), examples, images)
+        own, zero_shot = scorer.logits(self._unmixed(folds), examples, images), scorer.zero_shot(examples, images)
         steps = shares(setting.experiment.model.zero_shot_for_visitors)
         found = own.right_when_mixed(zero_shot, steps)
         if folds and not self._has_own_folds:  # it has learned these images, so the main model must find them too
