@@ -40,7 +40,7 @@ class _Turnout:
     def __init__(self, evaluations: Evaluations) -> None:
         self.evaluations = evaluations
         self.closed, self.counted, self.missed = Counter[str](), Counter[str](), Counter[str]()
-        self.groups, self.owing, self.refused = defaultdict[str, set[str]](set), dict[str, str](), set[str]()
+        self.groups, self.owing = defaultdict[str, set[str]](set), dict[str, str]()
         self.joined: set[str] = set()
         self.early = 0
         self.takes_turns = evaluations.experiment.get("rounds", {}).get("refill") == "at_arrival"
@@ -71,11 +71,6 @@ class _Turnout:
                 excused = self.early if facts.site in self.evaluations.early_start.deferred.sites else 0
                 self.missed.update(dict.fromkeys(facts.clients, self.closed.total() - excused))
                 self.joined.update(facts.clients)
-                self.refused.discard(facts.site)
-            case kinds.RefusedEvent():
-                self.refused.add(facts.site)
-            case kinds.InvitedEvent():
-                self.refused -= set(facts.sites)
 
     def absence(self, name: str, left: Departure | None, *, unscored: bool, unready: bool) -> Absence | None:
         known, site, times = self.evaluations, self.evaluations.site_of(name), self.counted[name]
@@ -88,7 +83,7 @@ class _Turnout:
         came_too_late = (name in self.joined or self.owners_come_and_go) and versions and not times
         if not (is_silent or unscored or unready or has_gaps or came_too_late or left):
             return None
-        refused = site in self.refused
+        refused = site in known.refused
         return Absence(
             name=name, site=site, counted=times, versions=versions, unscored=unscored, refused=refused, left=left,
             unready=unready and not refused,

@@ -1,7 +1,7 @@
 """What the events of a run add up to: bytes, staleness, the ledger of updates, the report."""
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from quorate.orchestrator.outcome import absences, new_owners, pace, tuning
@@ -124,24 +124,17 @@ def _best(best: dict[str, Any], evaluations: Evaluations) -> Best:
     return Best(**best, mean=evaluations.report(version).mean, held_out=held_out, left_out=left_out)
 
 
-def _warnings(events: Iterable[Event]) -> list[str]:
+def _warnings(events: Iterable[Event], evaluations: Evaluations) -> Iterator[str]:
     """What the run has warned of, why it paused, and which sites were refused for good."""
-    warnings, refused = [], {}
     for facts in map(kinds.facts_of, events):
         match facts:
-            case kinds.WarnedEvent() if facts.reason not in warnings:
-                warnings.append(facts.reason)
-            case kinds.PausedEvent() if (warning := f"the run paused: {facts.reason}") not in warnings:
-                warnings.append(warning)
+            case kinds.WarnedEvent():
+                yield facts.reason
+            case kinds.PausedEvent():
+                yield f"the run paused: {facts.reason}"
             case kinds.FinishedEvent() if facts.reason in (MEMBER_GONE, NO_SECOND_SUM):
-                warnings.append(f"the run has ended early, because {facts.reason}")
-            case kinds.RefusedEvent():
-                refused[facts.site] = f"{facts.site} did not take part: {facts.reason}"
-            case kinds.JoinedEvent():
-                refused.pop(facts.site, None)
-            case kinds.InvitedEvent():
-                refused = {site: why for site, why in refused.items() if site not in facts.sites}
-    return [*warnings, *refused.values()]
+                yield f"the run has ended early, because {facts.reason}"
+    yield from (f"{site} did not take part: {reason}" for site, reason in evaluations.refused.items())
 
 
 def _waits(events: list[Event], totals: Totals) -> dict[str, Any]:
@@ -176,7 +169,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         virtual_seconds=events[-1].at - totals.started_at if started.virtual else None,
         best=_best(finished.best, totals.evaluations) if finished.best else None,
         privacy=privacy(events).get(totals.version),
-        warnings=(*_warnings(events), *totals.final_warnings(), *of_scores),
+        warnings=(*dict.fromkeys(_warnings(events, totals.evaluations)), *totals.final_warnings(), *of_scores),
         **_traffic(totals),
         split_numbers=started.split_numbers,
         exposures=kinds.exposures_in(events),

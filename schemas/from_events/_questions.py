@@ -12,6 +12,7 @@ from quorate.schemas.scores._paired import (
     RISK_OF_DETAILS,
     RISK_OF_MEANS,
     Asked,
+    Difference,
     Paired,
     difference,
     quantile,
@@ -45,6 +46,8 @@ class Answers:
     """All comparisons at a version. They share the risk of 5 %, so each interval depends on how many there are.
 
     by_auc: those of several labels by their mean AUC, in place of those by accuracy.
+    _first: the question that `Baselines` and personal models are about.
+    _has_variants: then nobody has scored an owner's variant on the images of all others, as the third question needs.
     """
 
     def __init__(self, evaluations: "Evaluations", version: int, *, by_auc: bool = False) -> None:
@@ -55,6 +58,9 @@ class Answers:
         self.without_recalls = evaluations.without_recalls(version)
         baselines = {} if self.without_recalls else self._reported("baselines")
         self.baselines = {owner: Baselines.model_validate(b) for owner, b in baselines.items()}
+        self._of_earlier_releases = baselines.keys() - self._reported("comparisons").keys()
+        self._first: Asked = "equal_classes" if self.is_balanced else "own_images"
+        self._has_variants = evaluations.scored_with(version) == "variants"
 
     def benefit(self) -> Benefit | None:
         """The federation against each owner alone; None if nobody has compared them."""
@@ -69,11 +75,8 @@ class Answers:
         return Benefit(
             baseline=evaluations.method if profile_of(evaluations.method).baseline else "",
             balanced=self.is_balanced,
-            mean=_with_margin(overall, gained.mean.margin if gained.mean else None),
-            clients={
-                name: _with_margin(gain, gained.owners[name].margin if name in gained.owners else None)
-                for name, gain in clients.items()
-            },
+            mean=_with_margin(overall, gained.mean),
+            clients={name: _with_margin(gain, gained.owners.get(name)) for name, gain in clients.items()},
             never_found=tuple(c.name for c in together if c.images and not c.recall),
             lost={owner: lost for owner in sorted(predictions) if (lost := self._lost(owner, predictions[owner]))},
             own_images=self.question("own_images"),
@@ -173,20 +176,10 @@ class Answers:
         return _first_true(reasons)
 
     @property
-    def _has_variants(self) -> bool:
-        """Then nobody has scored an owner's variant on the images of all others, which the third question needs."""
-        return self.evaluations.scored_with(self.version) == "variants"
-
-    @property
     def _has_no_test(self) -> bool:
         evaluations = self.evaluations
         is_empty = {split.get("test") for split in evaluations.clients.values()} == {0}
         return is_empty and not (evaluations.cross_validated or self._reported("accuracy"))
-
-    @property
-    def _first(self) -> Asked:
-        """The question that `Baselines` and personal models are about."""
-        return "equal_classes" if self.is_balanced else "own_images"
 
     @cached_property
     def _pairs(self) -> dict[Asked, dict[str, Paired]]:
@@ -221,10 +214,6 @@ class Answers:
         classes = 0 if self.by_auc else len(self._classes)
         return quantile(RISK_OF_DETAILS, sum(map(len, self._pairs.values())) + classes)
 
-    @cached_property
-    def _of_earlier_releases(self) -> set[str]:
-        return self.baselines.keys() - self._reported("comparisons").keys()
-
     def _from_baselines(self, owner: str) -> dict[Asked, Paired]:
         """What a worker of an earlier release has measured. It takes each image for a unit.
 
@@ -242,8 +231,8 @@ class Answers:
         return self.evaluations.reported(self.version, fact)
 
 
-def _with_margin(gain: Gain, margin: float | None) -> Gain:
-    return gain if margin is None else gain.model_copy(update={"margin": margin})
+def _with_margin(gain: Gain, answer: Difference | None) -> Gain:
+    return gain.model_copy(update={"margin": answer.margin}) if answer else gain
 
 
 def _first_true(reasons: Mapping[str, object]) -> str:

@@ -1,8 +1,5 @@
 """Adds up the sums on doubt that the owners have reported for a version."""
 
-from dataclasses import dataclass
-from functools import cached_property
-
 from quorate.schemas import releases
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.method_profile import profile_of
@@ -14,12 +11,25 @@ TUNED_FOR_TWO_CLASSES = 1.25
 images can seldom show a gap of that size."""
 
 
-@dataclass(frozen=True)
 class ReportedDoubt:
-    """The sums of all training clients at one version."""
+    """The sums of all training clients at one version.
 
-    evaluations: Evaluations
-    version: int
+    _left_out: the clients that are absent or withhold their margins, if an error rate is asked for.
+    """
+
+    def __init__(self, evaluations: Evaluations, version: int) -> None:
+        self.evaluations = evaluations
+        self._sums = [PooledDoubt.model_validate(own) for own in evaluations.reported(version, "doubt").values()]
+        margins = evaluations.reported(version, "margins")
+        self._margins = {owner: Margins.model_validate(own) for owner, own in sorted(margins.items())}
+        asked = evaluations.clients if evaluations.spec.get("error_rate") else {}
+        self._left_out = tuple(sorted(asked.keys() - margins.keys()))
+        measured = [sums for sums in self._sums if sums.distances]
+        self._first_unfamiliar = _doubt.first_unfamiliar_bin(
+            _doubt.added(sums.distances for sums in measured),
+            grouped_pairs=sum(sums.validation.grouped_pairs for sums in measured),
+            repeats=sum(sums.repeats for sums in measured),
+        )
 
     def for_model(self, error_rate: float | None = None) -> Doubt | None:
         """What the adapter file keeps; None if nobody has reported sums, and no error rate is asked for.
@@ -69,11 +79,8 @@ class ReportedDoubt:
 
     def _calibrating(self, sums: PooledDoubt) -> Confidence:
         """A run that an earlier release has begun ends with the temperature that it would have had there."""
-        return (
-            sums.folds
-            if sums.folds and releases.FOLD_DOUBT.is_known_to(self.evaluations.code_version)
-            else sums.validation
-        )
+        uses_folds = releases.FOLD_DOUBT.is_known_to(self.evaluations.code_version)
+        return sums.folds if sums.folds and uses_folds else sums.validation
 
     def _unfamiliar_share(self) -> float | None:
         distances = _doubt.added(sums.test_distances for sums in self._sums)
@@ -90,27 +97,3 @@ class ReportedDoubt:
             owner: Answered(images=m.answered(), answered=m.answered(first), wrong=_doubt.count_from(m.wrong, first))
             for owner, m in self._margins.items()
         }
-
-    @cached_property
-    def _sums(self) -> list[PooledDoubt]:
-        return [PooledDoubt.model_validate(s) for s in self.evaluations.reported(self.version, "doubt").values()]
-
-    @cached_property
-    def _margins(self) -> dict[str, Margins]:
-        reported = self.evaluations.reported(self.version, "margins")
-        return {owner: Margins.model_validate(margins) for owner, margins in sorted(reported.items())}
-
-    @cached_property
-    def _left_out(self) -> tuple[str, ...]:
-        """The clients that are absent or withhold their margins, if an error rate is asked for."""
-        asked = self.evaluations.clients if self.evaluations.spec.get("error_rate") else {}
-        return tuple(sorted(asked.keys() - self._margins.keys()))
-
-    @cached_property
-    def _first_unfamiliar(self) -> int | None:
-        measured = [sums for sums in self._sums if sums.distances]
-        return _doubt.first_unfamiliar_bin(
-            _doubt.added(sums.distances for sums in measured),
-            grouped_pairs=sum(sums.validation.grouped_pairs for sums in measured),
-            repeats=sum(sums.repeats for sums in measured),
-        )

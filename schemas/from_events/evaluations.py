@@ -22,13 +22,11 @@ from quorate.schemas.scores.class_scores import (
     ClassScores,
     Predictions,
     Scores,
+    _pooled,
     add_up,
     class_scores,
     mean_scores,
     named_score,
-)
-from quorate.schemas.scores.class_scores import (
-    _pooled as pooled_histograms,
 )
 from quorate.schemas.scores.histograms import ROC_CORNER
 from quorate.schemas.scores.thresholds import Decisions, ThresholdTest, decisions
@@ -113,12 +111,12 @@ class Evaluations:
 
     clients: numbers of images of each training client. domains: by client or held-out owner. accuracies: by version and
     owner, None if an owner did not report one. zero_shot: of the frozen backbone. examples: numbers of test images.
-    tails, zero_shot_tail: accuracy on the test images of each client's rare classes, and their number.
-    validations: accuracies on the validation images, by version and client.
+    zero_shot_tail: accuracy on the test images of each client's rare classes, and their number.
     classes: their names. predictions, zero_shot_predictions: of each owner whose worker reports them.
     facts: all that was reported, by version and owner. spec: the keys of `evaluate` in the `experiment`.
     keeps_scores: the run is on sites, and its privacy keeps all scores there.
     sites: all that were asked to take part; none in a site's own copy, which knows nothing of the others.
+    refused: the reason of each site that has neither joined nor been invited again since.
     start_differs: why the run cannot be compared with the model of `start_from`; empty if it can.
     has_other_settings: that model needs its own settings, so older workers cannot score it.
     earlier_thresholds: those of that model, by label. class_changes: what has become of its classes.
@@ -132,10 +130,8 @@ class Evaluations:
         self.held_out: set[str] = set()
         self.domains: dict[str, tuple[str, ...]] = {}
         self.accuracies: dict[int, dict[str, float | None]] = {}
-        self.validations: dict[int, dict[str, float]] = {}
         self.zero_shot: dict[str, float] = {}
         self.examples: dict[str, float] = {}
-        self.tails: dict[int, dict[str, tuple[float, float]]] = {}
         self.zero_shot_tail: dict[str, tuple[float, float]] = {}
         self.classes: tuple[str, ...] = ()
         self.predictions: dict[int, dict[str, Predictions]] = {}
@@ -146,6 +142,7 @@ class Evaluations:
         self.method = ""
         self.code_version = ""
         self.sites: set[str] = set()
+        self.refused: dict[str, str] = {}
         self.keeps_scores = self.personal_models = self.untrained_shared = False
         self.start_differs = ""
         self.has_other_settings = False
@@ -172,6 +169,9 @@ class Evaluations:
             self.sites = set() if facts.get("site") else set(experiment.get("sites") or ())
         if event.event == "invited":
             self.sites.update(facts.get("sites", ()))
+            self.refused = {site: why for site, why in self.refused.items() if site not in facts.get("sites", ())}
+        if event.event == "refused":
+            self.refused[facts.get("site", "")] = facts.get("reason", "")
         if event.event == "continued":
             self.start_differs = facts.get("differs", "")
             self.has_other_settings = facts.get("other_settings", False)
@@ -180,6 +180,7 @@ class Evaluations:
         if event.event == "closed":
             self.variants.update(facts.get("changed", ()))
         if event.event in ("described", "joined"):
+            self.refused.pop(facts.get("site", ""), None)
             self.variants.update(facts.get("adapters", {}).values())
             self.clients |= facts["clients"]
             self.held_out |= set(facts["held_out"])
@@ -192,24 +193,19 @@ class Evaluations:
         facts, owner = event.facts, str(event.client)
         # A missing evaluation is recorded when the loop gives up on it. By then the run may have newer versions.
         version = event.version if event.event == "evaluated" else int(facts.get("base", event.version))
+        accuracies, predictions = self.accuracies.setdefault(version, {}), self.predictions.setdefault(version, {})
         if event.event == "evaluated":
             self.facts.setdefault(version, {})[owner] = facts
-            for earlier in (self.accuracies, self.validations, self.tails, self.predictions):
-                if version in earlier:
-                    earlier[version].pop(owner, None)
-        accuracies = self.accuracies.setdefault(version, {})
-        accuracies[owner] = facts.get("accuracy", accuracies.get(owner))
-        validations = self.validations.setdefault(version, {})
-        for name, values in (("zero_shot", self.zero_shot), ("examples", self.examples), ("validation", validations)):
+            accuracies.pop(owner, None)
+            predictions.pop(owner, None)
+        accuracies.setdefault(owner, facts.get("accuracy"))
+        for name, values in (("zero_shot", self.zero_shot), ("examples", self.examples)):
             if name in facts:
                 values[owner] = facts[name]
-        for name, tails in (("tail", self.tails.setdefault(version, {})), ("tail_zero_shot", self.zero_shot_tail)):
+        self.zero_shot_tail |= _tails({owner: facts}, "tail_zero_shot")
+        for name, counts in (("predictions", predictions), ("zero_shot_predictions", self.zero_shot_predictions)):
             if name in facts:
-                tails[owner] = facts[name], max(0.0, facts.get("tail_examples", 0.0))
-        own = self.predictions.setdefault(version, {})
-        for name, predictions in (("predictions", own), ("zero_shot_predictions", self.zero_shot_predictions)):
-            if name in facts:
-                predictions[owner] = Predictions.model_validate(facts[name])
+                counts[owner] = Predictions.model_validate(facts[name])
         if version < self.last_complete or not self._is_complete(accuracies):
             return None
         self.last_complete = version
@@ -223,9 +219,7 @@ class Evaluations:
     def forget_before(self, version: int) -> None:
         """Delete the accuracies of older versions, to save memory while a long run is monitored."""
         self.accuracies = {v: accuracies for v, accuracies in self.accuracies.items() if v >= version}
-        self.validations = {v: accuracies for v, accuracies in self.validations.items() if v >= version}
         self.facts = {v: facts for v, facts in self.facts.items() if v >= version}
-        self.tails = {v: tails for v, tails in self.tails.items() if v >= version}
         self.predictions = {v: predictions for v, predictions in self.predictions.items() if v >= version}
 
     def known_at(self, version: int) -> dict[str, float]:
@@ -285,7 +279,7 @@ class Evaluations:
 
     def validation(self, version: int) -> float | None:
         """The mean accuracy of the clients on their validation images."""
-        return mean(self.validations.get(version, {}).values())
+        return mean([own["validation"] for own in self.facts.get(version, {}).values() if "validation" in own])
 
     @property
     def cross_validated(self) -> tuple[str, ...]:
@@ -351,7 +345,7 @@ class Evaluations:
         if not (mode or (earlier and self.spec.get("all_images"))):
             return []
         validation, test = self._predictions(version, "validation_predictions"), self._of_clients(version)
-        tests = [ThresholdTest.model_construct(validation=pooled_histograms(validation), test=pooled_histograms(test))]
+        tests = [ThresholdTest.model_construct(validation=_pooled(validation), test=_pooled(test))]
         return decisions(self.score, len(self.classes), tests, {} if mode else earlier)
 
     def _threshold_tests(self, version: int) -> list[ThresholdTest]:
@@ -382,6 +376,7 @@ class Evaluations:
     def report(self, version: int) -> Accuracies:
         """Accuracies of the frozen backbone and of a version, None where they are unknown."""
         evaluation, clients = self.at(version), sorted(self.clients)
+        tails = _tails(self.facts.get(version, {}), "tail")
         return Accuracies(
             zero_shot={c: self.zero_shot.get(c) for c in clients},
             final={c: evaluation.clients.get(c) for c in clients},
@@ -391,8 +386,8 @@ class Evaluations:
             },
             mean=mean(evaluation.clients.values()),
             worst=min(evaluation.clients.values(), default=None),
-            tail=_pooled(self.tails.get(version, {})),
-            zero_shot_tail=_pooled(_of_all(self.zero_shot_tail, self.tails.get(version) or self.zero_shot_tail)),
+            tail=_tail_accuracy(tails),
+            zero_shot_tail=_tail_accuracy(_of_all(self.zero_shot_tail, tails or self.zero_shot_tail)),
         )
 
 
@@ -401,7 +396,11 @@ def _of_all(values: Mapping[str, T], owners: Collection[str]) -> dict[str, T]:
     return {owner: values[owner] for owner in owners} if all(owner in values for owner in owners) else {}
 
 
-def _pooled(tails: Mapping[str, tuple[float, float]]) -> float | None:
+def _tails(owners: Mapping[str, Mapping[str, Any]], fact: str) -> dict[str, tuple[float, float]]:
+    return {name: (own[fact], max(0.0, own.get("tail_examples", 0.0))) for name, own in owners.items() if fact in own}
+
+
+def _tail_accuracy(tails: Mapping[str, tuple[float, float]]) -> float | None:
     """The accuracy on the images of all owners together. tails: of each, its accuracy and its number of images."""
     images = sum(count for _, count in tails.values())
     return sum(accuracy * count for accuracy, count in tails.values()) / images if images else None

@@ -61,7 +61,7 @@ def _means(own: OwnerRanking | Recalls | None) -> HeldOut:
 def measured(evaluations: Evaluations, version: int | None = None) -> tuple[Measure, Evaluations]:
     """Return the measure at a version, by default the last one evaluated, and the evaluations in that measure.
 
-    Unless it is the accuracy, these are a copy to read from, without scores on validation images or rare classes.
+    Unless it is the accuracy, these are a copy to read from. Validation images and rare classes keep their accuracies.
     """
     if version is None:
         version = max((at for at in evaluations.facts if evaluations.reported(at, "accuracy")), default=0)
@@ -74,5 +74,4 @@ def measured(evaluations: Evaluations, version: int | None = None) -> tuple[Meas
     }
     untrained = ((owner, scores_in(own, measure)[0]) for owners in facts.values() for owner, own in owners.items())
     shown.zero_shot = {owner: score for owner, score in untrained if score is not None}
-    shown.validations, shown.tails, shown.zero_shot_tail = {}, {}, {}
     return measure, shown

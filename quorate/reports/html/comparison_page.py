@@ -26,8 +26,7 @@ def render(comparison: Comparison, journals: Mapping[str, Sequence[Event]]) -> s
     curves: dict[str, dict[str, Curve]] = {}
     name, comparison = comparison.measure, comparison.shown
     for run, events in journals.items():
-        evaluations = Evaluations(events)
-        for measure, version, value in _points(measured(evaluations)[1] if name != "accuracy" else evaluations):
+        for measure, version, value in _points(Evaluations(events), name):
             curves.setdefault(measure, {}).setdefault(run, {})[version] = value
     charts = {
         measure: Markup(svg(measure, partial(_draw, comparison=comparison, curves=of_runs, measure=name), HALF, 3.0))
@@ -43,7 +42,8 @@ def render(comparison: Comparison, journals: Mapping[str, Sequence[Event]]) -> s
     )
 
 
-def _points(evaluations: Evaluations) -> Iterator[tuple[str, int, float]]:
+def _points(evaluations: Evaluations, name: Measure) -> Iterator[tuple[str, int, float]]:
+    evaluations = evaluations if name == "accuracy" else measured(evaluations)[1]
     for version in sorted(evaluations.accuracies):
         known = evaluations.at(version)
         if _lacks_more(evaluations, version):
@@ -51,7 +51,7 @@ def _points(evaluations: Evaluations) -> Iterator[tuple[str, int, float]]:
         values = {
             "mean of the owners": mean(known.clients.values()),
             "worst owner": min(known.clients.values(), default=None),
-            "validation": evaluations.validation(version),
+            "validation": evaluations.validation(version) if name == "accuracy" else None,
             "held-out owners": mean(known.held_out.values()),
         }
         yield from ((measure, version, value) for measure, value in values.items() if value is not None)

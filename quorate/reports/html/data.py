@@ -184,9 +184,9 @@ def _curve(accuracies: Iterable[tuple[int, float | None]], times: Mapping[int, f
 
 def _validation(evaluations: Evaluations, timeline: RunTimeline) -> list[tuple[int, float | None]]:
     """By version. Workers of earlier releases report it only with their updates, for the version before."""
-    if any(evaluations.validations.values()):
-        return [(version, evaluations.validation(version)) for version in sorted(evaluations.validations)]
-    return [(r.version - 1, r.validation) for r in timeline.rounds]
+    scores = [(version, evaluations.validation(version)) for version in sorted(evaluations.facts)]
+    is_known = any(score is not None for _, score in scores)
+    return scores if is_known else [(r.version - 1, r.validation) for r in timeline.rounds]
 
 
 def _times(events: Sequence[Event]) -> dict[int, float]:
