@@ -154,7 +154,7 @@ def _answer(question: Question, subject: str, words: str, owners: int, whose: st
         said = f"{subject} {'helped' if mean.sign > 0 else 'hurt'}"
     else:
         said = f"{whose}next to no difference"
-    yield Detail(f"{said} {words} ({_scope(question, mean, owners)})")
+    yield Detail(f"{said} {words} ({scope_of(question, mean, owners)})")
 
 
 def _is_unclear(mean: Difference) -> bool:
@@ -164,13 +164,13 @@ def _is_unclear(mean: Difference) -> bool:
 def _open_questions(asked: Sequence[Topic], owners: int) -> Iterator[str]:
     questions = [(topic.words, topic.joint) for topic in asked]
     questions += [(f"for personal models {topic.words}", topic.personal) for topic in asked if topic.personal]
-    unclear = [f"{words} ({_scope(q, q.mean, owners)})" for words, q in questions if q.mean and _is_unclear(q.mean)]
+    unclear = [f"{words} ({scope_of(q, q.mean, owners)})" for words, q in questions if q.mean and _is_unclear(q.mean)]
     if unclear:
         yield Detail(f"{TOO_FEW} {', or '.join(unclear)}")
     yield from (Detail(f"not asked {words}: {q.not_asked}") for words, q in questions if q.mean is None)
 
 
-def _scope(question: Question, mean: Difference, owners: int) -> str:
+def scope_of(question: Question, mean: Difference, owners: int) -> str:
     """The gain, and what it covers if that is a sample."""
     parts, asked = [points(mean)], len(question.owners)
     parts += [f"{asked:,} of {owners:,} owners"] if asked < owners else []
@@ -212,7 +212,7 @@ def against_earlier(report: Report) -> Iterator[str]:
     undecided = "next to no difference" if is_level(change.mean) else "no clear difference"
     said = {1: "better", -1: "worse", 0: undecided}[change.mean.sign]
     scores = _from_to(report, change.mean.before, change.mean.after)
-    scope = _scope(change, change.mean, len(report.accuracy.final))
+    scope = scope_of(change, change.mean, len(report.accuracy.final))
     limit = ", on the classes that both know" if report.change and report.change.added else ""
     yield Answer(f"against the earlier model{limit}: {said}, {scores} ({scope})")
     yield from _other_classes(report)

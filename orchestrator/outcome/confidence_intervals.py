@@ -77,3 +77,13 @@ def auc_interval(value: float, m: float, n: float, observed: float = 0.0) -> _sc
     inside = min(1 - EDGE, max(EDGE, value))
     low, high = (float(brentq(excess, inside, end)) if value != end else end for end in (0.0, 1.0))
     return _scored.Estimate(value=value, low=low, high=high)
+
+
+def span(score: _scored.Estimate, digits: int = 1) -> str:
+    """Return the interval of a score in percent, e.g. `88.0-93.6`."""
+    return f"{100 * score.low:.{digits}f}-{100 * score.high:.{digits}f}"
+
+
+def with_span(score: _scored.Estimate | None, unit: str = "", digits: int = 1) -> str:
+    """Return a score in percent with its interval, e.g. `91.2 (88.0-93.6)`; a dash for None."""
+    return "–" if score is None else f"{100 * score.value:.1f}{unit} ({span(score, digits)})"

@@ -1,7 +1,7 @@
 """Adds up the right answers of all owners, and says when that tells more than the owners' mean."""
 
 from quorate.infra.terminal.formatting import counted, listed, percent
-from quorate.orchestrator.outcome.confidence_intervals import wilson
+from quorate.orchestrator.outcome.confidence_intervals import span, wilson
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.scores._paired import FOLD_FACTOR
 from quorate.schemas.scores._scored import Estimate
@@ -38,7 +38,7 @@ def sentences(overall: Overall | None, mean: float | None) -> list[str]:
     if overall is None or mean is None or not (overall.needs_counts or abs(mean - overall.accuracy.value) >= NOTABLE):
         return []
     accuracy, images = overall.accuracy, overall.images
-    facts = [f"{overall.right:,} of {sum(images.values()):,}", f"95 % interval {_span(overall)}"]
+    facts = [f"{overall.right:,} of {sum(images.values()):,}", f"95 % interval {span(accuracy)}"]
     facts += [] if overall.zero_shot is None else [f"{percent(overall.zero_shot)} without training"]
     said = [f"over all test images: {percent(accuracy.value)} ({'; '.join(facts)})"]
     if overall.is_mean_swayed:
@@ -46,7 +46,3 @@ def sentences(overall: Overall | None, mean: float | None) -> list[str]:
         named = [f"{owner} ({counted(images[owner], 'test image')})" for owner in small]
         said.append(f"rely on that figure, because small owners sway the mean: {listed(named, MOST_NAMED)}")
     return said
-
-
-def _span(overall: Overall) -> str:
-    return f"{percent(overall.accuracy.low, '')}-{percent(overall.accuracy.high, '')}"

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from quorate.infra.terminal.formatting import listed, percent
-from quorate.orchestrator.outcome._sentences import MOST_NAMED, Answer, points
+from quorate.orchestrator.outcome._sentences import MOST_NAMED, Answer, scope_of
 from quorate.schemas.events import AcceptedEvent, of_type
 from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events.totals import Totals
@@ -20,9 +20,8 @@ def sentences(report: Report) -> Iterator[str]:
     """Yield the verdict, and what to do unless the tuning has clearly paid."""
     if report.tuning is None or (mean := report.tuning.mean) is None:
         return
-    asked, owners = len(report.tuning.owners), len(report.accuracy.final)
-    scope = f", {asked:,} of {owners:,} owners" if asked < owners else ""
-    scores = f"{percent(mean.after)} against {percent(mean.before)} for a frozen probe ({points(mean)}{scope})"
+    scope = scope_of(report.tuning, mean, len(report.accuracy.final))
+    scores = f"{percent(mean.after)} against {percent(mean.before)} for a frozen probe ({scope})"
     if mean.sign > 0:
         yield Answer(f"tuning paid: {scores}; method logistic often beats that probe by a few points too")
     elif mean.sign < 0:

@@ -1,13 +1,14 @@
 """An evaluation as sentences and tables, which the terminal and the page share."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 
 from rich.console import Console
 
 from quorate.infra.terminal import formatting
 from quorate.infra.terminal.formatting import counted, listed, percent, plain
 from quorate.orchestrator.outcome import reviews
+from quorate.orchestrator.outcome.confidence_intervals import span
+from quorate.reports._tables import Table
 from quorate.schemas import early_model
 from quorate.schemas.scores._scored import Estimate, Evaluation, EvaluationAtSites, Gain, Scores, ScoresOfClass
 from quorate.schemas.scores.review import Review
@@ -21,7 +22,7 @@ _WIDEST = 0.9
 _CELLS: dict[str, Callable[[ScoresOfClass], str]] = {
     "images": lambda c: f"{c.images:,}",
     "unknown": lambda c: f"{c.unknown:,}",
-    "threshold": lambda c: "–" if c.threshold is None else percent(c.threshold, ""),
+    "threshold": lambda c: percent(c.threshold, ""),
     "sensitivity": lambda c: interval(c.sensitivity),
     "specificity": lambda c: interval(c.specificity),
     "AUC": lambda c: interval(c.auc),
@@ -29,22 +30,12 @@ _CELLS: dict[str, Callable[[ScoresOfClass], str]] = {
 }
 
 
-@dataclass(frozen=True)
-class Table:
-    """The first cell of a row is its name."""
-
-    head: Sequence[str]
-    rows: Sequence[Sequence[str]]
-
-
 def interval(estimate: Estimate | None, unit: str = "") -> str:
     """A score in percent with its interval: `91.2 (88.0-93.6)`."""
     if estimate is None:
         return "–"
-    if estimate.high - estimate.low >= _WIDEST:
-        return f"{percent(estimate.value, unit)} (unclear)"
-    low, high = (percent(bound, "").replace("100.0", "100") for bound in (estimate.low, estimate.high))
-    return f"{percent(estimate.value, unit)} ({low}-{high})"
+    bounds = "unclear" if estimate.high - estimate.low >= _WIDEST else span(estimate).replace("100.0", "100")
+    return f"{percent(estimate.value, unit)} ({bounds})"
 
 
 def heading(evaluation: Evaluation) -> str:
@@ -105,7 +96,6 @@ def sentences(evaluation: Evaluation) -> Iterator[str]:
     if evaluation.other:
         yield f"The other model is {evaluation.other.model}."
         yield from _caveats(evaluation.other, "It")
-        yield from _unshared(evaluation, evaluation.other)
         yield from _gains(evaluation, evaluation.other)
 
 
@@ -295,17 +285,14 @@ def _doubt(evaluation: Evaluation) -> Iterator[str]:
         yield "It has no flags for unfamiliar or unsure images."
 
 
-def _unshared(first: Evaluation, other: Evaluation) -> Iterator[str]:
-    ranked = [{c.name for c in own.scores.classes if c.auc} for own in (first, other)]
-    if first.gain and first.gain.mean_auc and ranked[0] != ranked[1]:
-        yield "The models have different labels, and are compared on those that both have."
-
-
 def _gains(first: Evaluation, other: Evaluation) -> Iterator[str]:
     is_part = (first.lacking or other.lacking) and "single_label" in (first.objective, other.objective)
     if not first.gain:
         yield "No image has a class that both models know, so they cannot be compared."
         return
+    ranked = [{c.name for c in own.scores.classes if c.auc} for own in (first, other)]
+    if first.gain.mean_auc and ranked[0] != ranked[1]:
+        yield "The models have different labels, and are compared on those that both have."
     yield _gain(first.gain, "the images of the classes that both know" if is_part else "all images")
     if first.unseen_gain:
         yield _gain(first.unseen_gain, f"{'those' if is_part else 'the images'} that neither has seen")

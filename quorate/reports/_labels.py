@@ -6,11 +6,12 @@ from statistics import fmean
 
 from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, Answer
+from quorate.orchestrator.outcome.confidence_intervals import with_span
 from quorate.orchestrator.outcome.untested import legend, marked
 from quorate.reports._tables import Row, Rows
 from quorate.schemas.objective import THRESHOLD
 from quorate.schemas.report import Report
-from quorate.schemas.scores._scored import Estimate, ScoresOfClass
+from quorate.schemas.scores._scored import ScoresOfClass
 
 CHANCE = 0.5
 _FEW_CASES = 5
@@ -56,8 +57,8 @@ def table(labels: Sequence[ScoresOfClass], most: int, unlearned: Collection[str]
 
     def row(c: ScoresOfClass) -> Row:
         counts = (c.images, c.unknown) if has_unknown else (c.images,)
-        scores = (_cell(c.auc), percent(c.threshold, ""), _cell(c.sensitivity), _cell(c.specificity))
-        return marked(c.name, unlearned), *(f"{count:,}" for count in counts), *scores
+        auc, *rates = (with_span(score, digits=0) for score in (c.auc, c.sensitivity, c.specificity))
+        return marked(c.name, unlearned), *(f"{count:,}" for count in counts), auc, percent(c.threshold, ""), *rates
 
     head = ("label", "images", *(["unknown"] if has_unknown else []), "AUC", "threshold", "sensitivity", "specificity")
     rows = [row(c) for c in _weakest_first(labels)[:most]]
@@ -108,7 +109,3 @@ def _weakest_first(labels: Sequence[ScoresOfClass]) -> list[ScoresOfClass]:
 
 def _named(names: Sequence[str]) -> str:
     return f"{counted(len(names), 'label')}: {listed(names, MOST_NAMED)}"
-
-
-def _cell(score: Estimate | None) -> str:
-    return "–" if score is None else f"{percent(score.value, '')} ({100 * score.low:.0f}-{100 * score.high:.0f})"

@@ -1,7 +1,7 @@
 """What a report says about the model, section by section.
 
 The terminal, the page, notebooks and the model card all show these sections. To add a sentence or a table to all of
-them, write a function that returns a `Section`, and name it in `sections`.
+them, add a `Section` to `sections`.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -19,6 +19,7 @@ from quorate.orchestrator.outcome import (
     tuning,
     untested,
 )
+from quorate.orchestrator.outcome._sentences import Answer, Detail
 from quorate.reports import _doubt, _labels, _tables, retrieval, visitors
 from quorate.reports._tables import Rows
 from quorate.schemas.from_events.measure import measure_of
@@ -61,6 +62,8 @@ CROSS_VALIDATION = (
     "five, so it tends to be a little more accurate than these figures. Held-out owners test the delivered model."
 )
 
+EXPOSED = "This lists only what comparing sums shows. The updates and scores of any site can reveal more."
+
 SCORED_WITH = {
     "variants": "each owner was scored with its own variant, so no single model has this score",
     "personal": "each owner was scored with its personal model, not with the shared one",
@@ -69,10 +72,29 @@ SCORED_WITH = {
 
 def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
     """The sections that have something to say, in the order in which they are shown."""
-    first = (_exposed, _early, _review, _overall)
-    of_scores = (_missing, _untested, _folds, _distrust, _failures, _long_captions, _private, _each_label, _retrieval)
-    last = (_joining, _earlier, _tuning, _visitors, _reliability, _pace)
-    made = (make(report, room) for make in (*first, *of_scores, *last))
+    together = map(Detail, overall.sentences(report.overall, report.accuracy.mean))
+    too_long = [Answer(retrieval.too_long(report.long_captions))] if report.long_captions else []
+    made = (
+        Section("exposed", "Whom the masked sums single out", list(map(str, report.exposures)), note=EXPOSED),
+        Section("early", "An early model", [str(report.early)] if report.early else []),
+        _review(report),
+        Section("overall", "All test images together", list(together)),
+        Section("missing", "Who was missing", list(absences.sentences(report.missing, report.warnings))),
+        Section("untested", "What cannot be tested", list(untested.sentences(report))),
+        _folds(report),
+        _distrust(report),
+        _failures(report),
+        Section("long", "Long captions", too_long, note="Shorten such captions, or split each into several."),
+        _private(report, room),
+        labels(report.ranking, room, report.unlearned),
+        _retrieval(report, room),
+        _joining(report, room),
+        _earlier(report, room),
+        Section("tuning", "Did tuning the tower pay?", list(tuning.sentences(report)), note=tuning.MEANING),
+        _visitors(report, room),
+        _reliability(report, room),
+        _pace(report, room),
+    )
     return [section for section in made if section.sentences or section.table or section.details]
 
 
@@ -95,33 +117,11 @@ def warnings(report: Report, most: int) -> Iterator[str]:
         yield f"report.json has all {len(report.warnings)} warnings"
 
 
-def _exposed(report: Report, room: Room) -> Section:
-    note = "This lists only what comparing sums shows. The updates and scores of any site can reveal more."
-    return Section("exposed", "Whom the masked sums single out", list(map(str, report.exposures)), note=note)
-
-
-def _early(report: Report, room: Room) -> Section:
-    return Section("early", "An early model", [str(report.early)] if report.early else [])
-
-
-def _overall(report: Report, room: Room) -> Section:
-    sentences = overall.sentences(report.overall, report.accuracy.mean)
-    return Section("overall", "All test images together", [*map(_sentences.Detail, sentences)])
-
-
-def _review(report: Report, room: Room) -> Section:
+def _review(report: Report) -> Section:
     sentences = list(reviews.sentences(report.review, measure_of(report)))
     if reviews.warning(report.review):
         return Section("review", "A review has shaped the test", sentences, note=reviews.MEANING)
     return Section("review-unknown", "Has a review shaped the test?", sentences)
-
-
-def _untested(report: Report, room: Room) -> Section:
-    return Section("untested", "What cannot be tested", list(untested.sentences(report)))
-
-
-def _missing(report: Report, room: Room) -> Section:
-    return Section("missing", "Who was missing", list(absences.sentences(report.missing, report.warnings)))
 
 
 def _pace(report: Report, room: Room) -> Section:
@@ -131,24 +131,24 @@ def _pace(report: Report, room: Room) -> Section:
         for p in report.pace[: room.rows]
     ]
     details = [Rows("time per task, and rounds held up", head, rows, by="site")] if rows else []
-    held = map(_sentences.Answer, pace.hold_sentences(report.hold, has_finished=report.status == "finished"))
+    held = map(Answer, pace.hold_sentences(report.hold, has_finished=report.status == "finished"))
     sentences = list(filter(None, (*held, *pace.sentences(report.pace), report.why_waited)))
     return Section("pace", "Who held the run up", sentences, details=details)
 
 
-def _folds(report: Report, room: Room) -> Section:
+def _folds(report: Report) -> Section:
     key, title = "folds", "Which model do the scores describe?"
-    whose = [] if report.scored_with == "joint" else [_sentences.Answer(SCORED_WITH[report.scored_with])]
+    whose = [] if report.scored_with == "joint" else [Answer(SCORED_WITH[report.scored_with])]
     if not (report.cross_validated and report.version):
         return Section(key, title, whose if report.accuracy.mean is not None else [])
     sentences = ["the scores are cross-validated: the delivered model has also learned from the tested images"]
     scored = (name for name, accuracy in report.accuracy.final.items() if accuracy is not None)
     if others := [name for name in scored if name not in report.cross_validated]:
         sentences.append(f"the delivered model itself was tested at {listed(others, _sentences.MOST_NAMED)}")
-    return Section(key, title, [*whose, *map(_sentences.Detail, sentences)], note=CROSS_VALIDATION)
+    return Section(key, title, [*whose, *map(Detail, sentences)], note=CROSS_VALIDATION)
 
 
-def _distrust(report: Report, room: Room) -> Section:
+def _distrust(report: Report) -> Section:
     trust = report.trust or Trust()
     note = _trust.NEAR_COPIES if trust.near_copies and trust.near_copies.is_inflated else ""
     return Section(
@@ -156,7 +156,7 @@ def _distrust(report: Report, room: Room) -> Section:
     )
 
 
-def _failures(report: Report, room: Room) -> Section:
+def _failures(report: Report) -> Section:
     return Section("failures", "Where the model fails", [*_sentences.failures(report), *_labels.failures(report)])
 
 
@@ -170,15 +170,6 @@ def _private(report: Report, room: Room) -> Section:
     rows = [(name, private_scores.figure(share)) for name, share in shares]
     table = Rows("from noisy counts", ("score", "with its 95 % interval"), rows)
     return Section(key, title, sentences, table, note=private_scores.MEANING)
-
-
-def _each_label(report: Report, room: Room) -> Section:
-    return labels(report.ranking, room, report.unlearned)
-
-
-def _long_captions(report: Report, room: Room) -> Section:
-    sentences = [_sentences.Answer(retrieval.too_long(report.long_captions))] if report.long_captions else []
-    return Section("long", "Long captions", sentences, note="Shorten such captions, or split each into several.")
 
 
 def _retrieval(report: Report, room: Room) -> Section:
@@ -219,7 +210,3 @@ def _earlier(report: Report, room: Room) -> Section:
     if report.change and report.change.added:
         note += " The rows of owners leave out the new classes, which the earlier model never names."
     return Section("earlier", "The earlier model", sentences, details=details, note=note if details else "")
-
-
-def _tuning(report: Report, room: Room) -> Section:
-    return Section("tuning", "Did tuning the tower pay?", list(tuning.sentences(report)), note=tuning.MEANING)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Self
+from typing import NamedTuple, Self
 
 from quorate.infra.terminal.formatting import percent
 from quorate.orchestrator.outcome._sentences import points
@@ -45,6 +45,14 @@ class Rows:
         return [*self.rows, *filter(None, [self.total])]
 
 
+class Table(NamedTuple):
+    """The first column has names. text: the places of further columns of text; all others have numbers."""
+
+    head: Sequence[str]
+    rows: Sequence[Sequence[str]]
+    text: Sequence[int] = ()
+
+
 class GainCell(str):
     """The text of a gain. sign: as that of its `Difference`."""
 
@@ -61,15 +69,12 @@ def meaning(report: Report) -> str:
     has_personal = report.benefit and report.benefit.mean.personal is not None
     model = "the model of the run" if report.scored_with == "joint" else "that owner's model of the run"
     alone = "the method cca" if report.retrieval else "a tuned logistic regression"
+    adapted = f" {_adapted(report).capitalize()} is the {_column(report)} model, adapted by the owner."
     return (
         f"Alone is {alone} on one owner's images, and {_column(report)} is {model}. "
         f"{_FIGURES[measure_of(report)]} The intervals count patients or other groups, and all of them together have "
         "95 % confidence. A gain is unclear if its interval is too wide to say anything."
-        + (
-            f" {_adapted(report).capitalize()} is the {_column(report)} model, adapted by the owner."
-            if has_personal
-            else ""
-        )
+        + (adapted if has_personal else "")
     )
 
 
@@ -92,10 +97,10 @@ def owners(report: Report, most: int, *, with_commonest: bool = False) -> Rows |
     topic = next(topic for topic in topics(report) if topic.key == first_key(benefit))
 
     def row(name: str, gain: Gain, owner: str | None) -> Row:
-        cells = [name, *_percents(*([gain.commonest] if with_commonest else []), gain.zero_shot, gain.alone)]
+        cells = [name, *percents(*([gain.commonest] if with_commonest else []), gain.zero_shot, gain.alone)]
         for accuracy, question in ((gain.joint, topic.joint), (gain.personal, topic.personal)):
             if question:
-                cells += [*_percents(accuracy), _cells(question.owners.get(owner) if owner else question.mean)[-1]]
+                cells += [*percents(accuracy), _cells(question.owners.get(owner) if owner else question.mean)[-1]]
         return tuple(cells)
 
     least_first = sorted(benefit.clients.items(), key=lambda item: item[1].joint - item[1].alone)
@@ -157,8 +162,9 @@ def _rows(differences: Mapping[str, Difference], most: int) -> list[Row]:
 def _cells(difference: Difference | None) -> Row:
     if difference is None:
         return "–", "–", "–"
-    return *_percents(difference.before, difference.after), GainCell(difference)
+    return *percents(difference.before, difference.after), GainCell(difference)
 
 
-def _percents(*values: float | None) -> Iterator[str]:
+def percents(*values: float | None) -> Iterator[str]:
+    """The cells of shares in a table whose title names the unit."""
     return (percent(value, unit="") for value in values)

@@ -120,16 +120,21 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
     settings = _numbers(experiment.with_plain_defaults().model_dump(mode="json", exclude={"name", "seed"}))
     settings["code_version"] = totals.started.code_version
     measure, shown = measured(totals.evaluations)
-    warned = reviews.warning(reviews.review_at(totals.evaluations, totals.version), measure)
-    pooled = overall.sentences(overall.overall_at(totals.evaluations, totals.version), line.mean)
-    notes = [*_absences(name, events, totals), *(f"{name}: {said}" for said in (*warned, *pooled[:1]))]
-    if noisy := private_scores.noisy_scores_at(totals.evaluations, totals.version):
-        notes.append(f"{name}: {private_scores.headline(noisy)}, from noisy counts")
-    if recalls := retrieval_at(totals.evaluations, totals.version):
-        notes.append(f"{name}: {retrieval.headline(recalls)}")
-    return _Run(
-        line, experiment, settings, ImageSet.of(experiment, events), notes, measure, shown.report(totals.version)
-    )
+    notes = [absences.footnote(name)] if totals.evaluations.left_out(totals.version) else []
+    notes += [f"{name}: {said}" for said in _remarks(events, totals, measure, line.mean)]
+    images = ImageSet.of(experiment, events)
+    return _Run(line, experiment, settings, images, notes, measure, shown.report(totals.version))
+
+
+def _remarks(events: Sequence[Event], totals: Totals, measure: Measure, mean: float | None) -> Iterator[str]:
+    known, version = totals.evaluations, totals.version
+    yield from absences.sentences(absences.find(events, known, version) if totals.finished else ())
+    yield from reviews.warning(reviews.review_at(known, version), measure)
+    yield from overall.sentences(overall.overall_at(known, version), mean)[:1]
+    if noisy := private_scores.noisy_scores_at(known, version):
+        yield f"{private_scores.headline(noisy)}, from noisy counts"
+    if recalls := retrieval_at(known, version):
+        yield retrieval.headline(recalls)
 
 
 def _figures(scores: Accuracies) -> dict[str, Any]:
@@ -173,13 +178,6 @@ def _belongs(run: _Run, members: Sequence[_Run]) -> bool:
 def _data(run: _Run, runs: Iterable[_Run]) -> dict[str, str]:
     """The images as a setting, named after the first run that had them."""
     return {"images": f"as in {next(r for r in runs if not r.images.has_other_data(run.images)).line.run}"}
-
-
-def _absences(run: str, events: Sequence[Event], totals: Totals) -> Iterator[str]:
-    if totals.evaluations.left_out(totals.version):
-        yield absences.footnote(run)
-    missing = absences.find(events, totals.evaluations, totals.version) if totals.finished else ()
-    yield from (f"{run}: {said}" for said in absences.sentences(missing))
 
 
 def _notes(runs: Sequence[_Run]) -> Iterator[str]:

@@ -25,7 +25,8 @@ from quorate.infra.terminal.formatting import (
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.orchestrator.storage.journal import read_ends
-from quorate.reports import _sections, _tables, next_steps, short_report
+from quorate.reports import _sections, next_steps, short_report
+from quorate.reports._tables import percents
 from quorate.reports.screen import Step, step_lines
 from quorate.reports.verdict import verdicts
 from quorate.schemas.events import StartedEvent, first
@@ -148,7 +149,11 @@ def _started(folder: Path) -> StartedEvent:
 def print_report(report: Report, console: Console) -> None:
     """Print the tables of owners and the figures of the whole run."""
     for section in _sections.sections(report, _sections.Room(MOST_OWNERS)):
-        _print_tables([*section.details, section.table], console)
+        for rows in filter(None, [*section.details, section.table]):
+            if rows.title:
+                print_lines(console, rows.title, wrap=True)
+            console.print(table(rows.head, [*rows.rows, (), rows.total]))
+            console.print()
     if report.accuracy.final:
         console.print(_client_table(report))
     for line in _figures(report):
@@ -164,14 +169,6 @@ def _print_examples(report: Report, console: Console) -> None:
         file = examples_file(settings.read().cache, report.run)
         where = f"in {file}" if is_file(file) else "at the owners; each worker's log names the file"
         print_lines(console, f"near copies are listed {where}")
-
-
-def _print_tables(tables: Iterable[_tables.Rows | None], console: Console) -> None:
-    for rows in filter(None, tables):
-        if rows.title:
-            print_lines(console, rows.title, wrap=True)
-        console.print(table(rows.head, [*rows.rows, *([(), rows.total] if rows.total else [])]))
-        console.print()
 
 
 def _print_sentences(sentences: Iterable[str], console: Console) -> None:
@@ -192,7 +189,10 @@ def _figures(report: Report) -> Iterator[str]:
     yield from short_report.meaning(report)
     if report.classes and not report.ranking:
         yield _class_lines(report)
-    yield _ending(report, f" ({report.virtual_seconds:.1f} s of virtual time)" if report.virtual_seconds else "")
+    virtual = f" ({report.virtual_seconds:.1f} s of virtual time)" if report.virtual_seconds else ""
+    yield f"{report.status}: version {report.version} in {report.seconds:.1f} s{virtual}"
+    if report.reason:
+        yield f"reason: {plain(report.reason)}"
     masks = f", from the key holder {size(report.bytes_key_holder)}" if report.bytes_key_holder else ""
     yield (
         f"up {size(report.bytes_up)}, down {size(report.bytes_down)}{masks}, wasted {percent(report.wasted_share)} "
@@ -202,18 +202,6 @@ def _figures(report: Report) -> Iterator[str]:
     yield from map(plain, notes(report))
     if set(report.trained_on) - {"cpu"}:
         yield f"trained on {', '.join(f'{plain(d)} ({n})' for d, n in report.trained_on.items())}"
-
-
-def _ending(report: Report, more: str) -> str:
-    reason = f"\nreason: {plain(report.reason)}" if report.reason else ""
-    return f"{report.status}: version {report.version} in {report.seconds:.1f} s{more}{reason}"
-
-
-def _budget(report: Report) -> Iterator[str]:
-    if report.privacy:
-        spent = report.privacy
-        unit = unit_word(spent.unit)
-        yield f"privacy: {spent}, noise multiplier {spent.noise_multiplier:.3g}, per {unit}"
 
 
 def notes(report: Report) -> Iterator[str]:
@@ -230,7 +218,8 @@ def notes(report: Report) -> Iterator[str]:
         yield f"{name} above its threshold of {share(at.probability)}: {scores}"
     if report.queries:
         yield f"queries of the black box: {report.queries:,}"
-    yield from _budget(report)
+    if spent := report.privacy:
+        yield f"privacy: {spent}, noise multiplier {spent.noise_multiplier:.3g}, per {unit_word(spent.unit)}"
     yield from _sections.warnings(report, MOST_WARNINGS)
 
 
@@ -278,7 +267,7 @@ def run_status(timeline: RunTimeline) -> str:
     if timeline.began is not None:
         text += f", started {datetime.fromtimestamp(timeline.began):%Y-%m-%d %H:%M:%S}"
     if timeline.last is not None:
-        text += f", {'last event' if timeline.status in ('running', 'unfinished') else 'ended'} {ago(timeline.last)}"
+        text += f", {'ended' if timeline.has_ended else 'last event'} {ago(timeline.last)}"
     if timeline.owner:
         silent = "" if timeline.owner.silent_s is None else f", silent for {timeline.owner.silent_s:.1f} s"
         text += f"; owned by {timeline.owner.name}{silent}"
@@ -376,21 +365,17 @@ def _client_table(report: Report) -> Table:
     for client, final in accuracy.final.items():
         entry = report.ledger.get(client, LedgerEntry())
         counts = (entry.asked, entry.accepted, entry.late, entry.rejected, entry.lost)
-        rows.append((client, *_percents(accuracy.zero_shot[client], final), *map(str, counts),
-                     *_percents(weights.get(client, 0.0) / weight if weight else None),
+        rows.append((client, *percents(accuracy.zero_shot[client], final), *map(str, counts),
+                     *percents(weights.get(client, 0.0) / weight if weight else None),
                      *([report.adapters.get(client, "")] if report.adapters else [])))  # fmt: skip
-    rows += [(), ("mean", *_percents(*accuracy.change())), ("worst", *_percents(*accuracy.change(min)))]
-    rows += [("rare classes", *_percents(accuracy.zero_shot_tail, accuracy.tail))] if accuracy.tail is not None else []
+    rows += [(), ("mean", *percents(*accuracy.change())), ("worst", *percents(*accuracy.change(min)))]
+    rows += [("rare classes", *percents(accuracy.zero_shot_tail, accuracy.tail))] if accuracy.tail is not None else []
     rows += [()]
-    rows += [(f"{domain} *", *_percents(held.zero_shot, held.final)) for domain, held in accuracy.held_out.items()]
+    rows += [(f"{domain} *", *percents(held.zero_shot, held.final)) for domain, held in accuracy.held_out.items()]
     head = ["owner", "zero-shot", "final", "asked", "accepted", "late", "rejected", "lost", "weight"]
     head += ["adapter"] if report.adapters else []
     share = "share of the weight since the new start" if report.weights_anew else "share of the weight"
     return table(head, rows, title=f"run {report.run}: {measure_of(report)} in %, updates, {share} in %")
-
-
-def _percents(*values: float | None) -> Iterator[str]:
-    return (percent(value, unit="") for value in values)
 
 
 keep_released_names(__name__)

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 from quorate.infra.terminal.formatting import counted, percent
+from quorate.orchestrator.outcome.confidence_intervals import with_span
 from quorate.reports._tables import Rows, first_rows
-from quorate.schemas.scores._scored import Estimate
 from quorate.schemas.scores.retrieval import RANKS, RECALLS, Recalls, RetrievalScores
 
 FEWER = "Recall is higher among fewer images"
@@ -32,7 +32,7 @@ def within(scores: RetrievalScores) -> str:
 
 def headline(scores: RetrievalScores) -> str:
     """Return the mean recall with its interval and its images."""
-    return f"a mean recall of {_figure(scores.main.final['mean'], ' %')} {among(scores)}"
+    return f"a mean recall of {with_span(scores.main.final['mean'], ' %')} {among(scores)}"
 
 
 def too_long(captions: int) -> str:
@@ -73,8 +73,4 @@ def _head(model: str) -> tuple[str, ...]:
 
 
 def _cells(recalls: Recalls, key: str) -> tuple[str, ...]:
-    return percent(recalls.zero_shot.get(key), ""), percent(recalls.alone.get(key), ""), _figure(recalls.final[key])
-
-
-def _figure(share: Estimate, unit: str = "") -> str:
-    return f"{percent(share.value, unit)} ({percent(share.low, '')}-{percent(share.high, '')})"
+    return percent(recalls.zero_shot.get(key), ""), percent(recalls.alone.get(key), ""), with_span(recalls.final[key])

@@ -18,6 +18,7 @@ from quorate.orchestrator.outcome._sentences import (
 )
 from quorate.orchestrator.outcome._topics import topics
 from quorate.orchestrator.outcome.absences import not_counting
+from quorate.orchestrator.outcome.confidence_intervals import span
 from quorate.reports import _sections, retrieval
 from quorate.reports._tables import COLUMNS, WITHIN_OWNERS
 from quorate.reports.next_steps import has_untrained_shared
@@ -213,7 +214,7 @@ def _score(report: Report) -> str:
         lacking = not_counting([*report.left_out, *report.accuracy.only_final()])
         return f"an accuracy of {percent(after)}{_zero_shot(before)}{lacking}"
     auc, precision = report.ranking.auc, report.scores.average_precision
-    said = f"a mean AUC of {percent(after)} ({percent(auc.low, '')}-{percent(auc.high, '')}"
+    said = f"a mean AUC of {percent(after)} ({span(auc)}"
     said += ")" if before is None else f"; {percent(before)} without training)"
     return said + ("" if precision is None else f" and an mAP of {percent(precision)}") + not_counting(report.left_out)
 
@@ -230,8 +231,8 @@ def _owners(accuracy: Accuracies, start: str) -> Iterator[str]:
         yield f"{start} {len(known)} owners: {each}."
     elif len(known) > 1:
         lowest = min(known, key=known.__getitem__)
-        span = f"from {percent(known[lowest])} ({lowest}) to {percent(max(known.values()))}"
-        yield f"{start} {len(known):,} owners, {span}."
+        ends = f"from {percent(known[lowest])} ({lowest}) to {percent(max(known.values()))}"
+        yield f"{start} {len(known):,} owners, {ends}."
 
 
 def _held_out(report: Report, model: str) -> Iterator[str]:

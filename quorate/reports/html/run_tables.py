@@ -1,11 +1,9 @@
 """The tables that only the page of a run has, as rows of text. The template escapes them."""
 
-from collections.abc import Sequence
-from typing import NamedTuple
-
 from quorate.infra.terminal.formatting import listed, percent, share
 from quorate.orchestrator.outcome.confidence_intervals import _grouped_wilson
 from quorate.orchestrator.outcome.untested import marked
+from quorate.reports._tables import Table
 from quorate.reports.html.confusion import taken_for
 from quorate.reports.html.data import Client, PageData
 from quorate.reports.html.drawing import is_informative
@@ -14,14 +12,6 @@ from quorate.schemas.scores.class_scores import ClassScores, weakest_first
 
 _NAMED = 20
 """Owners that are named for one reason."""
-
-
-class Table(NamedTuple):
-    """The first column has names. text: the places of further columns of text; all others have numbers."""
-
-    head: Sequence[str]
-    rows: Sequence[Sequence[str]]
-    text: Sequence[int] = ()
 
 
 def classes(data: PageData) -> Table:
