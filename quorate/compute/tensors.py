@@ -126,6 +126,16 @@ def below(prefix: str, tensors: Tensors) -> Tensors:
     return {name.removeprefix(prefix): t for name, t in tensors.items() if name.startswith(prefix)}
 
 
+def omit(tensors: Tensors, *prefixes: str) -> Tensors:
+    """The tensors whose names begin with none of the prefixes."""
+    return {name: t for name, t in tensors.items() if not name.startswith(prefixes)}
+
+
+def cloned(tensors: Tensors) -> Tensors:
+    """Copies without gradients."""
+    return {name: t.detach().clone() for name, t in tensors.items()}
+
+
 def on_device(tensors: Tensors, device: torch.device) -> Tensors:
     """The tensors on a device. Those that are there already are not copied."""
     return {name: t if t.device == device else t.to(device) for name, t in tensors.items()}

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, ClassVar
 import torch
 from torch import nn
 
-from quorate.compute.tensors import Tensors, generator
+from quorate.compute.tensors import Tensors, cloned, generator, omit
 from quorate.data.encoding import lazy_images
 from quorate.learning.captions import Captions
 from quorate.learning.local_steps import LocalSteps
@@ -263,10 +263,6 @@ def added(total: Tensors, more: Tensors) -> Tensors:
     return total | {name: t.double() + total.get(name, 0.0) for name, t in more.items()}
 
 
-def _without_left_out(model: Tensors) -> Tensors:
-    return {name: t for name, t in model.items() if not name.startswith(LEFT_OUT)}
-
-
 class Method(Plugin, ABC):
     """A federated method. The docstring's first line is its summary in `quorate list`.
 
@@ -391,7 +387,7 @@ class Method(Plugin, ABC):
     def init(self, setting: "Setting") -> State:
         """Version 0. By default the initial model of `build`, for all owners."""
         module = self.build(setting, ALL, generator(setting.experiment.seed, "init"))
-        return State(tensors={ALL: {k: v.detach().clone() for k, v in module.state_dict().items()}})
+        return State(tensors={ALL: cloned(module.state_dict())})
 
     def adapter_of(self, client: str) -> str:
         """The name of the adapter that an owner trains, if the owners of a run train different ones; else empty."""
@@ -406,7 +402,7 @@ class Method(Plugin, ABC):
 
     def form(self, model: Tensors) -> Tensors:
         """Tensors with the names and shapes of an update, on any device, also `meta`. By default those of the model."""
-        return _without_left_out(model)
+        return omit(model, LEFT_OUT)
 
     def implausible(self, update: Tensors, model: Tensors) -> str:
         """Why an update of the right form cannot be genuine, or an empty string. An implausible update is rejected."""
@@ -421,7 +417,7 @@ class Method(Plugin, ABC):
         """The next state. folded: the result of each variant's fold. By default model + server_lr * step for each."""
         tensors = dict(state.tensors)
         for group, step in folded.items():
-            model = _without_left_out(tensors[group])
+            model = omit(tensors[group], LEFT_OUT)
             tensors[group] = {k: v + server_lr * step[k] if k in step else v for k, v in model.items()}
         return State(tensors=tensors, server=state.server, assignment=state.assignment)
 

@@ -12,7 +12,7 @@ from operator import attrgetter
 import torch
 from torch import nn
 
-from quorate.compute.tensors import Tensors, below
+from quorate.compute.tensors import Tensors, below, cloned, omit, prefixed
 from quorate.infra.plugins import load
 from quorate.learning.method import ONCE, Client, Examples, Merged, Method, State, Update
 from quorate.learning.orchestrator_plugins import Aggregator, Fold
@@ -102,7 +102,7 @@ class Opening(Method):
     def init(self, setting: Setting) -> State:
         """The method's version 0, with room for the moments."""
         state, empty = self.method.init(standardised_setting(setting)), empty_moments(setting)
-        room = empty | {ONCE + name: tensor.clone() for name, tensor in empty.items()}
+        room = empty | prefixed(ONCE, cloned(empty))
         return replace(state, tensors={group: model | room for group, model in state.tensors.items()})
 
     def build(self, setting: Setting, group: str, generator: torch.Generator) -> nn.Module:
@@ -133,18 +133,15 @@ class Opening(Method):
         device = client.train.x.device
         sent = {name: torch.zeros_like(t, device=device) for name, t in self.form(client.incoming).items()}
         if not _has_moments(client.incoming):
-            sent |= {ONCE + name: t for name, t in moments_of(client.train.x, client.setting.dim).items()}
-        return Update(sent, self._weight(client))
+            sent |= prefixed(ONCE, moments_of(client.train.x, client.setting.dim))
+        # The weight is that of the method's updates, because a running sum chooses its unit by them.
+        return Update(sent, 1.0 if self.method.weights_owners_equally else float(len(client.train)))
 
     def train_many(self, clients: Sequence[Client]) -> Iterator[Update | Exception]:
         """After round 1, the method trains the owners of a task in its own way."""
         if not clients or _is_opening(clients[0].incoming):
             return super().train_many(clients)
         return self.method.train_many(_standardised_clients(clients))
-
-    def _weight(self, client: Client) -> float:
-        """The same as in the method's updates, because a running sum chooses its unit by them."""
-        return 1.0 if self.method.weights_owners_equally else float(len(client.train))
 
     # --- the server
 
@@ -247,7 +244,7 @@ def _moments(tensors: Tensors) -> Tensors:
 
 
 def _of_method(tensors: Tensors) -> Tensors:
-    return {name: t for name, t in tensors.items() if not name.startswith((MOMENTS, SUMMED))}
+    return omit(tensors, MOMENTS, SUMMED)
 
 
 def _state_of_method(state: State) -> State:

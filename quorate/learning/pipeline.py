@@ -13,7 +13,7 @@ from typing import Protocol
 import torch
 from pydantic import TypeAdapter, ValidationError
 
-from quorate.compute.tensors import Tensors, below, metadata, pack, size, unpack
+from quorate.compute.tensors import Tensors, below, metadata, omit, pack, prefixed, size, unpack
 from quorate.learning.method import Client, State, Update
 from quorate.schemas.base import Name, canonical
 from quorate.schemas.errors import CodecError
@@ -91,7 +91,7 @@ def encode_update(
     for i, transform in enumerate(transforms):
         prefix = f"{REMEMBERED}{i}."
         tensors, kept = transform.on_client(tensors, below(prefix, private), client.generator(f"transform-{i}"))
-        next_private |= {prefix + k: t for k, t in kept.items()}
+        next_private |= prefixed(prefix, kept)
     if codec.lossless:
         return EncodedUpdate(codec.encode(tensors, client.generator("codec")), next_private)
     sent = {k: t + private[RESIDUAL + k] if RESIDUAL + k in private else t for k, t in tensors.items()}
@@ -103,7 +103,7 @@ def encode_update(
 
 def of_method(private: Tensors) -> Tensors:
     """The private state without what transforms and codec keep."""
-    return {k: t for k, t in private.items() if not k.startswith((RESIDUAL, REMEMBERED))}
+    return omit(private, RESIDUAL, REMEMBERED)
 
 
 def write_update(packed: Tensors, label: Label) -> bytes:

@@ -2,7 +2,7 @@
 
 import torch
 
-from quorate.compute.tensors import Tensors, check_dtypes
+from quorate.compute.tensors import Tensors, below, check_dtypes
 from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import CodecError
 
@@ -41,14 +41,14 @@ class Int8(Plugin):
 
     def decode(self, packed: Tensors, most: int | None = None) -> Tensors:
         """Each tensor in float32. Raises CodecError for other names, dtypes or shapes than those of `encode`."""
-        names = [k.removeprefix(CODES) for k in packed if k.startswith(CODES)]
-        if set(packed) != {prefix + name for name in names for prefix in (CODES, SCALE)}:
+        codes, scales = below(CODES, packed), below(SCALE, packed)
+        if set(packed) != {prefix + name for name in codes for prefix in (CODES, SCALE)}:
             raise CodecError("there must be codes and a scale for each tensor, and nothing else")
-        codes = check_dtypes({name: packed[CODES + name] for name in names}, torch.int8)
-        scales = check_dtypes({name: packed[SCALE + name] for name in names}, torch.float32)
+        check_dtypes(codes, torch.int8)
+        check_dtypes(scales, torch.float32)
         if any(scale.shape != () for scale in scales.values()):
             raise CodecError("a scale is not a single number")
-        return {name: codes[name].float() * scales[name] for name in names}
+        return {name: codes[name].float() * scales[name] for name in codes}
 
 
 def _scale(t: torch.Tensor) -> torch.Tensor:

@@ -29,6 +29,7 @@ from quorate.data.encoding.lazy_images import select
 from quorate.learning.linear import losses
 from quorate.learning.linear.folds import learns, votes
 from quorate.learning.method import Examples
+from quorate.learning.methods._moments import triangle
 
 PRODUCTS, TARGETS, CANDIDATES, SCORES = "products", "targets", "candidates", "scores"
 """Tensors of each part: the sum Z^T T, the targets (N, C, K), and the heads (K, C, D + 1) with the bias last. SCORES
@@ -261,7 +262,7 @@ def second_moments(examples: Examples, widths: Sequence[int]) -> Parts:
     for rows, _ in chunks(examples, widths):
         for gram, more in zip(grams, _computed((partial(_gram, z) for z in rows), examples.y.device), strict=True):
             gram.add_(more)
-    return [gram[tuple(torch.triu_indices(len(gram), len(gram)))].float() for gram in grams]
+    return [triangle(gram).float() for gram in grams]
 
 
 def _gram(z: torch.Tensor) -> torch.Tensor:

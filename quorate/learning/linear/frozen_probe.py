@@ -14,7 +14,7 @@ from torch.nn import functional
 
 from quorate.compute.tensors import Tensors
 from quorate.learning.method import SOLVER
-from quorate.learning.methods._moments import symmetric
+from quorate.learning.methods._moments import symmetric, triangle
 
 PROBE = SOLVER + "probe"
 """The probe's tensor in a model: (K, inputs + 1), with the bias at the end."""
@@ -51,8 +51,7 @@ def mean_moments(prefix: str, chunks: Iterable[torch.Tensor], labels: torch.Tens
         z = functional.pad(chunk.cpu().double(), (0, 1), value=1)
         y = functional.one_hot(labels[done : done + len(z)], classes).double()
         squares, products, done = squares + z.T @ z, products + z.T @ y, done + len(z)
-    rows, columns = torch.triu_indices(len(squares), len(squares))
-    return {prefix + "squares": (squares[rows, columns] / done).float(), prefix + "products": (products / done).float()}
+    return {prefix + "squares": (triangle(squares) / done).float(), prefix + "products": (products / done).float()}
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import torch
 from torch.nn import functional
 
-from quorate.compute.tensors import Tensors, below
+from quorate.compute.tensors import Tensors, below, omit
 from quorate.learning.linear import admm
 from quorate.learning.linear.folds import CHOICES, FOLDS_BEGUN, MODELS, left_out_name
 from quorate.learning.method import _FAMILIAR, INNER, LEFT_OUT, SOLVER
@@ -57,19 +57,19 @@ class ModelTensors:
 
     def learned(self) -> Tensors:
         """Return what classifies, without what only serves the training or the flags."""
-        return self._without(SOLVER, _FAMILIAR)
+        return omit(self.all, SOLVER, _FAMILIAR)
 
     def of_module(self) -> Tensors:
         """Return the `state_dict` of the method's module."""
-        return self._without(_FAMILIAR, LEFT_OUT)
+        return omit(self.all, _FAMILIAR, LEFT_OUT)
 
     def without_left_out(self) -> Tensors:
         """Return all but the earlier models of the folds, which only version 0 needs."""
-        return self._without(LEFT_OUT)
+        return omit(self.all, LEFT_OUT)
 
     def on_embedding(self) -> Tensors:
         """Return the model that the same method has without `model.inner_blocks`, and without an outline."""
-        return self._without(INNER, SOLVER + INNER, _FAMILIAR)
+        return omit(self.all, INNER, SOLVER + INNER, _FAMILIAR)
 
     def at_start(self, folds: Sequence[int]) -> Tensors:
         """Return version 0 for a model without these folds. It differs only after a cross-validated earlier run."""
@@ -125,9 +125,6 @@ class ModelTensors:
     def chosen(self, fold: int) -> Chosen:
         """Return the candidates that a fold tests."""
         return Chosen(*map(int, self.all[CHOICES][fold].tolist()))
-
-    def _without(self, *prefixes: str) -> Tensors:
-        return {name: t for name, t in self.all.items() if not name.startswith(prefixes)}
 
 
 def needs_statistics(name: str) -> bool:

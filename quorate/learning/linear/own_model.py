@@ -16,7 +16,6 @@ from torch.nn import functional
 from quorate.compute.lasting_threads import stop_if_abandoned
 from quorate.data._near_copies import evenly
 from quorate.data.encoding.half_features import dense, embedding, in_chunks
-from quorate.data.encoding.lazy_images import select
 from quorate.infra import activity
 from quorate.learning.linear.inputs import BIAS_INPUT, Inputs, Orthogonal, Standardised, axes_of_few, standardising
 from quorate.learning.method import Examples
@@ -96,8 +95,8 @@ def fit_alone(
         heads = fit([train], candidates[:1])
         return OwnModel(Head(heads.weight[0], heads.bias[0]), torch.zeros(0, len(zero_shot)))
     if sample and len(train) > 2 * sample:
-        few = _sample(val, 4 * sample)
-        losses = brier(fit([_sample(train, sample)], candidates)(few.x), few.y, balanced)
+        few = val.select(evenly(len(val), 4 * sample))
+        losses = brier(fit([train.select(evenly(len(train), sample))], candidates)(few.x), few.y, balanced)
         candidates = candidates[_finalists(candidates, losses)]
     first = fit([train], candidates)
     scores = first(val.x)
@@ -146,11 +145,6 @@ def _candidates(*, has_statistics: bool) -> torch.Tensor:
     """Rows of a penalty, a prior, and 1 if the candidate takes the statistics. These come first."""
     inner = [(*candidate, 1.0) for candidate in _INNER_CANDIDATES if has_statistics]
     return torch.tensor([*inner, *((*other, 0.0) for other in CANDIDATES)])
-
-
-def _sample(examples: Examples, most: int) -> Examples:
-    chosen = evenly(len(examples), most)
-    return Examples(select(examples.x, chosen), examples.y[chosen])
 
 
 def _finalists(candidates: torch.Tensor, losses: torch.Tensor) -> list[int]:

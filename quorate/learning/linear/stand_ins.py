@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import torch
 from torch.nn import functional
 
-from quorate.compute.tensors import Tensors
+from quorate.compute.tensors import Tensors, omit
 from quorate.learning.linear import admm, class_means
 from quorate.learning.linear.folds import DELIVERED_ONLY, NO_FOLD
 from quorate.learning.method import Examples
@@ -57,7 +57,7 @@ def drawn(server: Tensors, counts: torch.Tensor, grams: admm.Parts, starts: Sequ
     classes = lacking(server, counts).nonzero()[:, 0]
     if LABELS in server and torch.equal(torch.unique(server[LABELS].long()), classes):
         return server
-    server = {name: tensor for name, tensor in server.items() if not name.startswith(OWN)}
+    server = omit(server, OWN)
     if not len(classes):
         return server
     pairs = max(1, min(PER_CLASS, MOST // len(classes)) // 2)

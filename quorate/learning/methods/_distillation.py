@@ -11,7 +11,7 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.compute.device import within_memory
-from quorate.compute.tensors import Tensors
+from quorate.compute.tensors import Tensors, cloned
 from quorate.learning.method import Merged
 from quorate.learning.methods._local import Training
 from quorate.learning.optimiser import Adam
@@ -67,7 +67,7 @@ def best_student(merged: Merged, student: nn.Module, teachers: Sequence[nn.Modul
     for step, _ in enumerate(steps, start=1):
         compare = step % p.look == 0 or step == p.steps
         if compare and (now := _disagreement(student, held_back, judge, p.temperature)) < least:
-            best, least = {name: t.clone() for name, t in student.state_dict().items()}, now
+            best, least = cloned(student.state_dict()), now
     return best
 
 

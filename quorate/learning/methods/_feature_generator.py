@@ -1,7 +1,5 @@
 """A small conditional GAN that adds features of a client's rare classes."""
 
-from collections.abc import Iterator
-
 import torch
 from torch import nn
 from torch.nn import functional
@@ -67,22 +65,15 @@ def train_generator(examples: Examples, classes: int, steps: int, generator: tor
     made = FeatureGenerator(x.shape[1], generator).to(x.device)
     judge = Discriminator(x.shape[1], generator).to(x.device)
     optimisers = [Adam(net.parameters(), lr=LR, betas=(0.5, 0.999)) for net in (made, judge)]
-    for chosen, noise in _draws(several, steps, generator):
+    for _ in range(steps if len(several) else 0):
+        chosen = several[torch.randint(len(several), (BATCH,), generator=generator)]
+        noise = torch.randn(BATCH, NOISE, generator=generator)
         means = others[chosen]
         fake = made(noise.to(x.device), means)
         real, false = judge(x[chosen], means), judge(fake.detach(), means)
         _step(optimisers[1], functional.softplus(-real).mean() + functional.softplus(false).mean())
         _step(optimisers[0], functional.softplus(-judge(fake, means)).mean())
     return made
-
-
-def _draws(
-    indices: torch.Tensor, steps: int, generator: torch.Generator
-) -> Iterator[tuple[torch.Tensor, torch.Tensor]]:
-    """Some of the indices, and the noise, of each step. Nothing if there are no indices."""
-    for _ in range(steps if len(indices) else 0):
-        chosen = indices[torch.randint(len(indices), (BATCH,), generator=generator)]
-        yield chosen, torch.randn(BATCH, NOISE, generator=generator)
 
 
 def _step(optimiser: Adam, loss: torch.Tensor) -> None:

@@ -24,7 +24,7 @@ import torch
 from torch import nn
 from torch.nn import functional
 
-from quorate.compute.tensors import Tensors, below, prefixed
+from quorate.compute.tensors import Tensors, below, cloned, prefixed
 from quorate.learning.layers import random_linear
 from quorate.learning.linear.folds import FOLDS_BEGUN, NO_FOLD, learns, models_without, next_fold
 from quorate.learning.linear.model_tensors import ModelTensors
@@ -130,7 +130,7 @@ class NarrowGates:
             for fold in range(FOLDS):
                 tensors |= prefixed(f"{SOLVER}{own}folds.{fold}.", below(_member(own, fold), tensors))
             tensors[f"{SOLVER}{own}{FOLDS_BEGUN}"] = torch.zeros(1)
-        return {name: tensor.detach().clone() for name, tensor in tensors.items()}
+        return cloned(tensors)
 
     def restore(self, model: Tensors) -> NarrowGate:
         """The gate of the owners. Until that on the inner blocks has trained, that on the embedding answers."""
@@ -228,13 +228,10 @@ def without(model: Tensors, folds: Sequence[int]) -> Tensors:
 
 
 def _fit_member(member: Member, examples: Examples, recipe: Recipe, client: Client, name: str) -> float:
-    return fit(member, examples, _long_enough(recipe, len(examples)), client.generator(name), steps=client.steps)
-
-
-def _long_enough(recipe: Recipe, images: int) -> Recipe:
-    """The recipe with batches of equal size. Unless it names its epochs, it gets enough of them for STEPS steps."""
-    enough = math.ceil(STEPS / math.ceil(images / recipe.batch))
-    return recipe.conditioned(epochs=recipe.epochs if "epochs" in recipe.model_fields_set else enough, cautious=False)
+    """Train with batches of equal size. Unless the recipe names its epochs, there are enough for STEPS steps."""
+    enough = math.ceil(STEPS / math.ceil(len(examples) / recipe.batch))
+    recipe = recipe.conditioned(epochs=recipe.epochs if "epochs" in recipe.model_fields_set else enough, cautious=False)
+    return fit(member, examples, recipe, client.generator(name), steps=client.steps)
 
 
 def _member(prefix: str, number: int) -> str:

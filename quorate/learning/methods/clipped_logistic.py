@@ -18,7 +18,7 @@ from pydantic import Field
 from torch import nn
 from torch.nn import functional
 
-from quorate.compute.tensors import Tensors
+from quorate.compute.tensors import Tensors, omit
 from quorate.learning.adapters.linear import LinearHead
 from quorate.learning.method import NOISE, SOLVER, Client, Method, State, Traits, Update
 from quorate.learning.privacy import adaptive_head
@@ -118,8 +118,7 @@ class ClippedLogistic(Method):
 
     def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
         """The head with these tensors."""
-        learned = {name: t for name, t in tensors.items() if not name.startswith(SOLVER)}
-        return super().restore(setting, group, learned if self._is_adaptive else tensors)
+        return super().restore(setting, group, omit(tensors, SOLVER) if self._is_adaptive else tensors)
 
     def form(self, model: Tensors) -> Tensors:
         """Both sums. The one that a round does not need is zero, which costs no privacy."""

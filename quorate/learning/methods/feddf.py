@@ -8,7 +8,7 @@ import torch
 from pydantic import NonNegativeInt
 from torch import nn
 
-from quorate.compute.tensors import Tensors
+from quorate.compute.tensors import Tensors, cloned
 from quorate.data.encoding.lazy_images import LazyImages, in_batches, select
 from quorate.learning.local import Fit, LocalMethod
 from quorate.learning.method import Merged, Method, State, Traits
@@ -86,8 +86,7 @@ class FedDF(SeveralAdapters, LocalMethod):
 
     def init(self, setting: Setting) -> State:
         """Each adapter, and whose it is."""
-        built = {name: self.initial(setting, name) for name in self.kinds}
-        tensors = {name: {k: t.detach().clone() for k, t in m.state_dict().items()} for name, m in built.items()}
+        tensors = {name: cloned(self.initial(setting, name).state_dict()) for name in self.kinds}
         return State(tensors, assignment=self.params.by_client())
 
     def local(self, setting: Setting, group: str, incoming: Tensors) -> Fit:

@@ -9,7 +9,7 @@ import torch
 from pydantic import PositiveFloat, PositiveInt, model_validator
 from torch import nn
 
-from quorate.compute.tensors import Tensors
+from quorate.compute.tensors import Tensors, omit
 from quorate.learning.method import Client, State, Traits, Update
 from quorate.learning.methods._local import AdapterChoice, LocalTraining, Training
 from quorate.learning.optimiser import Sgd
@@ -131,7 +131,7 @@ class FedLalr(LocalTraining):
 
     def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
         """The adapter, without the moments."""
-        return super().restore(setting, group, {k: t for k, t in tensors.items() if not k.startswith((FIRST, SECOND))})
+        return super().restore(setting, group, omit(tensors, FIRST, SECOND))
 
     def train(self, client: Client) -> Update:
         """Train with AMSGrad from the incoming moments. The metric `rate` is lr / sqrt(mean v^)."""

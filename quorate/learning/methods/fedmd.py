@@ -11,7 +11,7 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.compute.device import within_memory
-from quorate.compute.tensors import Tensors, generator
+from quorate.compute.tensors import Tensors, cloned, generator
 from quorate.data import packed_images
 from quorate.learning.method import Client, Merged, Method, State, Traits, Update
 from quorate.learning.methods._adapters_of_clients import AdaptersOfClients, SeveralAdapters
@@ -142,7 +142,7 @@ class FedMD(SeveralAdapters):
             scores = torch.cat([within_memory(own, x) for x in parts])
         sent = make_update(client, recipe, {}, loss=loss, validation=accuracy(own, client.val))
         private = {KIND: torch.full_like(incoming["round"], sorted(self.kinds).index(name))}
-        private |= {key: t.detach().clone() for key, t in own.state_dict().items()}
+        private |= cloned(own.state_dict())
         return replace(sent, tensors={"scores": scores, "round": incoming["round"].clone()}, private=private)
 
     def _inputs(self, client: Client, name: str) -> torch.Tensor:

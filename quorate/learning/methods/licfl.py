@@ -8,7 +8,7 @@ import structlog
 import torch
 from pydantic import Field, PositiveFloat, PositiveInt, model_validator
 
-from quorate.compute.tensors import Tensors, below, flatten
+from quorate.compute.tensors import Tensors, below, flatten, prefixed
 from quorate.infra.plugins import with_defaults
 from quorate.learning.local import Fit
 from quorate.learning.method import Collector, State, Traits
@@ -147,7 +147,7 @@ class Licfl(LocalTraining):
                 kept = {name: server.pop(f"{cohort}/{name}") for name in below(f"{cohort}/", server)}
                 tensors[cohort], kept = self.updated(tensors.get(cohort, tensors[ALL]), step, kept, server_lr)
                 log.info("cohort updated", cohort=cohort, chosen=_counts(kept))
-                server |= {f"{cohort}/{name}": t for name, t in kept.items()}
+                server |= prefixed(f"{cohort}/", kept)
         cohorts = [tensors[group] for group in sorted(tensors) if group not in (ALL, VISITORS)]
         tensors[VISITORS] = {k: torch.stack([m[k] for m in cohorts]).double().mean(0).float() for k in cohorts[0]}
         return State(tensors=tensors, server=server, assignment=assignment)
@@ -233,8 +233,7 @@ class ClusteringFold(Fold):
             fold.add(client, *self.updates[client])
             if client in self.losses:
                 fold.hear(client, self.losses[client])
-        step = {f"{cohort}/{name}": t for name, t in fold.result().items()}
-        return step | {f"{KEPT}{cohort}/{name}": t for name, t in fold.kept.items()}
+        return prefixed(f"{cohort}/", fold.result()) | prefixed(f"{KEPT}{cohort}/", fold.kept)
 
 
 class NewcomerFold(Collector):

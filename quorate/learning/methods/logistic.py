@@ -27,7 +27,6 @@ from torch.nn import functional
 
 from quorate.compute.tensors import Tensors
 from quorate.data.encoding.half_features import CHUNK, embedding, in_chunks  # noqa: F401  earlier releases had CHUNK here
-from quorate.data.encoding.lazy_images import select
 from quorate.learning.inference._familiar import first_outline, outline
 from quorate.learning.linear import admm, class_means, losses, moments, stand_ins
 from quorate.learning.linear.admm import (  # noqa: F401  earlier releases had them all here
@@ -375,4 +374,4 @@ def _recognised(marks: torch.Tensor | None, examples: Examples, dim: int) -> tup
     places = (nearest < len(present)).nonzero()[:, 0]
     if len(places) < len(present):
         log.warning("new images are not trained on until the next run", images=len(present) - len(places))
-    return places, Examples(select(examples.x, nearest[places]), examples.y[nearest[places]])
+    return places, examples.select(nearest[places])

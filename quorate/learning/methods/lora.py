@@ -12,7 +12,7 @@ from pydantic import Field, PositiveFloat, PositiveInt
 from torch import nn
 from torch.nn import functional
 
-from quorate.compute.tensors import Tensors, keep_freed_memory
+from quorate.compute.tensors import Tensors, keep_freed_memory, omit
 from quorate.data.encoding.half_features import in_chunks
 from quorate.data.encoding.lazy_images import each_batch
 from quorate.infra import activity
@@ -114,7 +114,7 @@ class FederatedLora(Method):
 
     def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
         """The model, without the moments and the probe."""
-        return super().restore(setting, group, {name: t for name, t in tensors.items() if not name.startswith(SOLVER)})
+        return super().restore(setting, group, omit(tensors, SOLVER))
 
     @one_thread()
     def train(self, client: Client) -> Update:
@@ -142,8 +142,7 @@ class FederatedLora(Method):
             return super().merge(state, {ALL: step}, server_lr)
         fitted = _head(Moments.of(FOR_HEAD, mean), model[WEIGHT])
         fitted[PROBE] = Moments.of(FOR_PROBE, mean).probe(mean[PENALTIES])
-        kept = {name: t for name, t in model.items() if not name.startswith(ONCE)}
-        return replace(state, tensors={ALL: kept | fitted})
+        return replace(state, tensors={ALL: omit(model, ONCE) | fitted})
 
     def recipe_of(self, images: int) -> Recipe:
         """Return how an owner with so many images trains. Its batches have equal sizes."""

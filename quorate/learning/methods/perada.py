@@ -8,7 +8,7 @@ from typing import Literal
 from pydantic import NonNegativeFloat, NonNegativeInt
 from torch import nn
 
-from quorate.compute.tensors import Tensors
+from quorate.compute.tensors import Tensors, cloned
 from quorate.learning.method import Client, Merged, Traits, Update
 from quorate.learning.methods._distillation import Teaching, best_student
 from quorate.learning.methods._penalised import Penalised, PenalisedTraining
@@ -100,8 +100,7 @@ class PerAda(PenalisedTraining):
         loss = fit(own, client.train, self.cautious_recipe(client.setting), client.generator("personal"), pull)
         sent = local_update(client, self.restore(client.setting, client.group, client.incoming), recipe)
         metrics = sent.metrics | ({"personal_loss": loss} if math.isfinite(loss) else {})
-        private = {name: t.detach().clone() for name, t in own.state_dict().items()}
-        return Update(tensors=sent.tensors, weight=sent.weight, metrics=metrics, private=private)
+        return replace(sent, metrics=metrics, private=cloned(own.state_dict()))
 
     def personal(self, setting: Setting, group: str, incoming: Tensors, private: Tensors) -> nn.Module:
         """The client's personal adapter; the shared one for clients without private state, such as held-out owners."""

@@ -10,7 +10,7 @@ import torch
 from pydantic import Field, NonNegativeFloat, NonNegativeInt, PositiveFloat, PositiveInt
 from torch import nn
 
-from quorate.compute.tensors import Tensors, generator, norm
+from quorate.compute.tensors import Tensors, cloned, generator, norm
 from quorate.learning.method import Client, Traits, Update
 from quorate.learning.methods._penalised import Penalised, PenalisedTraining
 from quorate.learning.optimiser import Sgd
@@ -159,7 +159,7 @@ class PFedMac(PenalisedTraining):
         loss = float(torch.stack(losses).mean()) if losses else math.nan
         shared = self.restore(setting, client.group, client.incoming)
         update = make_update(client, recipe, changed, loss=loss, validation=accuracy(shared, client.val))
-        own = {name: t.detach().clone() for name, t in model.state_dict().items()}
+        own = cloned(model.state_dict())
         density = self.density(own, origin, **_in_unit(length))
         return replace(update, metrics=update.metrics | {"density": density}, private=own)
 
