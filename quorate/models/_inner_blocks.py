@@ -7,16 +7,15 @@ without inner blocks. If the tower needs `inspect_tower`, those runs must set it
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from pathlib import Path
+from operator import attrgetter
+from typing import Any
 
 import torch
-from PIL import Image
 
 from quorate.models._base import Backbone
 from quorate.models._clip import Clip
 from quorate.models._tower_shape import NOT_INSPECTED, depth_and_width, needs_inspection
 from quorate.models._tower_shape import TIMM_TOWERS as TIMM_TOWERS  # noqa: PLC0414
-from quorate.pixels.image_transform import ImageTransform
 from quorate.schemas.base import canonical, digest
 
 
@@ -54,8 +53,24 @@ def why_no_blocks(backbone: Backbone, name: str) -> str:
     return f"{name} is not a vision transformer with known blocks"
 
 
+def _of_clip(name: str) -> Any:
+    """A member that the wrapped CLIP answers for."""
+    return property(attrgetter(f"_clip.{name}"))
+
+
 class WithStatistics(Backbone):
     """A CLIP whose image features are its embedding and the statistics of its inner blocks, in their own cache."""
+
+    scale = _of_clip("scale")
+    preprocess = _of_clip("preprocess")
+    transform = _of_clip("transform")
+    image_variant = _of_clip("image_variant")
+    device = _of_clip("device")
+    is_slow = _of_clip("is_slow")
+    image_batch = _of_clip("image_batch")
+    use_cache = _of_clip("use_cache")
+    check_weights = _of_clip("check_weights")
+    load_for_encoding = _of_clip("load_for_encoding")
 
     def __init__(self, clip: Clip) -> None:
         self._clip, self._blocks = clip, inner_blocks(clip)
@@ -77,49 +92,3 @@ class WithStatistics(Backbone):
     def encode_texts(self, texts: Sequence[str]) -> torch.Tensor:
         """The embeddings of the texts, with zeros in place of statistics."""
         return torch.nn.functional.pad(self._clip.encode_texts(texts), (0, self.dim - self._clip.dim))
-
-    @property
-    def scale(self) -> float:
-        """That of the CLIP."""
-        return self._clip.scale
-
-    def preprocess(self, image: Image.Image) -> torch.Tensor:
-        """As the CLIP does."""
-        return self._clip.preprocess(image)
-
-    @property
-    def transform(self) -> ImageTransform | None:
-        """That of the CLIP."""
-        return self._clip.transform
-
-    @property
-    def image_variant(self) -> str:
-        """That of the CLIP."""
-        return self._clip.image_variant
-
-    @property
-    def device(self) -> torch.device:
-        """That of the CLIP."""
-        return self._clip.device
-
-    @property
-    def is_slow(self) -> bool:
-        """As the CLIP is."""
-        return self._clip.is_slow
-
-    @property
-    def image_batch(self) -> int:
-        """That of the CLIP."""
-        return self._clip.image_batch
-
-    def use_cache(self, folder: Path) -> None:
-        """Let the CLIP remember the hash of its weights in this folder."""
-        self._clip.use_cache(folder)
-
-    def check_weights(self) -> None:
-        """Check those of the CLIP. Raises ConfigError."""
-        self._clip.check_weights()
-
-    def load_for_encoding(self) -> None:
-        """Build the CLIP. Raises ConfigError."""
-        self._clip.load_for_encoding()

@@ -42,6 +42,16 @@ def cached_folder(name: str, revision: str | None) -> Path | None:
     return None
 
 
+def cached_file(name: str, file: str) -> Path | None:
+    """A file of a model, if the hub's cache has it."""
+    from huggingface_hub import try_to_load_from_cache  # noqa: PLC0415
+
+    with suppress(ValueError):  # no model of the hub can have this name
+        if isinstance(found := try_to_load_from_cache(name, file), str):
+            return Path(found)
+    return None
+
+
 def _unpinned(name: str) -> list[str]:
     """The revisions that stand for a name alone. After a download by commit, the cache does not know `main`."""
     from huggingface_hub import constants  # noqa: PLC0415

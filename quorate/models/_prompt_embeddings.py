@@ -1,7 +1,6 @@
 """Encodes texts whose first words are given as embeddings, so that a prompt can be learnt by gradient descent."""
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from typing import Any
 
 import torch
@@ -25,8 +24,13 @@ def encode(model: Any, tokenizer: Any, texts: Sequence[str], context: torch.Tens
 
     context: float32 (M, W). Gradients reach it. Returns float32 (N, D) on its device, raw. Raises ConfigError.
     """
-    table = _table(model, tokenizer)
-    with _replaced(table, context, _start(tokenizer)):
+    table, start = _table(model, tokenizer), _start(tokenizer)
+
+    def replace(module: nn.Module, given: Any, found: torch.Tensor) -> torch.Tensor:
+        own = context.to(found).expand(len(found), -1, -1)
+        return torch.cat([found[:, :start], own, found[:, start + len(context) :]], dim=1)
+
+    with table.register_forward_hook(replace):
         rows: torch.Tensor = model.encode_text(tokenizer(list(texts)).to(table.weight.device))
     return rows.float().to(context.device)
 
@@ -34,19 +38,6 @@ def encode(model: Any, tokenizer: Any, texts: Sequence[str], context: torch.Tens
 def _start(tokenizer: Any) -> int:
     """Where the words of a text begin: after the start token, which SigLIP does not have."""
     return 1 if hasattr(tokenizer, "sot_token_id") else 0
-
-
-@contextmanager
-def _replaced(table: nn.Module, context: torch.Tensor, start: int) -> Iterator[None]:
-    def replace(module: nn.Module, given: Any, found: torch.Tensor) -> torch.Tensor:
-        own = context.to(found).expand(len(found), -1, -1)
-        return torch.cat([found[:, :start], own, found[:, start + len(context) :]], dim=1)
-
-    hook = table.register_forward_hook(replace)
-    try:
-        yield
-    finally:
-        hook.remove()
 
 
 def _table(model: Any, tokenizer: Any) -> Any:

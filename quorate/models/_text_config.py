@@ -5,12 +5,11 @@ It looks beside the weights, at the path in `hf_model_name`, in Hugging Face's c
 """
 
 import os
-from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-from quorate.models._model_files import CONFIG
+from quorate.models._model_files import CONFIG, cached_file
 from quorate.models._towers import TEXT_CONFIG
 from quorate.models._unavailable import WeightsUnavailable
 
@@ -35,16 +34,7 @@ def text_config(architecture: dict[str, Any], folder: Path) -> Path | None:
         raise WeightsUnavailable(cause, hint=hint, public=f"{cause} ({hint})")
     own = folder / TEXT_CONFIG
     local = next((file for file in (own, Path(name, CONFIG), Path(name)) if os.path.isfile(file)), None)
-    return local or _cached(name) or BUNDLED.get(name) or _download(name, own)
-
-
-def _cached(name: str) -> Path | None:
-    from huggingface_hub import try_to_load_from_cache  # noqa: PLC0415
-
-    with suppress(ValueError):  # no model of the hub can have this name
-        if isinstance(found := try_to_load_from_cache(name, CONFIG), str):
-            return Path(found)
-    return None
+    return local or cached_file(name, CONFIG) or BUNDLED.get(name) or _download(name, own)
 
 
 def _download(name: str, own: Path) -> Path:

@@ -22,6 +22,7 @@ from quorate.models._build import Checkpoint, Precision, library
 from quorate.models._bundled import MEAN, STD
 from quorate.models._clip import Clip
 from quorate.models._fit import FitParameter, with_fit
+from quorate.models._model_files import cached_file
 from quorate.models._open_clip_names import architecture_of, published_config, refuse_without_transformers, twin
 from quorate.models._siglip import CPU_BATCH
 from quorate.models._tower_shape import depth_and_width, needs_inspection
@@ -172,8 +173,7 @@ class OpenClip(Clip):
         found, params = _transformers.find(folder) if of_transformers else _folder.find(folder), self.params
         tag = params.pretrained if params.model and not params.model.startswith(LOCAL) else None
         published = published_config(library(), str(params.model), tag) if tag else {}
-        for source, quick in self._quick_gelu(published, "the folder").items():
-            _refuse_other_activation(str(folder), found.architecture, quick, source)
+        self._check_activation(str(folder), found.architecture, published, "the folder")
         if params.model and not params.model.startswith(LOCAL):
             _refuse_other_sizes(folder, found.architecture, params.model)
         return found
@@ -186,8 +186,12 @@ class OpenClip(Clip):
         open_clip, name = library(), self.params.model
         architecture = architecture_of(name)
         published = published_config(open_clip, name, self.params.pretrained) if self.params.pretrained else {}
-        for source, quick in self._known_quick_gelu(published, where).items():
-            _refuse_other_activation(name, architecture, quick, source)
+        if not published and self.params.quick_gelu is None:
+            raise ConfigError(
+                f"weights {where}: the file does not say which activation it was trained with",
+                hint="add its tag (pretrained: ...), or quick_gelu: true (OpenAI's, MetaCLIP's) or false (most others)",
+            )
+        self._check_activation(name, architecture, published, str(where or "named"))
         preprocess = {k: v for k, v in published.items() if k in ("mean", "std", "interpolation", "resize_mode")}
         if where is None:
             refuse_without_transformers(name, architecture)
@@ -195,28 +199,16 @@ class OpenClip(Clip):
         found = found or _download(name, str(self.params.pretrained), published)
         return Checkpoint(name, found, architecture, preprocess, published=where is None)
 
-    def _known_quick_gelu(self, published: dict[str, Any], where: Path | None) -> dict[str, bool]:
-        """`_quick_gelu` for a file. Raises ConfigError if neither the tag nor the user says it."""
-        found = self._quick_gelu(published, str(where or "named"))
-        if not found:
-            raise ConfigError(
-                f"weights {where}: the file does not say which activation it was trained with",
-                hint="add its tag (pretrained: ...), or quick_gelu: true (OpenAI's, MetaCLIP's) or false (most others)",
-            )
-        return found
-
-    def _quick_gelu(self, published: dict[str, Any], weights: str) -> dict[str, bool]:
-        """Whether the weights were trained with QuickGELU, according to their tag and to the user."""
-        found = {str(self.params.pretrained): bool(published.get("quick_gelu"))} if published else {}
-        return found if self.params.quick_gelu is None else {**found, weights: self.params.quick_gelu}
-
-
-def _refuse_other_activation(name: str, architecture: dict[str, Any], quick: bool, weights: str) -> None:
-    """Refuse weights with another activation, which would give wrong features and no error. Raises ConfigError."""
-    if quick != bool(architecture.get("quick_gelu")):
-        other = twin(name)
-        hint = f"use model: {other}" if other else "set quick_gelu in an open_clip_config.json beside the weights"
-        raise ConfigError(f"the weights {weights} were trained with another activation than {name}", hint=hint)
+    def _check_activation(self, name: str, config: dict[str, Any], published: dict[str, Any], weights: str) -> None:
+        """Raise ConfigError if the tag or the user names another one, which would give wrong features and no error."""
+        is_quick = {str(self.params.pretrained): bool(published.get("quick_gelu"))} if published else {}
+        if self.params.quick_gelu is not None:
+            is_quick[weights] = self.params.quick_gelu
+        for source, quick in is_quick.items():
+            if quick != bool(config.get("quick_gelu")):
+                other, by_hand = twin(name), "set quick_gelu in an open_clip_config.json beside the weights"
+                hint = f"use model: {other}" if other else by_hand
+                raise ConfigError(f"the weights {source} were trained with another activation than {name}", hint=hint)
 
 
 def _refuse_other_sizes(folder: Path, architecture: dict[str, Any], name: str) -> None:
@@ -261,12 +253,9 @@ def _copy_of_tag(name: str) -> Path | None:
 
 def _cached_tag(published: dict[str, Any]) -> Path | None:
     """The file that open_clip prefers, if the hub's cache has it. open_clip would ask the hub first."""
-    from huggingface_hub import try_to_load_from_cache  # noqa: PLC0415
-
     repo, _, file = str(published.get("hf_hub") or "").rpartition("/")
     preferred = str(Path(file).with_suffix(".safetensors")) if file else _folder.WEIGHTS
-    found = try_to_load_from_cache(repo, preferred) if repo else None
-    return Path(found) if isinstance(found, str) else None
+    return cached_file(repo, preferred) if repo else None
 
 
 def _download(name: str, tag: str, published: dict[str, Any]) -> Path:
@@ -275,7 +264,7 @@ def _download(name: str, tag: str, published: dict[str, Any]) -> Path:
         with _one_line_about_retries(name, where):
             return _cached_tag(published) or Path(library().download_pretrained(published))
     except Exception as e:  # the hub, sockets and proxies raise all kinds of errors
-        message = f"cannot download the weights of {name} ({where}): {shorten(one_line(_first_cause(e)), 240)}"
+        message = f"cannot download the weights of {name} ({where}): {_first_cause(e)}"
         raise WeightsUnavailable.of_download(f"{name}:{tag}", message, DOWNLOAD_HINT) from e
 
 
@@ -288,18 +277,18 @@ def _download_repo(repo: str) -> Path:
     except ConfigError:
         raise
     except Exception as e:  # as in `_download`
-        message = f"cannot download {repo} from the Hugging Face hub: {shorten(one_line(_first_cause(e)), 240)}"
+        message = f"cannot download {repo} from the Hugging Face hub: {_first_cause(e)}"
         if isinstance(e, GatedRepoError):
             public = f"it has no access to {repo} (its owner must {GATED_HINT})"
             raise WeightsUnavailable(message, hint=GATED_HINT, public=public) from e
         raise WeightsUnavailable.of_download(repo, message, DOWNLOAD_HINT) from e
 
 
-def _first_cause(error: BaseException) -> BaseException:
-    """The first error of a chain. The later ones only say that there is no file."""
+def _first_cause(error: BaseException) -> str:
+    """The text of the first error of a chain. The later ones only say that there is no file."""
     while before := error.__cause__ or error.__context__:
         error = before
-    return error
+    return shorten(one_line(error), 240)
 
 
 @contextmanager
