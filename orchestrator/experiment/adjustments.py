@@ -1,6 +1,7 @@
 """How a resolved experiment differs from the written one, and how that is told. Never imports torch."""
 
 import json
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from quorate.infra.terminal.formatting import print_note, print_warning
@@ -58,6 +59,11 @@ class Resolved:
             print_warning(warning)
         for note in self.notes:
             print_note(note)
+
+
+def first_reason(reasons: Mapping[str, object]) -> str:
+    """Return the first reason whose condition holds; empty if none does."""
+    return next((reason for reason, holds in reasons.items() if holds), "")
 
 
 def _text(value: object) -> str:

@@ -8,6 +8,7 @@ from pydantic_core import to_jsonable_python
 from quorate.infra import plugins
 from quorate.learning.adapters.gate import bottleneck_recipe
 from quorate.learning.training import AutoSteps, Recipe
+from quorate.orchestrator.experiment.draft import with_values
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.spelling import with_params
@@ -18,9 +19,8 @@ from quorate.schemas.input_parsing import parse_input
 
 def with_defaults(plan: Plan) -> dict[str, Any]:
     """The experiment as a document that has every key and every parameter with the value in force."""
-    model = plan.experiment.model
-    named = model.model_copy(update={"backbone": model.backbone})  # `with_params` leaves an unset one alone
-    experiment = plan.experiment.model_copy(update={"model": named})
+    backbone = plan.experiment.model.backbone
+    experiment = with_values(plan.experiment, {"model.backbone": backbone})  # `with_params` leaves an unset one alone
     spelled_out = with_params(experiment, lambda plugin, choice, _: _params(plugin, choice, experiment))
     document: dict[str, Any] = _plain(spelled_out, experiment)
     params, recipe = document["method"]["params"], getattr(plan.method, "recipe", None)

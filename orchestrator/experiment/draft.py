@@ -12,6 +12,7 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.learning.method import Method
 from quorate.learning.opening import load_method
 from quorate.learning.orchestrator_plugins import Aggregator
+from quorate.learning.pipeline import Transform
 from quorate.orchestrator.experiment.plan import load_plugin
 from quorate.schemas.base import Frozen
 from quorate.schemas.experiment import Experiment, with_default
@@ -41,6 +42,15 @@ class Draft:
         """The loaded aggregator. Raises PluginError."""
         aggregator: Aggregator = load_plugin("aggregator", self.experiment.aggregator, Aggregator)
         return aggregator
+
+    @cached_property
+    def transforms(self) -> list[Transform]:
+        """The loaded transforms. Raises PluginError."""
+        return [load_plugin("transform", choice, Transform) for choice in self.experiment.transforms]
+
+    def turned_off(self, key: str) -> Experiment:
+        """Return the experiment with false at this key, which stays unset unless it is written."""
+        return with_values(self.experiment, {key: False}, only_unset=not self.is_written(key))
 
     def is_written(self, key: str) -> bool:
         """Whether the file or an override has a value at this key, or below it."""
@@ -108,20 +118,25 @@ def leaves(value: object, path: str = "", *, only_set: bool = False) -> Iterator
         yield path, value
 
 
-def with_unset(experiment: Experiment, values: Mapping[str, object]) -> Experiment:
-    """Return the experiment with these values, by their dotted keys, wherever it sets none itself."""
+def with_values(experiment: Experiment, values: Mapping[str, object], *, only_unset: bool = False) -> Experiment:
+    """Return the experiment with these values, by their dotted keys."""
+
+    def changed(section: Frozen | dict[str, Any], path: str, value: object) -> Any:
+        key, _, rest = path.partition(".")
+        if isinstance(section, dict):
+            return section if only_unset and key in section else section | {key: value}
+        if rest:
+            return section.model_copy(update={key: changed(getattr(section, key), rest, value)})
+        return with_default(section, key, value) if only_unset else section.model_copy(update={key: value})
+
     for key, value in values.items():
-        experiment = _with_unset(experiment, key, value)
+        experiment = changed(experiment, key, value)
     return experiment
 
 
-def _with_unset(section: Frozen | dict[str, Any], path: str, value: object) -> Any:
-    key, _, rest = path.partition(".")
-    if isinstance(section, dict):
-        return section if key in section else section | {key: value}
-    if not rest:
-        return with_default(section, key, value)
-    return section.model_copy(update={key: _with_unset(getattr(section, key), rest, value)})
+def with_unset(experiment: Experiment, values: Mapping[str, object]) -> Experiment:
+    """The same, wherever the experiment sets no value itself. The keys still count as unset."""
+    return with_values(experiment, values, only_unset=True)
 
 
 def with_rounds(experiment: Experiment, **changes: object) -> Experiment:

@@ -9,10 +9,10 @@ from quorate.infra import plugins
 from quorate.learning.linear.visitors import can_mix
 from quorate.learning.method import Traits
 from quorate.learning.orchestrator_plugins import Aggregator
-from quorate.learning.pipeline import Transform
 from quorate.learning.privacy.adaptive_head import FEWEST_ROUNDS
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment import presets, starting_model
+from quorate.orchestrator.experiment.adjustments import first_reason
 from quorate.orchestrator.experiment.draft import (
     LEAVE_OUT,
     Change,
@@ -22,16 +22,15 @@ from quorate.orchestrator.experiment.draft import (
     Respelling,
     with_rounds,
     with_unset,
+    with_values,
 )
 from quorate.orchestrator.experiment.inherited_params import inheriting
 from quorate.orchestrator.experiment.older_files import IsChosen
-from quorate.orchestrator.experiment.plan import load_plugin
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.straggler_policy import against_latest_models
-from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment, Model, with_default, with_fit
+from quorate.schemas.experiment import Experiment, with_default, with_fit
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.privacy import MAX_PARTICIPATIONS
 from quorate.schemas.rounds import COUNTS, MAX_CLIENTS_PER_TASK
@@ -50,21 +49,16 @@ GPU_TASKS = 4
 
 def inherit_from_earlier_model(draft: Draft) -> Iterator[Change]:
     """Take its prompts, its fit, its inner blocks and the parameters of its model. Raises ConfigError."""
-    e = draft.experiment
+    e, backbone = draft.experiment, draft.experiment.model.backbone
     if e.start_from is None or not e.switches.inherits_from_earlier_model:
         return
     facts = starting_model.read(e.start_from).facts
     inputs = {"model.inner_blocks": facts.inner_blocks, "model.standardise": facts.standardised}
     e = with_unset(e, {"model.prompts": facts.prompts, **inputs})
-    changes = {"model": _with_fit_of(facts, e.model), "method": inheriting(e.method, facts.method)}
-    yield Change(e.model_copy(update=changes), f"the run starts from the model of {facts.run}")
-
-
-def _with_fit_of(earlier: AdapterFacts, model: Model) -> Model:
-    """The model with the fit of an earlier run, unless it has its own or another kind of backbone."""
-    if not earlier.fit or model.backbone.params.get("fit") or model.backbone.name != earlier.backbone.name:
-        return model
-    return model.model_copy(update={"fit": earlier.fit, "backbone": with_fit(model.backbone, earlier.fit)})
+    if facts.fit and backbone.name == facts.backbone.name and not backbone.params.get("fit"):
+        e = with_values(e, {"model.fit": facts.fit, "model.backbone": with_fit(backbone, facts.fit)})
+    e = with_values(e, {"method": inheriting(e.method, facts.method)})
+    yield Change(e, f"the run starts from the model of {facts.run}")
 
 
 def withhold_class_counts(draft: Draft) -> Iterator[Change]:
@@ -85,7 +79,7 @@ def with_thresholds(experiment: Experiment) -> Experiment:
     spec = experiment.evaluate
     if not experiment.is_logistic_on_labels or experiment.privacy or spec.all_images or not spec.per_class:
         return experiment
-    return experiment.model_copy(update={"evaluate": with_default(spec, "thresholds", "auto")})
+    return with_unset(experiment, {"evaluate.thresholds": "auto"})
 
 
 def clip_each_unit(draft: Draft) -> Iterator[Respelling | Note | Conflict]:
@@ -120,8 +114,7 @@ def following_unit(experiment: Experiment) -> Experiment:
 
 def drop_latest_models(draft: Draft) -> Iterator[Change]:
     """Turn `keep_latest` off if an owner's latest model cannot stand in for it."""
-    e = draft.experiment
-    transforms = [load_plugin("transform", choice, Transform) for choice in e.transforms]
+    e, transforms = draft.experiment, draft.transforms
     if e.rounds.keep_latest and (reason := against_latest_models(e, draft.method, draft.aggregator, transforms)):
         yield Change(with_rounds(e, keep_latest=False), reason)
 
@@ -145,7 +138,7 @@ def against_all_labels(experiment: Experiment, traits: Traits) -> tuple[str, str
         and not (privacy.is_per_unit and traits.clips),
         "with privacy, evaluate.error_rate needs validation images": privacy and spec.error_rate,
     }
-    if reason := next((reason for reason, holds in reasons.items() if holds), ""):
+    if reason := first_reason(reasons):
         return reason, LEAVE_OUT
     return None if privacy or traits.cross_validates else presets.lacking(experiment, "cannot cross-validate")
 
@@ -162,8 +155,8 @@ def keep_validation_images(draft: Draft) -> Iterator[Change]:
         f"method {e.method.name} chooses its penalty on validation images": e.method_profile.tunes_by_validation,
         **{f"{key} needs validation images": value for key, value in needs_val.items()},
     }
-    if spec.test_share and (reason := next((reason for reason, holds in reasons.items() if holds), "")):
-        yield Change(e.model_copy(update={"evaluate": spec.model_copy(update={"test_share": None})}), reason)
+    if spec.test_share and (reason := first_reason(reasons)):
+        yield Change(with_values(e, {"evaluate.test_share": None}), reason)
 
 
 def drop_long_tasks(draft: Draft) -> Iterator[Change]:

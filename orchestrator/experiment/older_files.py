@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from math import ceil
 
 from quorate.learning.method import Traits
-from quorate.orchestrator.experiment.draft import Change, Draft, with_rounds
+from quorate.orchestrator.experiment.draft import Change, Draft, with_rounds, with_values
 from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Experiment, with_default
@@ -39,9 +39,8 @@ def drop_backbone_params(draft: Draft) -> Iterator[Change]:
         for name, value in backbone.params.items()
         if value not in WRITTEN_BY_INIT.get(name, ()) or draft.is_overridden(f"model.backbone.params.{name}")
     }
-    model = e.model.model_copy(update={"backbone": Choice(name=backbone.name, params=kept)})
-    cure = "leave it out, or pass it with --set too"
-    yield Change(e.model_copy(update={"model": model}), "it was written for another backbone", cure)
+    changed = with_values(e, {"model.backbone": Choice(name=backbone.name, params=kept)})
+    yield Change(changed, "it was written for another backbone", "leave it out, or pass it with --set too")
 
 
 def raise_protected_quorum(draft: Draft) -> Iterator[Change]:
@@ -73,8 +72,7 @@ def with_protected_quorum(experiment: Experiment) -> Experiment:
     is_from_init = rounds.waits_for_slow_sites and written == counts_for(rounds.in_flight)
     if not (is_from_init and experiment.data and experiment.is_protected):
         return experiment
-    rounds = rounds.model_copy(update=counts_for(rounds.in_flight, spares_one=False))
-    return experiment.model_copy(update={"rounds": rounds})
+    return with_rounds(experiment, **counts_for(rounds.in_flight, spares_one=False))
 
 
 def fitting_counts(experiment: Experiment, traits: Traits, least: int, is_chosen: IsChosen) -> Rounds:

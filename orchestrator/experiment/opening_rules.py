@@ -6,7 +6,8 @@ from quorate.infra import plugins
 from quorate.learning.method import Method
 from quorate.learning.opening import can_open
 from quorate.orchestrator.experiment import starting_model
-from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note, with_unset
+from quorate.orchestrator.experiment.adjustments import first_reason
+from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.experiment import Experiment
 
@@ -26,14 +27,7 @@ def drop_opening(draft: Draft) -> Iterator[Change | Conflict | Note]:
     elif reason and not draft.is_written("model.standardise"):
         yield Note(f"this run has no opening round, and may be less accurate, because {reason}")
     if reason:
-        yield Change(_turned_off(draft), reason)
-
-
-def _turned_off(draft: Draft) -> Experiment:
-    e = draft.experiment
-    if not draft.is_written("model.standardise"):
-        return with_unset(e, {"model.standardise": False})
-    return e.model_copy(update={"model": e.model.model_copy(update={"standardise": False})})
+        yield Change(draft.turned_off("model.standardise"), reason)
 
 
 def against_opening(e: Experiment, method: Method) -> str:
@@ -47,4 +41,4 @@ def against_opening(e: Experiment, method: Method) -> str:
         exact(f"codec {e.codec.name}"): not plugins.load(FAMILIES["codec"], e.codec).lossless,
         exact(f"aggregator {e.aggregator.name}"): e.aggregator.name != "mean",
     }
-    return next((reason for reason, holds in reasons.items() if holds), "")
+    return first_reason(reasons)

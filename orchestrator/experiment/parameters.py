@@ -7,7 +7,7 @@ import inspect
 import json
 import re
 import textwrap
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -96,12 +96,8 @@ def _values(field: Mapping[str, Any], definitions: Mapping[str, Any]) -> str:
         return " or ".join(dict.fromkeys(_values(part, definitions) for part in field["anyOf"]))
     if "enum" in field:
         return " or ".join(map(str, field["enum"]))
-    return " ".join(_kind_and_limits(field, definitions))
-
-
-def _kind_and_limits(field: Mapping[str, Any], definitions: Mapping[str, Any]) -> Iterator[str]:
     kind = str(field.get("const") or field.get("type") or "")
     items = _values(field["items"], definitions) if "items" in field else ""
-    yield f"list of {items}" if items else WORDS.get(kind, kind)
+    name = f"list of {items}" if items else WORDS.get(kind, kind)
     limits = [key for key in LIMITS if key in field and not (key == "minimum" and "exclusiveMinimum" in field)]
-    yield from (f"{LIMITS[key]} {field[key]:,}" for key in limits)
+    return " ".join([name, *(f"{LIMITS[key]} {field[key]:,}" for key in limits)])

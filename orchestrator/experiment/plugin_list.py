@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from quorate.infra.plugins import About, about, plugin_class
 from quorate.orchestrator.experiment.key_list import SECTIONS, section_as_text
-from quorate.orchestrator.experiment.parameters import parameter_table, parameters, parameters_as_text
+from quorate.orchestrator.experiment.parameters import WIDTH, parameter_table, parameters, parameters_as_text
 from quorate.schemas.errors import PluginError
 from quorate.schemas.validation_errors import shorten, suggestion
 
@@ -26,9 +26,6 @@ FAMILIES = {
 
 USE = {"when": "When to use it", "costs": "What it costs", "sends": "What it sends"}
 """Attributes of a plugin, and what the page calls them."""
-
-WIDTH = 120
-"""Characters of a line on the terminal, as in docstrings."""
 
 
 def as_text() -> str:

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from quorate.infra import plugins
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment import starting_model
+from quorate.orchestrator.experiment.adjustments import first_reason
 from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Conflict, Draft, Note, Respelling, with_unset
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
@@ -66,7 +67,7 @@ def _against_narrow(experiment: Experiment) -> str:
         f"cannot learn from {IN_WORDS[experiment.objective]}": experiment.objective != "single_label",
         "cannot start from a model of another kind": earlier and not is_narrow(earlier.method),
     }
-    return next((reason for reason, holds in reasons.items() if holds), "")
+    return first_reason(reasons)
 
 
 def keep_width(draft: Draft) -> Iterator[Respelling]:

@@ -6,7 +6,7 @@ step can replace a written value unnoticed. With `defaults: "0.29"` that is a co
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 
 from quorate.orchestrator.experiment import (
     following,
@@ -76,42 +76,22 @@ def run_steps(draft: Draft) -> Resolved:
 
     If a step finds a conflict, the error also has those that `loader.plan` would find.
     """
-    found = _Resolution(draft)
+    found: list[Outcome] = []
     for step in STEPS:
-        for outcome in step(found.draft):
-            found.take(outcome)
-    experiment = found.draft.experiment
-    if experiment.has_method_defaults:
-        found.conflicts += [adjustment.refusal for adjustment in found.adjustments]
-        found.conflicts += _unused_params(found.draft)
-    if found.conflicts:
-        raise Conflicts.of([*found.conflicts, *conflicts(load_plan(experiment))])
-    advice = [NEWER_DEFAULTS] if found.adjustments else []
-    return Resolved(experiment, tuple(found.adjustments), (*found.notes, *advice))
-
-
-@dataclass
-class _Resolution:
-    """What the steps have yielded so far."""
-
-    draft: Draft
-    adjustments: list[Adjustment] = field(default_factory=list)
-    notes: list[str] = field(default_factory=list)
-    conflicts: list[str] = field(default_factory=list)
-
-    def take(self, outcome: Outcome) -> None:
-        match outcome:
-            case Change(experiment):
-                self.adjustments += _overruled(self.draft, outcome)
-                self.draft = replace(self.draft, experiment=experiment)
-            case Respelling(experiment):
-                self.draft = replace(self.draft, experiment=experiment)
-            case Adjustment():
-                self.adjustments.append(outcome)
-            case Note(text):
-                self.notes.append(text)
-            case Conflict(text):
-                self.conflicts.append(text)
+        for outcome in step(draft):
+            found += _overruled(draft, outcome) if isinstance(outcome, Change) else [outcome]
+            if isinstance(outcome, Change | Respelling):
+                draft = replace(draft, experiment=outcome.experiment)
+    adjustments = tuple(outcome for outcome in found if isinstance(outcome, Adjustment))
+    notes = [outcome.text for outcome in found if isinstance(outcome, Note)]
+    refusals = [outcome.text for outcome in found if isinstance(outcome, Conflict)]
+    if draft.experiment.has_method_defaults:
+        refusals += [adjustment.refusal for adjustment in adjustments]
+        refusals += _unused_params(draft)
+    if refusals:
+        raise Conflicts.of([*refusals, *conflicts(load_plan(draft.experiment))])
+    advice = [NEWER_DEFAULTS] if adjustments else []
+    return Resolved(draft.experiment, adjustments, (*notes, *advice))
 
 
 def _overruled(draft: Draft, change: Change) -> Iterator[Adjustment]:

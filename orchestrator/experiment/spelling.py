@@ -11,7 +11,7 @@ from quorate.infra import plugins, settings
 from quorate.learning.class_texts import REAL_CLIP
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.adjustments import Adjustment
-from quorate.orchestrator.experiment.draft import LEAVE_OUT, Conflict, Draft, Respelling, leaves
+from quorate.orchestrator.experiment.draft import LEAVE_OUT, Conflict, Draft, Respelling, leaves, with_values
 from quorate.orchestrator.experiment.plan import dataset_of
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
@@ -114,18 +114,16 @@ def with_params(experiment: Experiment, change: Callable[[type[Any], Choice, Loc
     }
     changes["transforms"] = tuple(changed("transform", c, "transforms", i) for i, c in enumerate(experiment.transforms))
     if "backbone" in experiment.model.model_fields_set:  # an unset one stays unset, for `Plan.warnings`
-        backbone = changed("backbone", experiment.model.backbone, "model", "backbone")
-        changes["model"] = experiment.model.model_copy(update={"backbone": backbone})
+        changes["model.backbone"] = changed("backbone", experiment.model.backbone, "model", "backbone")
     if (data := experiment.data) is not None:
-        params = changed("dataset", dataset_of(data), "data").params
-        partition = data.partition and changed("partition", data.partition, "data", "partition")
-        changes["data"] = data.model_copy(update={"params": params, "partition": partition})
+        changes["data.params"] = changed("dataset", dataset_of(data), "data").params
+        changes["data.partition"] = data.partition and changed("partition", data.partition, "data", "partition")
     if experiment.public is not None:
         changes["public"] = changed("dataset", experiment.public, "public")
-    if (simulate := experiment.simulate) is not None:
-        parts = {part: changed(part, getattr(simulate, part), "simulate", part) for part in ("latency", "presence")}
-        changes["simulate"] = simulate.model_copy(update=parts)
-    return experiment.model_copy(update=changes)
+    if experiment.simulate is not None:
+        for part in ("latency", "presence"):
+            changes[f"simulate.{part}"] = changed(part, getattr(experiment.simulate, part), "simulate", part)
+    return with_values(experiment, changes)
 
 
 def _class(package: str, choice: Choice) -> type[Any]:

@@ -12,7 +12,7 @@ from types import MappingProxyType
 
 import torch
 
-from quorate.compute.tensors import Tensors
+from quorate.compute.tensors import Tensors, cloned, omit, prefixed
 from quorate.infra.disk.file_status import is_file
 from quorate.infra.plugins import load
 from quorate.learning.inference.adapter_file import Adapter, by_group, of_group
@@ -134,7 +134,7 @@ def with_model(
     models = _models(state, adapter, agreed, method, places)
     for prefix, without in _left_out(adapter, agreed.experiment):
         model = ModelTensors(_models(state, without, agreed, method, places)[ALL]).learned()
-        models[ALL] |= {prefix + name: tensor.clone() for name, tensor in model.items()}
+        models[ALL] |= prefixed(prefix, cloned(model))
     return replace(state, tensors=models)
 
 
@@ -142,12 +142,11 @@ def unchanged_models(state: State, adapter: Adapter, experiment: Experiment) -> 
     """For each group of version 0 the learned tensors of the earlier model, still with the earlier classes."""
 
     def learned(of: Adapter, group: str) -> Tensors:
-        tensors = ModelTensors(_model_for(group, by_group(of))).learned()
-        return {name: tensor.clone() for name, tensor in tensors.items()}
+        return cloned(ModelTensors(_model_for(group, by_group(of))).learned())
 
     models = {group: learned(adapter, group) for group in state.tensors}
     for prefix, without in _left_out(adapter, experiment):
-        models[ALL] |= {prefix + name: tensor for name, tensor in learned(without, ALL).items()}
+        models[ALL] |= prefixed(prefix, learned(without, ALL))
     return models
 
 
@@ -344,10 +343,10 @@ def _with_new_classes(
 
 def _other_form(initial: Tensors, found: Tensors, moments: tuple[str, ...]) -> str:
     """The first difference in names or shapes, apart from moments; empty if there is none."""
-    needed = {name: tensor for name, tensor in initial.items() if not (moments and name.startswith(moments))}
+    needed = omit(initial, *moments)
     if not needed or not found:
         return "it has no shared model"
-    if more := sorted(name for name in found.keys() - initial.keys() if not (moments and name.startswith(moments))):
+    if more := sorted(omit(found, *moments).keys() - initial.keys()):
         return f"{more[0]} is not part of it"
     for name, tensor in sorted(needed.items()):
         if name not in found:

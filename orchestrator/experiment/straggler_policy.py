@@ -11,6 +11,7 @@ from typing import Literal, Self
 from quorate.learning.method import Method
 from quorate.learning.orchestrator_plugins import Aggregator
 from quorate.learning.pipeline import Transform
+from quorate.orchestrator.experiment.adjustments import first_reason
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.protection import why_all_wait
@@ -163,7 +164,7 @@ def against_latest_models(
         "FedBuff and FedAsync have their own rules": rounds.refill == "at_arrival" or rounds.apply == "mix",
         "a transform mixes each update with earlier ones": any(transform.remembers for transform in transforms),
     }
-    return next((reason for reason, holds in reasons.items() if holds), "")
+    return first_reason(reasons)
 
 
 def about_slow_sites(

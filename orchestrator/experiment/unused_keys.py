@@ -7,11 +7,10 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from quorate.infra import plugins
-from quorate.learning.pipeline import Transform
 from quorate.orchestrator.experiment import starting_model
-from quorate.orchestrator.experiment.adjustments import Adjustment
-from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Draft, leaves, with_rounds, with_unset
-from quorate.orchestrator.experiment.plan import Plan, load_plugin
+from quorate.orchestrator.experiment.adjustments import Adjustment, first_reason
+from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Draft, leaves, with_unset
+from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.presets import is_narrow, lacking
 from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy, gains_by_restart
@@ -50,8 +49,21 @@ def find_discount(draft: Draft) -> Iterator[Adjustment]:
 
 def drop_restart(draft: Draft) -> Iterator[Change]:
     """Turn `rounds.restart` off if the run never starts anew. Workers before 0.36 would refuse the key."""
-    if draft.experiment.may_restart and (reason := _against_restart(draft)):
-        yield Change(_turned_off(draft, "restart"), reason)
+    e, rounds = draft.experiment, draft.experiment.rounds
+    if not e.may_restart:
+        return
+    policy = StragglerPolicy.of(e, draft.method, draft.aggregator, draft.transforms)
+    reasons = {
+        "a simulation has no sites to wait for": not e.sites,
+        "a private run cannot spend its budget twice": e.privacy,
+        f"method {e.method.name} needs no new start for a late site": not gains_by_restart(e, policy),
+        f"rounds.floor is {rounds.floor}, so no site can be spared": len(e.sites or ()) <= rounds.floor,
+        "rounds.quorum needs every owner that is asked": rounds.quorum >= rounds.in_flight,
+        'defaults before "0.31" let the start wait for every site': not e.switches.starts_without_slow_sites,
+        "the rounds of this run do not go on without a slow site": not policy.goes_on_at_once,
+    }
+    if reason := first_reason(reasons):
+        yield Change(draft.turned_off("rounds.restart"), reason)
 
 
 def drop_short_tasks(draft: Draft) -> Iterator[Change]:
@@ -64,29 +76,8 @@ def drop_short_tasks(draft: Draft) -> Iterator[Change]:
         "rounds.keep_latest is off": not rounds.keep_latest,
         "no update may be late": not rounds.max_staleness,
     }
-    if rounds.short_tasks and (reason := next((reason for reason, holds in reasons.items() if holds), "")):
-        yield Change(_turned_off(draft, "short_tasks"), reason)
-
-
-def _turned_off(draft: Draft, key: str) -> Experiment:
-    e, dotted = draft.experiment, f"rounds.{key}"
-    return with_rounds(e, **{key: False}) if draft.is_written(dotted) else with_unset(e, {dotted: False})
-
-
-def _against_restart(draft: Draft) -> str:
-    e, rounds = draft.experiment, draft.experiment.rounds
-    transforms = [load_plugin("transform", choice, Transform) for choice in e.transforms]
-    policy = StragglerPolicy.of(e, draft.method, draft.aggregator, transforms)
-    reasons = {
-        "a simulation has no sites to wait for": not e.sites,
-        "a private run cannot spend its budget twice": e.privacy,
-        f"method {e.method.name} needs no new start for a late site": not gains_by_restart(e, policy),
-        f"rounds.floor is {rounds.floor}, so no site can be spared": len(e.sites or ()) <= rounds.floor,
-        "rounds.quorum needs every owner that is asked": rounds.quorum >= rounds.in_flight,
-        'defaults before "0.31" let the start wait for every site': not e.switches.starts_without_slow_sites,
-        "the rounds of this run do not go on without a slow site": not policy.goes_on_at_once,
-    }
-    return next((reason for reason, holds in reasons.items() if holds), "")
+    if rounds.short_tasks and (reason := first_reason(reasons)):
+        yield Change(draft.turned_off("rounds.short_tasks"), reason)
 
 
 def _inner_blocks(draft: Draft) -> Iterator[_Unused]:
