@@ -22,7 +22,7 @@ COPY requirements/base.txt requirements/dev.txt requirements/
 RUN --mount=type=cache,target=/root/.cache/pip \
     awk '/^[^ ]/ {on = /^(hatchling|packaging|pathspec|pluggy|tomlkit|trove-classifiers)==/} on' requirements/*.txt >build.txt \
     && pip --python /opt/build install --no-compile --no-deps --require-hashes -r build.txt
-COPY pyproject.toml hatch_build.py README.md LICENSE* ./
+COPY pyproject.toml README.md LICENSE* ./
 COPY experiments experiments
 COPY quorate quorate
 COPY schemas schemas

@@ -21,14 +21,7 @@ def fresh_clone() -> Iterator[None]:
             missing(f"`{' '.join(probe)}` fails: no Docker engine")
     for name in ("quorate", "schemas", "infra", "workers", "orchestrator", "experiments", "requirements"):
         shutil.copytree(ROOT / name, CLONE / name, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
-    for file in (
-        *ROOT.glob("compose*.yaml"),
-        ".dockerignore",
-        "pyproject.toml",
-        "hatch_build.py",
-        "README.md",
-        "LICENSE",
-    ):
+    for file in (*ROOT.glob("compose*.yaml"), ".dockerignore", "pyproject.toml", "README.md", "LICENSE"):
         shutil.copy(ROOT / file, CLONE)
     for path in (CLONE, *CLONE.rglob("*")):
         os.lchown(path, *USER)

@@ -22,7 +22,7 @@ def checkout_without_links(folder: Path) -> Path:
     """A copy in which each link is a text file, as git writes it on Windows."""
     for name in (*PACKAGES, "experiments", "quorate", "docs"):
         shutil.copytree(ROOT / name, folder / name, symlinks=True)
-    for name in ("pyproject.toml", "hatch_build.py", "README.md", "LICENSE", ".gitignore"):
+    for name in ("pyproject.toml", "README.md", "LICENSE", ".gitignore"):
         shutil.copy(ROOT / name, folder)
     for link in filter(Path.is_symlink, (folder / "quorate").iterdir()):
         link.unlink()
