@@ -66,7 +66,7 @@ the site itself adds under `plugins`. It may report further training metrics, un
 | when | the site sends | in its ledger |
 |---|---|---|
 | it joins | its public key, and a hash of its password | no |
-| a worker with [keys](../access.md) starts | its class names, and whether its data are multi-label or have captions | yes |
+| a worker with [keys](../access.md) starts | its class names, and whether it has several labels or captions | yes |
 | a worker runs | heartbeats and events for Celery Flower, without host names or paths | no |
 
 The site does not announce its classes if its policy has `approve: true`, `per_class: false` or a `min_count`, or allows

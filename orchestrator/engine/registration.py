@@ -57,6 +57,7 @@ REASONS_OF_OLD_WORKERS: dict[tuple[str, ...], str] = {
         "its worker is too old for preset narrow: upgrade it, or set method.params: {preset: default}"
     ),
     ("fedclip: unknown key 'track_error'", "fedclip: hidden: Input should be a valid integer"): OLDER_GATE,
+    ("no methods plugin 'cca'",): "its worker is too old for method cca: upgrade it, or use method fedavg",
 }
 """How their messages begin for other newer settings, and what the run says instead."""
 

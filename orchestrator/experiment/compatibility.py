@@ -43,8 +43,6 @@ def _objective(plan: Plan) -> Iterator[str]:
         yield "a run on captions has no classes; leave out model.classes"
     if (e.objective, e.method.params.get("loss")) in (("multi_label", "contrastive"), ("captions", "cross_entropy")):
         yield f"objective {e.objective} has a loss of its own; leave out method.params.loss"
-    if e.method_profile.sums_validation_images and plan.versions == 1:
-        yield f"method {name} chooses its model in round 2; leave out rounds.versions"
     if e.method_profile.sums_validation_images and plan.versions and e.start_from:
         yield f"method {name} keeps nothing of an earlier model; leave out start_from, and train on all images"
     if e.use_all_labels and against_all_labels(e, plan.method.traits):

@@ -241,6 +241,8 @@ def sent_bytes(plan: Plan, raw: int) -> int:
 
 def _rounds(plan: Plan) -> int:
     typical = AVERAGING_ROUNDS if plan.method.averages_models else TYPICAL_ROUNDS
+    if plan.experiment.method_profile.sums_validation_images:
+        typical = 2  # the sums, and the scores
     return min(plan.versions, typical) if plan.experiment.rounds.tolerance and plan.method.settles else plan.versions
 
 

@@ -115,7 +115,7 @@ class Plan:
             found += [f"no backbone is named, so this is `tiny`, a toy that knows only drawn shapes: write {REAL_CLIP}"]
         found += under("method.params", own_warnings(self.method, "param_warnings", self.experiment))
         found += under("method.params", [*self._weight_warnings(), *self._subclass_warnings()])
-        if model.standardise and self.versions == 1:
+        if self.versions == 1 and (model.standardise or self.experiment.method_profile.sums_validation_images):
             found += ["the opening round takes the only version, so the model learns nothing (raise rounds.versions)"]
         if self.experiment.rounds.restart and not self.experiment.may_restart:
             found += [f"rounds.restart has no effect with masks, because {NO_SECOND_SUM} (leave it out)"]

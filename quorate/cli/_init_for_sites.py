@@ -127,7 +127,9 @@ def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterat
     if "inner_blocks" in experiment.model.model_fields_set:
         yield "inner blocks are off, because the key holder would not take the updates of so many classes"
     cure = "add --epsilon 3" if experiment.objective == "single_label" else "see `quorate list privacy`"
-    if not (experiment.privacy or experiment.public):  # privacy is refused for distillation
+    if experiment.method_profile.sums_validation_images:
+        yield "the sums show whether an image was used, and its caption; no setting prevents that"
+    elif not (experiment.privacy or experiment.public):  # privacy is refused for distillation
         yield f"the sums show whether an image was trained on, and its label; to limit that, {cure}"
     if experiment.privacy:
         yield "a picture with copies has less protection; only its site can see that, and is warned"

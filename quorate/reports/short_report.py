@@ -74,6 +74,8 @@ def result(report: Report, method: str = "") -> Iterator[str]:
             models = "personal models" if kind == "personal" else "variants of the model"
             start = f"{'Result: the' if report.status == 'finished' else 'Its last'} {models} have"
         yield f"{start} {_score(report)}{reviews.after_review(report.review)}."
+        if report.retrieval and report.retrieval.is_zero_shot and profile_of(method).sums_validation_images:
+            yield "These are the scores of zero-shot, which stays unless the validation images show a clear gain."
         if not (report.retrieval and report.retrieval.pooled):
             yield from _owners(accuracy, "AUC at" if report.ranking else "Mean of")
         yield from _over_all_images(report)

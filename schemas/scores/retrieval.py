@@ -53,3 +53,8 @@ class RetrievalScores(Frozen):
     def main(self) -> Recalls:
         """The recalls that a result begins with."""
         return self.pooled or self.within_owners
+
+    @property
+    def is_zero_shot(self) -> bool:
+        """Whether all these recalls equal those of the frozen backbone."""
+        return all(abs(own.value - self.main.zero_shot.get(name, -1)) < 1e-6 for name, own in self.main.final.items())

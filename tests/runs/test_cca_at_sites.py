@@ -9,7 +9,9 @@ import torch
 import quorate
 from quorate.api.functions import read
 from quorate.discovery.show.joint_experiment import joint_experiment
+from quorate.learning.linear import cca
 from quorate.learning.methods.cca import GAINS, TRAIN, VAL, Cca
+from quorate.orchestrator.engine.registration import refusal
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.decisions import SETTLED
 from quorate.schemas.errors import ConfigError
@@ -110,16 +112,24 @@ def test_a_site_that_keeps_its_validation_images_out_of_sums_sends_none(sites):
     assert {task.kind for site, task in sites.done if site == "west"} == {"describe"}
 
 
-@pytest.mark.parametrize(
-    ("changes", "cure"), [({"rounds": {"versions": 1}}, "rounds.versions"), ({"privacy": {"epsilon": 3}}, "fedavg")]
-)
-def test_a_run_that_could_not_work_is_refused(changes, cure):
-    with pytest.raises(ConfigError, match=cure):
-        plan(joint(**changes))
+def test_privacy_is_refused_and_a_single_version_is_warned_of():
+    with pytest.raises(ConfigError, match="fedavg"):
+        plan(joint(privacy={"epsilon": 3}))
+    assert any("learns nothing" in warning for warning in plan(joint(rounds={"versions": 1})).warnings)
+
+
+@slow
+@pytest.mark.parametrize("chosen", [None, 0])
+def test_the_result_says_if_zero_shot_has_stayed(table, tmp_path, monkeypatch, chosen):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(cca, "choose", lambda _: chosen)
+    command("init", str(table.with_stem("west")), "--backbone", "tiny", "--to", "e.yaml")
+    assert ("scores of zero-shot" in " ".join(command("run", "e.yaml").split())) == (chosen is None)
 
 
 def test_an_older_site_is_told_what_it_lacks():
     assert [need.name for need in obstacles(Setting(experiment=joint()), "0.37.0")] == ["method cca"]
+    assert "upgrade it" in refusal("no methods plugin 'cca' (there are: fedavg)")
 
 
 @pytest.mark.parametrize("masks", [False, True])

@@ -30,14 +30,14 @@ WHY_FEDCLIP = (
     "with dozens of classes, logistic is more accurate, but its masked rounds wait for every site",
 )
 
+CLASSES = "\n  # classes: [CLASS, CLASS]  # then a site with another class cannot take part"
 TEXT = """\
 # `quorate check --verbose` shows all other settings with their defaults.
 name: {name}
 {defaults}
 sites: {sites}
 model:
-  backbone: {backbone}{inner_blocks}
-  # classes: [CLASS, CLASS]  # then a site with another class cannot take part
+  backbone: {backbone}{inner_blocks}{classes}
 {method}{public}
 secure_aggregation: {masks}  # with masks the coordinator sees sums of updates, and each site's scores
 {options}"""
@@ -68,6 +68,7 @@ def joint_experiment(
         "sites": json.dumps(list(sites)),
         "masks": json.dumps(masks),
         "inner_blocks": "",
+        "classes": "" if objective == "captions" else CLASSES,
         "public": public_text(public) if public else "",
         **new_experiment.common_texts(method, backbone or SIGLIP, objective, private),
     }
