@@ -3,8 +3,8 @@
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from itertools import accumulate
 from math import ceil
@@ -23,6 +23,7 @@ from quorate.orchestrator.monitoring.score_lines import ScoreLines, early_model_
 from quorate.orchestrator.monitoring.time_left import TimeLeft, versions_after
 from quorate.schemas import events
 from quorate.schemas._site_classes import overview
+from quorate.schemas.base import set_to
 from quorate.schemas.decisions import ON_HOLD
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.protection import why_all_wait
@@ -48,14 +49,9 @@ _MOST_PASSING = 6
 _SUMMARY_FOLLOWS = ContextVar("summary_follows", default=False)
 
 
-@contextmanager
-def before_summary() -> Iterator[None]:
+def before_summary() -> AbstractContextManager[None]:
     """The caller prints the summary of a run after the block. So a terminal keeps no line that the summary replaces."""
-    token = _SUMMARY_FOLLOWS.set(True)
-    try:
-        yield
-    finally:
-        _SUMMARY_FOLLOWS.reset(token)
+    return set_to(_SUMMARY_FOLLOWS, True)
 
 
 def backbone_name(experiment: Experiment) -> str:
@@ -157,8 +153,7 @@ class ProgressDisplay(LiveDisplay):
                 self.away = facts.store if facts.store == events.KEY_HOLDER else "a store"
                 self._print(f"{self._label(event.version)} waiting for {self.away}: {facts.reason[:200]}", always=True)
             case events.ClosedEvent():
-                self._note_version(event, facts)
-                self._closed(facts)
+                self._closed(event, facts)
             case events.EvaluatedEvent():
                 for line in self.scores.complete(event.version):
                     self._tell(f"{self._label(event.version)} {line}")
@@ -286,17 +281,11 @@ class ProgressDisplay(LiveDisplay):
             self._print(f"{self._label(self.version)} {back}resuming from this version", always=bool(self.away))
         self.away, self.time_left, self.waiting = "", TimeLeft(), events.WaitingEvent()
 
-    def _note_version(self, event: Event, facts: events.ClosedEvent) -> None:
-        """The time of a hold is no part of a round, and after a restart the first round does not count again."""
-        if self.is_on_hold or facts.starts_anew:
-            self.time_left = TimeLeft()
-        if not facts.starts_anew:
-            self.time_left.note_version(event.wall)
+    def _closed(self, event: Event, facts: events.ClosedEvent) -> None:
+        self.time_left.note_version(event.wall, follows_break=self.is_on_hold, starts_anew=facts.starts_anew)
         self.waiting, self.is_on_hold = self.waiting.lasting(), False
         if not self.waiting.joining:  # short rounds need no line about their sites
             self.told_at = time.monotonic()
-
-    def _closed(self, facts: events.ClosedEvent) -> None:
         self.arrived, self.spent = 0, f"  epsilon {facts.privacy.rounded:g}" if facts.privacy else ""
         is_due = not self.version % ceil(max(self.versions, 1) / STEPS) or time.monotonic() > self.printed_at + STEP_S
         self.restart_silence()  # a run that makes versions needs no reminder
@@ -307,7 +296,7 @@ class ProgressDisplay(LiveDisplay):
         elif self.verbose:
             group = "" if facts.group == ALL else f" of {facts.group}"
             without = f"  without {self._names(facts.without)}" if facts.without else ""
-            line = f"v{self.version:<3} {facts.counted:>3} counted ({facts.late} late){group}"
+            line = f"{self._label(self.version)} {facts.counted:>3} counted ({facts.late} late){group}"
             self._print(f"{line}{self._used()}{without}")
         elif is_due and not self.live and self.version < self.versions:
             self._print_progress()

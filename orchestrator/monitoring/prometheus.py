@@ -8,16 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from statistics import fmean
 
-from prometheus_client import (
-    CollectorRegistry,
-    Counter,
-    Gauge,
-    Histogram,
-    ProcessCollector,
-    disable_created_metrics,
-    start_http_server,
-)
-from prometheus_client.core import CounterMetricFamily
+from prometheus_client import CollectorRegistry, Histogram, ProcessCollector, disable_created_metrics, start_http_server
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from quorate.infra.disk.files import os_errors
 from quorate.orchestrator.monitoring.action_metrics import ActionMetrics
@@ -101,6 +93,7 @@ GAUGES = {
     "last_commit_timestamp_seconds": "When the last version was committed, Unix seconds.",
 }
 LABELS = {
+    **dict.fromkeys(WITH_REASON, ("reason",)),
     "domain_accuracy_ratio": ("domain", "held_out"),
     "client_accuracy_ratio": ("client",),
     "score_ratio": ("score",),
@@ -119,16 +112,20 @@ HISTOGRAMS: dict[str, tuple[str, tuple[float, ...]]] = {
 
 
 class Metrics:
-    """The metrics of one run. `watch` must get every event exactly once (see monitoring.broadcast)."""
+    """The metrics of one run. `watch` must get every event exactly once (see monitoring.broadcast).
+
+    samples: of each counter and gauge, by the values of its labels besides `run`.
+    """
 
     def __init__(self, run: str, experiment: Experiment, versions: int) -> None:
-        self.run, self.registry, self.totals = run, CollectorRegistry(), Totals()
+        self.run, self.registry, self.totals = run, CollectorRegistry(auto_describe=True), Totals()
+        self.samples: dict[str, dict[tuple[str, ...], float]] = {name: {} for name in GAUGES}
+        for name in COUNTERS:
+            self.samples[name] = {(reason,): 0 for reason in WITH_REASON[name]} if name in WITH_REASON else {(): 0}
+        self.troubles: dict[str, events.Trouble] = {}
         ProcessCollector(registry=self.registry)
         self.registry.register(self)
-        self.troubles: dict[str, events.Trouble] = {}
         self.registry.register(ActionMetrics(lambda: actions({run: self.troubles})))
-        self.counters = {name: self._counter(name, text) for name, text in COUNTERS.items() if name not in self._sums()}
-        self.gauges = {name: self._gauge(name, text) for name, text in GAUGES.items()}
         self.histograms = {name: self._histogram(name, *how) for name, how in HISTOGRAMS.items()}
         self.label_values: dict[str, set[str]] = {}
         self.in_flight: set[tuple[str, str]] = set()
@@ -175,11 +172,15 @@ class Metrics:
         self._set("in_flight", len(self.in_flight))
         self._set("waiting_updates", len(self.admitted))
 
-    def collect(self) -> Iterator[CounterMetricFamily]:
-        """The counters that `Totals` keeps. The registry calls this for each request."""
-        for name, value in self._sums().items():
-            family = CounterMetricFamily(f"quorate_{name}", COUNTERS[name], labels=["run"])
-            family.add_metric([self.run], value)
+    def collect(self) -> Iterator[Metric]:
+        """The counters and gauges. The registry calls this for each request, in another thread."""
+        for name, total in self._sums().items():
+            self._set(name, total)
+        for name, text in (COUNTERS | GAUGES).items():
+            kind = CounterMetricFamily if name in COUNTERS else GaugeMetricFamily
+            family = kind(f"quorate_{name}", text, labels=["run", *LABELS.get(name, ())])
+            for labels, value in self.samples[name].copy().items():
+                family.add_metric([self.run, *labels], value)
             yield family
 
     def _sums(self) -> dict[str, int]:
@@ -241,7 +242,7 @@ class Metrics:
         self._set("evaluated_version", evaluation.version)
         self._set("unscored_clients", len(self.totals.evaluations.left_out(evaluation.version)))
         for name in ("domain_accuracy_ratio", "client_accuracy_ratio", "class_score_ratio", "confusion_images"):
-            self.gauges[name].clear()  # or values of earlier versions would stay where this one has none
+            self.samples[name].clear()  # or values of earlier versions would stay where this one has none
         if evaluation.clients:
             self._set("accuracy_mean_ratio", fmean(evaluation.clients.values()))
             self._set("accuracy_worst_ratio", min(evaluation.clients.values()))
@@ -268,28 +269,18 @@ class Metrics:
 
     # --- one value
 
-    def _counter(self, name: str, text: str) -> Counter:
-        labels = ("run", "reason") if name in WITH_REASON else ("run",)
-        counter = Counter(f"quorate_{name}", text, labels, registry=self.registry)
-        for labelled in [(reason,) for reason in WITH_REASON[name]] if name in WITH_REASON else [()]:
-            counter.labels(self.run, *labelled)  # creates it with the value 0
-        return counter
-
-    def _gauge(self, name: str, text: str) -> Gauge:
-        return Gauge(f"quorate_{name}", text, ("run", *LABELS.get(name, ())), registry=self.registry)
-
     def _histogram(self, name: str, text: str, buckets: tuple[float, ...]) -> Histogram:
         histogram = Histogram(f"quorate_{name}", text, ("run",), registry=self.registry, buckets=buckets)
         histogram.labels(self.run)
         return histogram
 
     def _add(self, name: str, count: float = 1.0, *, reason: str | None = None) -> None:
-        labels = (self.run,) if reason is None else (self.run, self._known_value(name, reason_label(name, reason)))
-        self.counters[name].labels(*labels).inc(count)
+        labels = () if reason is None else (self._known_value(name, reason_label(name, reason)),)
+        self._set(name, self.samples[name].get(labels, 0) + count, *labels)
 
     def _set(self, name: str, value: float | None, *labels: str) -> None:
         if value is not None:
-            self.gauges[name].labels(self.run, *labels).set(value)
+            self.samples[name][labels] = float(value)
 
     def _observe(self, name: str, value: float | None) -> None:
         if value is not None:

@@ -67,10 +67,9 @@ class ScalarWriter:
     def _write(self, event: Event) -> None:
         from tensorboard.compat.proto.summary_pb2 import Summary  # noqa: PLC0415
 
-        by_version: dict[int, list[Any]] = {}
-        for tag, version, value in [] if self.has_failed else self.scalars.add(event):
-            by_version.setdefault(version, []).append(Summary.Value(tag=tag, simple_value=value))
-        for version, values in by_version.items():
+        if not self.has_failed and (scalars := self.scalars.add(event)):
+            _, version, _ = scalars[0]  # those of one event share it
+            values = [Summary.Value(tag=tag, simple_value=value) for tag, _, value in scalars]
             self._put(event.wall, version, summary=Summary(value=values))
 
     def _put(self, wall: float, step: int, **content: Any) -> None:

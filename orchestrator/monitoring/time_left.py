@@ -18,9 +18,12 @@ class TimeLeft:
     def __init__(self) -> None:
         self._closed_at = deque[float](maxlen=ROUNDS + 1)
 
-    def note_version(self, at: float) -> None:
-        """Note when a round has closed, in seconds of the wall clock."""
-        self._closed_at.append(at)
+    def note_version(self, at: float, *, follows_break: bool = False, starts_anew: bool = False) -> None:
+        """Note when a version was made, by the wall clock. After a break or a new start, the estimate begins again."""
+        if follows_break or starts_anew:
+            self._closed_at.clear()
+        if not starts_anew:
+            self._closed_at.append(at)
 
     def text(self, rounds: int, now: float) -> str:
         """Return the time for so many more rounds, such as `about 12 min left`; empty if there is nothing to say."""
@@ -38,9 +41,8 @@ def time_left_of(run: RunTimeline, now: float) -> str:
         return ""
     left = TimeLeft()
     for closed in run.rounds[-ROUNDS - 1 :]:
-        left = TimeLeft() if closed.taken_up or closed.starts_anew or closed.follows_hold else left
-        if not closed.starts_anew:
-            left.note_version(closed.wall or 0.0)
+        follows_break = closed.taken_up > 0 or closed.follows_hold
+        left.note_version(closed.wall or 0.0, follows_break=follows_break, starts_anew=closed.starts_anew)
     return left.text(run.versions - run.version, now)
 
 
