@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from difflib import SequenceMatcher
 
-from quorate.schemas.names import reading, unknown_names
+from quorate.schemas.names import first_names, reading, unknown_names
 
 SiteClasses = Mapping[str, Sequence[str]]
 """The names of the classes of each site."""
@@ -92,5 +92,4 @@ def _holders(sites: SiteClasses) -> dict[str, tuple[str, ...]]:
 
 
 def _some(names: Sequence[str], *, quoted: bool = False) -> str:
-    shown = [repr(name[:LONGEST_NAME]) if quoted else name[:LONGEST_NAME] for name in names[:MOST_NAMES]]
-    return ", ".join(shown) + (f" and {len(names) - MOST_NAMES:,} more" if len(names) > MOST_NAMES else "")
+    return first_names([repr(name[:LONGEST_NAME]) if quoted else name[:LONGEST_NAME] for name in names], MOST_NAMES)

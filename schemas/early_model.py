@@ -3,6 +3,7 @@
 from pydantic import Field
 
 from quorate.schemas.base import Frozen, Name
+from quorate.schemas.names import first_names
 
 MOST_NAMED = 5
 OPENING, GOES_ON = "this early model ", "; a final model will follow"
@@ -17,8 +18,6 @@ class EarlyModel(Frozen):
     run_goes_on: bool = Field(description="a final model was still to follow when this was written")
 
     def __str__(self) -> str:
-        more = len(self.lacks) - MOST_NAMED
-        names = ", ".join(self.lacks[:MOST_NAMED]) + (f" and {more:,} more" if more > 0 else "")
-        gaps = [f"lacks {names}"] if names else []
+        gaps = [f"lacks {first_names(self.lacks, MOST_NAMED)}"] if self.lacks else []
         gaps += ["has learned from only half of the ready sites' images"] if self.uses_half else []
         return f"{OPENING}{' and '.join(gaps)}{GOES_ON if self.run_goes_on else ''}"

@@ -4,7 +4,7 @@ Facts have defaults, because earlier releases wrote fewer of them. Unknown facts
 """
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from math import ceil
 from typing import Any, Literal, Self, TypeVar
 
@@ -15,6 +15,7 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.exposure import Exposure
 from quorate.schemas.messages import ALL
+from quorate.schemas.names import first_names
 from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent
 from quorate.schemas.run_records import Event
@@ -28,11 +29,6 @@ KEY_HOLDER = "the key holder"
 
 STARTS_ANEW = "the training starts anew with all sites that are ready"
 """The words for `ClosedEvent.starts_anew`."""
-
-
-def _named(sites: Sequence[str]) -> str:
-    more = len(sites) - MOST_NAMED
-    return ", ".join(sites[:MOST_NAMED]) + (f" and {more:,} more" if more > 0 else "")
 
 
 class Facts(Frozen, extra="ignore"):
@@ -185,7 +181,7 @@ class DeferredEvent(Facts):
         are, them = ("it is", "it") if len(self.sites) == 1 else ("they are", "them")
         half = ", on half of the images" if self.uses_half else ""
         then = "the training starts anew" if self.restarts else f"the run takes {them} in"
-        return f"the training begins without {_named(self.sites)}{half}; when {are} ready, {then}"
+        return f"the training begins without {first_names(self.sites, MOST_NAMED)}{half}; when {are} ready, {then}"
 
 
 class ContinuedEvent(Facts):
@@ -488,7 +484,7 @@ class WaitingEvent(Facts):
     def meanwhile(self) -> str:
         """What the sites do for which the run does not wait; empty if there are none."""
         others = [f"{site} ({work})" for site, work in sorted(self.doing.items()) if site not in self.sites]
-        return f"{'also ' if self.who else ''}at work: {_named(others)}" if others else ""
+        return f"{'also ' if self.who else ''}at work: {first_names(others, MOST_NAMED)}" if others else ""
 
     def line(self, limit: str = "") -> str:
         """For whom the run waits, how long, the way out, and what the other sites do. limit: other words for it."""
@@ -551,6 +547,11 @@ def of_type(events: Iterable[Event], kind: type[F]) -> Iterator[tuple[Event, F]]
 def first(events: Iterable[Event], kind: type[F]) -> F:
     """The facts of the first event of a type, or else their defaults."""
     return next((facts for _, facts in of_type(events, kind)), None) or kind()
+
+
+def still_waiting(event: Event, version: int, now: float) -> WaitingEvent:
+    """Return what is still true of a `waiting` event when the run is at this version. now: Unix seconds."""
+    return first([event], WaitingEvent).after(now - event.wall, is_closed=event.version < version)
 
 
 def exposures_in(events: Iterable[Event]) -> tuple[Exposure, ...]:

@@ -7,6 +7,7 @@ from typing import Annotated, Literal
 from pydantic import Field, StringConstraints
 
 from quorate.schemas.base import Frozen, Name
+from quorate.schemas.names import joined
 
 FEW = 2
 """So many sites, or fewer, do not protect each other in a sum: each can work out the other's part."""
@@ -58,13 +59,14 @@ class Exposure(Frozen):
         return self._sentence((site, "one other site") if is_one_of_two else (site,))[:LONGEST_SENTENCE]
 
     def _sentence(self, sites: Sequence[str]) -> str:
-        runs = f"{'runs' if self.runs[1:] else 'run'} {_some(self.runs)}"
+        runs = f"{'runs' if self.runs[1:] else 'run'} {joined(self.runs, MOST_NAMED)}"
+        classes = joined([*map(repr, self.classes)], MOST_NAMED)
         return _SENTENCES[self.case].format(
-            who=_joined(sites),
+            who=joined(sites),
             their="their" if sites[1:] else "its",
             runs=runs,
             where=f"the difference between this run and {runs}" if self.runs else "a masked sum",
-            classes=f"the {'classes' if self.classes[1:] else 'class'} {_some([*map(repr, self.classes)])}",
+            classes=f"the {'classes' if self.classes[1:] else 'class'} {classes}",
         )
 
 
@@ -105,12 +107,3 @@ def notices(exposures: Sequence[Exposure]) -> dict[str, Notice]:
     """Return a notice for each site that is named."""
     sites = sorted({site for exposure in exposures for site in exposure.sites})
     return {site: Notice(exposures=told_to(site, exposures)) for site in sites}
-
-
-def _some(names: Sequence[str]) -> str:
-    more = len(names) - MOST_NAMED
-    return _joined([*names[:MOST_NAMED], f"{more:,} more"] if more > 0 else names)
-
-
-def _joined(names: Sequence[str]) -> str:
-    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))

@@ -1,8 +1,8 @@
-"""Normalises names that users type, and finds names that look the same."""
+"""Normalises names that users type, finds names that look the same, and lists names in sentences."""
 
 import re
 import unicodedata
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
 
 SPACES = re.compile("[\t \u00a0\u1680\u2000-\u200a\u202f\u205f\u3000]+")
@@ -84,6 +84,18 @@ def difference(one: str, other: str) -> str:
     special = [c for c in sorted(set(one + other)) if not c.isspace() and reading(c) != c.lower()]
     different = [c for c in special if (c in one) != (c in other)] or special
     return " and ".join(f"U+{ord(c):04X} ({unicodedata.name(c, 'no name')})" for c in different[:3]) or "spelling"
+
+
+def first_names(names: Sequence[str], most: int) -> str:
+    """Return `a, b, c`, or `a, b and 7 more` if there are too many."""
+    return joined(names, most) if len(names) > most else ", ".join(names)
+
+
+def joined(names: Sequence[str], most: int | None = None) -> str:
+    """Return `a, b and c`, or `a, b and 7 more` if there are too many."""
+    if most is not None and len(names) > most:
+        names = [*names[:most], f"{len(names) - most:,} more"]
+    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
 
 def assigned(assignment: Mapping[str, str], client: str) -> str | None:

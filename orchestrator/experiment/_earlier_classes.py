@@ -18,6 +18,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import BlobCorrupt, BlobMissing
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.names import first_names
 
 MOST_NAMED = 5
 """Classes that a warning names."""
@@ -64,8 +65,7 @@ def warnings(run: str, renames: Renames, method: Method, *, lacks_sums: bool = F
     experiment, lacking = renames.experiment, renames.lacking
     if not lacking or not method.traits.trains or not experiment.rounds.versions:
         return
-    more = f" and {len(lacking) - MOST_NAMED:,} more" if lacking[MOST_NAMED:] else ""
-    cause = f"start_from: the data have no images of {', '.join(lacking[:MOST_NAMED])}{more}, which run {run} knew"
+    cause = f"start_from: the data have no images of {first_names(lacking, MOST_NAMED)}, which run {run} knew"
     drop = "to drop them, list the others in model.classes"
     if not isinstance(method, KeepsClasses):
         cure = "add some of their images, or use logistic for both runs"

@@ -30,7 +30,7 @@ from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.orchestrator.storage.run_listing import runs_with
 from quorate.schemas.base import Frozen, canonical
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.events import Trouble, WaitingEvent, first
+from quorate.schemas.events import Trouble, WaitingEvent, still_waiting
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.measure import Measure
 from quorate.schemas.run_records import Event
@@ -106,10 +106,7 @@ class Progress(Frozen):
 
     def waiting_now(self) -> WaitingEvent:
         """What is still true of `waiting`."""
-        if (event := self.waiting) is None:
-            return WaitingEvent()
-        age_s, is_closed = time.time() - event.wall, event.version < self.version
-        return first([event], WaitingEvent).after(age_s, is_closed=is_closed)
+        return still_waiting(self.waiting, self.version, time.time()) if self.waiting else WaitingEvent()
 
 
 class Ending(Frozen):

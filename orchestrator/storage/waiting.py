@@ -7,7 +7,7 @@ from pydantic import ValidationError
 
 from quorate.infra.state_store.state import WAITING, StateStore
 from quorate.schemas.errors import ConfigError, StoreError
-from quorate.schemas.events import WaitingEvent, first
+from quorate.schemas.events import WaitingEvent, still_waiting
 from quorate.schemas.run_records import Event
 
 KEPT_S, BLOCKED_S = 60.0, 3600.0
@@ -25,6 +25,6 @@ def read_waiting(state: StateStore, run: str, version: int) -> WaitingEvent | No
     """For whom a run waits at this version. Raises StoreError."""
     try:
         event = Event.model_validate_json(state.notes(run, [WAITING]).get(WAITING, ""))
-        return first([event], WaitingEvent).after(time.time() - event.wall, is_closed=event.version < version)
+        return still_waiting(event, version, time.time())
     except (ValidationError, ConfigError):
         return None

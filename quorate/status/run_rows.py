@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from quorate.infra.terminal import formatting
 from quorate.orchestrator.monitoring.actions import COORDINATOR, Action, actions
@@ -19,6 +19,7 @@ from quorate.schemas.from_events.measure import Measure, measure_of
 from quorate.schemas.from_events.protection import protection_label
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.from_events.timeline import RunTimeline
+from quorate.schemas.from_events.version_scores import VersionScores
 
 HEAD = ("run", "status", "version", "last", "mean", "worst", "")
 
@@ -44,6 +45,12 @@ class Row:
         """Whether it has a mean that lacks some owners."""
         return bool(self.left_out) and self.scores[0] is not None
 
+    def with_scores(self, new: VersionScores | None) -> "Row":
+        """Return the row with these scores, if there are any."""
+        if new is None:
+            return self
+        return Row(self.run, (new.mean, new.worst), self.remark, new.measure, new.left_out, new.version, self.doing)
+
 
 def row_of(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *, is_stored: bool) -> Row:
     """The row of a run that is stored or submitted. Raises QuorateError if it cannot be read."""
@@ -57,19 +64,12 @@ def row_of(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *,
         remark = "it may be running: a store does not answer"
     if summary.report is None:
         doing = summary.waiting.line() if summary.waiting else ""
-        return _with_newest_scores(Row(summary, (None, None), remark, doing=doing), catalog)
+        return Row(summary, (None, None), remark, doing=doing).with_scores(catalog.latest_scores(summary))
     mean, worst, measure = catalog.scores(summary)
     row = Row(summary, (mean, worst), remark, measure, tuple(summary.report.left_out))
     if mean is None and summary.status != "finished":  # it has ended between two evaluations
         with suppress(ConfigError):  # the report stands without its journal
-            return _with_newest_scores(row, catalog)
-    return row
-
-
-def _with_newest_scores(row: Row, catalog: RunCatalog) -> Row:
-    if found := catalog.latest_scores(row.run):
-        scores = found.mean, found.worst
-        return replace(row, scores=scores, measure=found.measure, left_out=found.left_out, scored_version=found.version)
+            return row.with_scores(catalog.latest_scores(summary))
     return row
 
 

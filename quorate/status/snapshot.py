@@ -193,8 +193,7 @@ class Snapshots:
         catalog.problem = ""
         run = shortened(catalog.timeline(name), catalog.short_names(name))
         if row.run.report is None and run.scores and run.scores[-1].version >= (row.scored_version or 0):
-            new = run.scores[-1]  # the table and the curve must agree, although they were read one after the other
-            row = Row(row.run, (new.mean, new.worst), row.remark, new.measure, new.left_out, new.version)
+            row = row.with_scores(run.scores[-1])  # the table must agree with the curve, which was read after it
         return Detail(row, run, grid_of(run))
 
 

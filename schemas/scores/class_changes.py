@@ -7,7 +7,7 @@ from typing import Self
 from pydantic import Field, NonNegativeInt
 
 from quorate.schemas.base import Choice, Frozen, Shown
-from quorate.schemas.names import reading
+from quorate.schemas.names import joined, reading
 
 MOST_NAMED = 5
 
@@ -89,5 +89,4 @@ class EarlierClasses(Frozen):
 
 def some(names: Sequence[str]) -> str:
     """Return `a, b and c`; of many names only the first."""
-    *first, last = [*names[:MOST_NAMED], f"{len(names) - MOST_NAMED:,} more"] if names[MOST_NAMED:] else names
-    return f"{', '.join(first)} and {last}" if first else last
+    return joined(names, MOST_NAMED)

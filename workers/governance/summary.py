@@ -43,16 +43,13 @@ def _protection(experiment: Experiment, site: SiteData) -> str:
         return "none: the coordinator sees your exact scores"
     if privacy:
         noise = "noise added by the coordinator" if privacy.noise_by == "server" else "noise"
-        return (
-            f"{'masks, and ' if is_masked else ''}{noise} (epsilon {privacy.epsilon:g} per {unit_word(privacy.unit)})"
-        )
-    if is_masked and not site.key_holder:
+        masks = "masks, and " if is_masked else ""
+        return f"{masks}{noise} (epsilon {privacy.epsilon:g} per {unit_word(privacy.unit)})"
+    if not is_masked:
+        return "none: the coordinator sees your updates"
+    if not site.key_holder:
         return "masks, but not enrolled: the coordinator may control the key holder"
-    return (
-        "masks: the coordinator sees sums of updates, and your scores"
-        if is_masked
-        else "none: the coordinator sees your updates"
-    )
+    return "masks: the coordinator sees sums of updates, and your scores"
 
 
 def _risk(experiment: Experiment, site: SiteData) -> str:
