@@ -4,6 +4,7 @@ import json
 from typing import Any
 
 import click
+from rich.table import Table
 
 from quorate.cli.actions import coordinator_actions, print_actions
 from quorate.cli.options import JSON
@@ -87,7 +88,7 @@ def _print_runs(asking: list[site_runs.OpenRun], to_do: list[Action], *, is_site
         if own:
             site_results.print_scores(own, console)
         if rows:
-            console.print(formatting.table(run_rows.HEAD, map(run_rows.cells, rows), left=2, shrink=6))
+            console.print(_table(rows))
             for line in run_rows.footnotes(rows):
                 formatting.print_lines(console, line, wrap=True)
         elif not (own or asking):
@@ -126,3 +127,7 @@ def _row(catalog: RunCatalog, spool: Spool, name: str, to_do: list[Action], *, i
 def _as_json(run: RunTimeline) -> dict[str, Any]:
     missing = run.report.model_dump(mode="json", include={"missing"}) if run.report else {}
     return run.model_dump(mode="json", include=FIELDS) | missing
+
+
+def _table(rows: list[Row]) -> Table:
+    return formatting.table(run_rows.HEAD, map(run_rows.cells, rows), left=2, shrink=6)
