@@ -103,15 +103,13 @@ class _Result:
         self.rows = np.zeros((files, dim), np.float16 if half else np.float32)
         self.places, self.sources, self.claimed, self.encodes = dict[str, int](), list[int](), dict[str, Path](), 0
 
-    def add(self, chunk: _Chunk) -> None:
+    def add(self, chunk: _Chunk, fresh: dict[str, bytes]) -> None:
         for key in chunk.keys:
             self.sources.append(self.places.setdefault(key, len(self.sources)))
-        self.fill({key: chunk.cached[key] for key in chunk.keys if key in chunk.cached})
+            if data := fresh.get(key) or chunk.cached.get(key):
+                self.rows[self.places[key]] = np.frombuffer(data, "<f2")
         self.claimed |= chunk.claimed
-
-    def fill(self, features: dict[str, bytes]) -> None:
-        for key, data in features.items():
-            self.rows[self.places[key]] = np.frombuffer(data, "<f2")
+        self.encodes += len(fresh)
 
     def encoded(self) -> Encoded:
         copies = [row for row, source in enumerate(self.sources) if row != source]
@@ -194,9 +192,7 @@ class Features:
         result = _Result(len(paths), self.backbone.dim, half=half)
         with closing(self._encoded_chunks(paths, len(paths), claims)) as chunks:
             for chunk, fresh in chunks:
-                result.add(chunk)
-                result.fill(fresh)
-                result.encodes += len(fresh)
+                result.add(chunk, fresh)
         return result
 
     def _encoded_chunks(
@@ -210,7 +206,7 @@ class Features:
         first_size = min(self._min_chunk, self.backbone.image_batch * torch.get_num_threads())
         self._chunk_size = self._chunk_size or first_size
         is_alone = claims is None and count == 1 and self.backbone.device.type != "cpu"
-        encode, threaded = self._encode_alone if is_alone else self._encode, count > min(self._chunk_size, MAX_CHUNK)
+        threaded = count > min(self._chunk_size, MAX_CHUNK)
         with closing(prefetch(self._chunks(paths, count, claims), threaded=threaded)) as chunks:
             for chunk in chunks:
                 left, fresh = max(0, left - len(chunk.keys)), dict[str, bytes]()
@@ -219,7 +215,7 @@ class Features:
                     began, is_loaded = began + (0 if is_loaded else self._load()), True
                     progress.begin(left + len(chunk.fresh))
                     with nullcontext() if claims else suppress(DataError):
-                        fresh = run_to_end(partial(encode, chunk))
+                        fresh = run_to_end(partial(self._encode, chunk, is_alone=is_alone))
                     if claims:
                         claims.drop(chunk.fresh)
                     seconds, cached, self._cached = time.monotonic() - began, self._cached, 0
@@ -306,21 +302,18 @@ class Features:
             raise DataError(f"cannot use {path}: it was changed while it was read")
         return pixels
 
-    def _encode(self, chunk: _Chunk) -> dict[str, bytes]:
-        """Encode and cache the fresh images of a chunk."""
-        return self._image_cache.write(self._rows(chunk))
+    def _encode(self, chunk: _Chunk, *, is_alone: bool) -> dict[str, bytes]:
+        """Encode and cache the fresh images of a chunk.
 
-    def _encode_alone(self, chunk: _Chunk) -> dict[str, bytes]:
-        """Encode one image on a GPU without padding. It rounds differently then, so the feature is not cached."""
-        with one_by_one():
-            return self._rows(chunk)
-
-    def _rows(self, chunk: _Chunk) -> dict[str, bytes]:
-        rows = self.backbone.encode_images(chunk.pixels).to(torch.float16)
+        is_alone: encode one image on a GPU without padding. It rounds differently then, so the feature is not cached.
+        """
+        with one_by_one() if is_alone else nullcontext():
+            rows = self.backbone.encode_images(chunk.pixels).to(torch.float16)
         for path, row in zip(chunk.fresh.values(), rows, strict=True):
             if not bool(row.isfinite().all()):
                 raise DataError(f"cannot use {path}: the backbone's feature of it is not finite in half precision")
-        return {k: row.numpy().astype("<f2").tobytes() for k, row in zip(chunk.fresh, rows, strict=True)}
+        features = {k: row.numpy().astype("<f2").tobytes() for k, row in zip(chunk.fresh, rows, strict=True)}
+        return features if is_alone else self._image_cache.write(features)
 
     def _encode_classes(self, names: dict[str, str], prompts: Sequence[str]) -> dict[str, bytes]:
         """Features of class names by key. One call encodes all texts, which is faster than one for each class."""
