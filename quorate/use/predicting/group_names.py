@@ -91,22 +91,16 @@ def _is_layout(text: str) -> bool:
 
 
 def _by_layout(pattern: PathPattern, roots: Sequence[Path]) -> GroupOf:
-    """The field `{group}` in the path below one of the roots, or in the file's name."""
+    """The field `{group}` in the path below one of the roots, or in the file's name.
+
+    As in training, names that differ only in case, spaces or Unicode form are one group. The first one names it.
+    """
     folders = [root for root in roots if os.path.isdir(root)]
-
-    def group_of(image: Path) -> str:
-        below = next((image.relative_to(root) for root in folders if image.is_relative_to(root)), image)
-        return (pattern.match(below.as_posix()) or pattern.match(image.name) or {}).get("group", "")
-
-    return _with_one_spelling(group_of)
-
-
-def _with_one_spelling(name_of: GroupOf) -> GroupOf:
-    """As in training, names that differ only in case, spaces or Unicode form are one group. The first one names it."""
     spellings = dict[str, str]()
 
     def group_of(image: Path) -> str:
-        name = name_of(image)
+        below = next((image.relative_to(root) for root in folders if image.is_relative_to(root)), image)
+        name = (pattern.match(below.as_posix()) or pattern.match(image.name) or {}).get("group", "")
         key = reading(name)
         return spellings.setdefault(key, name) if key else ""
 

@@ -1,6 +1,7 @@
 """What the option `--per` of `quorate predict` means."""
 
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from pathlib import Path
 
 from quorate.data.reading.patients import PatientFinder
@@ -11,56 +12,54 @@ from quorate.use.predicting.given_images import GivenImages
 from quorate.use.predicting.group_names import GroupOf, Rule, by_folder, by_pattern
 from quorate.use.predicting.table_groups import TableGroups
 
+_TOP_FOLDERS = "use '{group}/**' for the folders in the given one"
 _OTHER_SOURCES = "use --per folder, a pattern or --table"
 
 
 def grouping(files: GivenImages, per: str, table: Path | None, path_column: str, encoding: str | None) -> GroupOf:
     """The group of each image. Warns if one may hold several patients. Raises ConfigError, and DataError."""
+    group_of: GroupOf
     if table:
         groups = TableGroups(table, per, path_column, files.walk(), encoding)
+        group_of, doubts = groups.name, _doubts_of_table(groups)
         hint = f"no row of {table} names one of the images in its column {groups.path_column!r}: see --path-column"
-        return _warned(_checked(groups.name, files, per, hint), _doubts_of_table(groups))
-    if "{group}" in per or "{group:" in per:
-        return _by_pattern(files, per)
-    if per == "patient":
-        patients, hint = PatientFinder(files.walk()), f"only DICOM files have a patient id or a study; {_OTHER_SOURCES}"
-        return _warned(_checked(patients.name, files, per, hint), _doubts_of_patients(patients, files))
-    if per == "folder":
-        return by_folder
-    raise ConfigError("--per takes patient, folder, a pattern with {group}, or a column of --table")
-
-
-def _by_pattern(files: GivenImages, pattern: str) -> GroupOf:
-    group_of = by_pattern(pattern, files.given)
-    if not isinstance(group_of, Rule):
+    elif "{group}" in per or "{group:" in per:
+        group_of = by_pattern(per, files.given)
+        doubts = _doubts_of_pattern(group_of, files)
         hint = "the pattern must match the path below the given folder, or the name of the file"
-        return _warned(_checked(group_of, files, pattern, hint), _doubts_of_pattern(group_of, files))
-    if not any(map(group_of.matches, files.walk())):
-        raise _without_groups(pattern, hint="the pattern must match the end of a path, with the file's extension")
-    return _warned(group_of, [*_doubts_of_pattern(group_of, files), *_doubts_of_rule(group_of, files)])
+        if isinstance(group_of, Rule):
+            doubts = chain(doubts, _doubts_of_rule(group_of, files))
+            hint = "the pattern must match the end of a path, with the file's extension"
+    elif per == "patient":
+        patients = PatientFinder(files.walk())
+        group_of, doubts = patients.name, _doubts_of_patients(patients, files)
+        hint = f"only DICOM files have a patient id or a study; {_OTHER_SOURCES}"
+    elif per == "folder":
+        return by_folder
+    else:
+        raise ConfigError("--per takes patient, folder, a pattern with {group}, or a column of --table")
+    if not any(map(group_of.matches if isinstance(group_of, Rule) else group_of, files.walk())):
+        raise DataError(f"--per {per} finds no group for any image", hint=hint)
+    for doubt in doubts:
+        print_note(doubt)
+    return group_of
 
 
 def _doubts_of_pattern(group_of: GroupOf, files: GivenImages) -> Iterator[str]:
     if name := _only_group(files.walk(), group_of):
         yield (
             f"the pattern finds only the group {shorten(name)!r}: if these are several patients, write out what stands "
-            "before the id, as in 'patient_{group}_*', or use '{group}/**' for the folders in the given one"
+            f"before the id, as in 'patient_{{group}}_*', or {_TOP_FOLDERS}"
         )
 
 
 def _doubts_of_rule(rule: Rule, files: GivenImages) -> Iterator[str]:
     if folders := rule.nested_folders(files.walk()):
         inner, outer = map(path_text, folders)
-        yield (
-            f"{inner} lies in {outer}, and both name a group, so a group may hold several patients: "
-            "use '{group}/**' for the folders in the given one"
-        )
+        yield f"{inner} lies in {outer}, and both name a group, so a group may hold several patients: {_TOP_FOLDERS}"
     elif folders := rule.joined_folders(files.walk()):
         one, other = map(path_text, folders)
-        yield (
-            f"{one} and {other} are one group by their names: if they are of different patients, "
-            "use '{group}/**' for the folders in the given one"
-        )
+        yield f"{one} and {other} are one group by their names: if they are of different patients, {_TOP_FOLDERS}"
     if images := rule.unmatched_namesakes(files.walk()):
         one, other = map(path_text, images)
         yield (
@@ -93,22 +92,6 @@ def _doubts_of_table(groups: TableGroups) -> Iterator[str]:
             f"{one!r} and {other!r} are one group ({counted(len(pairs), 'such pair')}): "
             "if they are two patients, give them ids that differ in more than separators and leading zeros"
         )
-
-
-def _warned(group_of: GroupOf, doubts: Iterable[str]) -> GroupOf:
-    for doubt in doubts:
-        print_note(doubt)
-    return group_of
-
-
-def _checked(group_of: GroupOf, files: GivenImages, per: str, hint: str) -> GroupOf:
-    if not any(map(group_of, files.walk())):
-        raise _without_groups(per, hint)
-    return group_of
-
-
-def _without_groups(per: str, hint: str) -> DataError:
-    return DataError(f"--per {per} finds no group for any image", hint=hint)
 
 
 def _only_group(images: Iterable[Path], group_of: GroupOf) -> str:
