@@ -43,8 +43,7 @@ def on_copy(adapter: Adapter, folder: Path) -> Adapter | None:
         except (OSError, ValueError):
             continue
         if both.in_run == adapter.facts.backbone_fingerprint:
-            changes = {"backbone": _choice(adapter.facts, export), "backbone_fingerprint": both.in_export}
-            return Adapter(adapter.facts.model_copy(update=changes), adapter.tensors)
+            return adapter.with_facts(backbone=_choice(adapter.facts, export), backbone_fingerprint=both.in_export)
     return None
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from quorate.compute.tensors import Tensors, fingerprint, unpack
+from quorate.compute.tensors import Tensors, prefixed, unpack
 from quorate.infra import settings
 from quorate.infra.disk import files
 from quorate.infra.disk.file_status import is_file, matching
@@ -54,7 +54,7 @@ def chosen(
 
 def adapter_for(file: Path, wanted: Wanted) -> Adapter:
     """The adapter in a file, or that of the client or the group if one is wanted. Raises ConfigError."""
-    group, client, plugins, site = wanted.group, wanted.client, wanted.plugins, wanted.site
+    group, client = wanted.group, wanted.client
     adapter = run_folder.checked_adapter(_exported_for(client, file) or file)
     if client is None:
         return _on_its_backbone(of_group(adapter, group))
@@ -67,7 +67,7 @@ def adapter_for(file: Path, wanted: Wanted) -> Adapter:
     if adapter.facts.adaptations:
         raise ConfigError("an adapted model is the same for everybody", hint="do not name an owner")
     try:
-        return _from_run(adapter, file.parent, client, plugins, site)
+        return _from_run(adapter, file.parent, client, wanted)
     except ConfigError as error:
         error.message, error.hint = shortened((error.message, error.hint), read_short_names(file.parent))
         raise
@@ -81,19 +81,17 @@ def _exported_for(client: str | None, file: Path) -> Path | None:
     return run_folder.adapter_in(folder / owner_id(client, [path.name for path in matching(folder, "*")]))
 
 
-def _from_run(
-    adapter: Adapter, folder: Path, client: str, plugins: Collection[str] | None, site: Path | None
-) -> Adapter:
+def _from_run(adapter: Adapter, folder: Path, client: str, wanted: Wanted) -> Adapter:
     """The model of a client, by the journal in the folder of its run.
 
     `evaluate.personal` adapts only versions at which a run may end. For `--best --owner`, set `evaluate.patience`.
     """
     events = read_journal(folder)
     client = _known_client(adapter, events, client)
-    trained = _of_client(adapter, events, client, plugins, site=site, folder=folder)
+    trained = _of_client(adapter, events, client, wanted, folder)
     if model := personal_models.references(events, adapter.facts.version).get(client):
         if model.key.startswith(OWN):
-            tensors = _at_site(site, adapter.facts.run, client, model.sha256, adapter.facts.version)
+            tensors = _at_site(wanted.site, adapter.facts.run, client, model.sha256, adapter.facts.version)
         else:
             tensors = _in_folder(folder, model)
         return _personal(trained, client, tensors, PERSONAL)
@@ -135,21 +133,18 @@ def _beside(folder: Path, sha256: str) -> Tensors:
     return _in_folder(folder, model.model_copy(update={"size": path.stat().st_size})) if is_file(path) else {}
 
 
-def _of_client(
-    adapter: Adapter, events: list[Event], client: str, plugins: Collection[str] | None, *, site: Path | None,
-    folder: Path,
-) -> Adapter:  # fmt: skip
+def _of_client(adapter: Adapter, events: list[Event], client: str, wanted: Wanted, folder: Path) -> Adapter:
     """The model that the method has trained for a client: its own, or else that of its group."""
     facts, is_grouped = adapter.facts, len(by_group(adapter)) > 1
     group = _stored_group(adapter, events, client) if is_grouped and not facts.groups else facts.groups.get(client)
     shared = of_group(adapter, group)
-    if has_personal_models(facts.method.name, plugins):
+    if has_personal_models(facts.method.name, wanted.plugins):
         if not is_snapshot(events) and any(event.version > facts.version for event in events):
             again = f", or run it again with rounds.versions: {facts.version}" if facts.version else ""
             hint = f"use the last version{again}"
             raise ConfigError("the owners keep their personal models of the last version only", hint=hint)
         if kept := next((end.private.get(client) for _, end in of_type(events, FinishedEvent)), None):
-            state = _beside(folder, kept) or _at_site(site, facts.run, client, kept)
+            state = _beside(folder, kept) or _at_site(wanted.site, facts.run, client, kept)
             return _personal(shared, client, of_method(state))
         if is_snapshot(events):
             hint = "an owner has one after its first update, and keeps only the newest"
@@ -199,8 +194,7 @@ def _on_its_backbone(adapter: Adapter) -> Adapter:
         backbone = named.adapters[name].backbone
     except (KeyError, ValidationError):
         raise ConfigError("the adapter is for another backbone than its run, and does not say for which") from None
-    changes = {"backbone": with_fit(backbone or facts.backbone, facts.fit), "backbone_fingerprint": own}
-    return Adapter(facts.model_copy(update=changes), adapter.tensors)
+    return adapter.with_facts(backbone=with_fit(backbone or facts.backbone, facts.fit), backbone_fingerprint=own)
 
 
 def has_personal_models(method: str, plugins: Collection[str] | None = None) -> bool:
@@ -234,9 +228,8 @@ def personal_adapters(
 
 
 def _personal(adapter: Adapter, client: str, state: Tensors, prefix: str = PRIVATE) -> Adapter:
-    tensors = adapter.tensors | {f"{prefix}{name}": t for name, t in state.items()}
-    changes: dict[str, object] = {"client": client, "sha256": fingerprint(tensors)}
+    own = adapter.with_tensors(adapter.tensors | prefixed(prefix, state), client=client)
     if prefix == PERSONAL:  # only the distances do not depend on the joint model's probabilities
         doubt = adapter.facts.doubt
-        changes |= {"thresholds": (), "doubt": doubt and Doubt(unfamiliar_from=doubt.unfamiliar_from)}
-    return _on_its_backbone(Adapter(adapter.facts.model_copy(update=changes), tensors))
+        own = own.with_facts(thresholds=(), doubt=doubt and Doubt(unfamiliar_from=doubt.unfamiliar_from))
+    return _on_its_backbone(own)

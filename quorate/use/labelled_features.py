@@ -1,11 +1,8 @@
 """Encodes labelled images, and leaves out those that cannot be read."""
 
-from collections.abc import Iterable, Iterator
-from pathlib import Path
-
 import torch
 
-from quorate.data.encoding.features import Features
+from quorate.data.encoding.features import Features, or_error
 from quorate.pixels import image_files
 from quorate.schemas.errors import DataError
 from quorate.use.labelled.source import Labelled
@@ -16,13 +13,6 @@ def readable_features(labelled: Labelled, features: Features) -> tuple[Labelled,
     try:
         return labelled, features.images(labelled.images.paths).features
     except DataError:
-        readable = labelled.without(dict(_unreadable(labelled.images.paths)))
+        checked = enumerate(or_error(image_files.verify, path) for path in labelled.images.paths)
+        readable = labelled.without({place: str(found) for place, found in checked if isinstance(found, DataError)})
         return readable, features.images(readable.images.paths).features
-
-
-def _unreadable(paths: Iterable[Path]) -> Iterator[tuple[int, str]]:
-    for place, path in enumerate(paths):
-        try:
-            image_files.verify(path)
-        except DataError as e:
-            yield place, str(e)

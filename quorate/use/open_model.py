@@ -22,6 +22,7 @@ from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.method_profile import profile_of
+from quorate.schemas.report import Report
 from quorate.schemas.scores._doubt import FEWEST_DISTANCES
 from quorate.use import backbone_copy
 from quorate.use.client_model import adapter_for
@@ -119,8 +120,10 @@ def open_file(file: Path, wanted: Wanted, check: Check | None = None) -> Opened:
     facts, source = adapter.facts, Source.of(file, adapter.facts.version, wanted)
     description = describe(adapter, source)
     which = [note_on(adapter, source, description)] if description else []
-    on_choice = (*_failure_notes(source), *early_notes(facts), *which, *threshold_notes(facts, wanted))
-    return Opened(model, adapter, file, wanted, on_choice, tuple(_notes(model, wanted, file)), description)
+    report = source.report
+    failure = [f"run {report.run} has failed: {report.reason}"] if report and report.status == "failed" else []
+    on_choice = (*failure, *early_notes(facts), *which, *threshold_notes(facts, wanted))
+    return Opened(model, adapter, file, wanted, on_choice, tuple(_notes(model, wanted, report)), description)
 
 
 def site_weights(wanted: Wanted) -> AbstractContextManager[None]:
@@ -158,13 +161,7 @@ def _with_error_rate(adapter: Adapter, error_rate: float | None, folder: Path) -
     if not (is_file(folder / run_folder.REPORT) and (events := read_journal(folder))):
         hint = f"name the folder of run {facts.run}, or export it again with --error-rate"
         raise ConfigError(f"this copy of the model has only the error rate {facts.doubt.error_rate:g}", hint=hint)
-    doubt = ReportedDoubt(Evaluations(events), facts.version).for_model(error_rate)
-    return Adapter(facts.model_copy(update={"doubt": doubt}), adapter.tensors)
-
-
-def _failure_notes(source: Source) -> list[str]:
-    report = source.report
-    return [f"run {report.run} has failed: {report.reason}"] if report and report.status == "failed" else []
+    return adapter.with_facts(doubt=ReportedDoubt(Evaluations(events), facts.version).for_model(error_rate))
 
 
 def early_notes(facts: AdapterFacts) -> list[str]:
@@ -184,7 +181,7 @@ def threshold_notes(facts: AdapterFacts, wanted: Wanted) -> Iterator[str]:
     yield f"this model has no thresholds, so a label needs over 50 %, which a rare one seldom reaches; {cure}"
 
 
-def _notes(model: Classifier, wanted: Wanted, file: Path) -> Iterator[str]:
+def _notes(model: Classifier, wanted: Wanted, report: Report | None) -> Iterator[str]:
     facts = model.facts
     if facts.adaptations or facts.objective == "captions":
         return
@@ -204,7 +201,7 @@ def _notes(model: Classifier, wanted: Wanted, file: Path) -> Iterator[str]:
             needs = "one class per image"
         elif wanted.group == VISITORS and not facts.group:
             needs = "the main model; the one for visitors never has it"
-        elif _may_get_flag(facts, file):
+        elif _may_get_flag(facts, report):
             needs = ""
         why = f"that needs {needs}" if needs else "the run goes on, and its final model may have one"
         yield f"this model has no flag for unfamiliar images ({why})"
@@ -212,12 +209,11 @@ def _notes(model: Classifier, wanted: Wanted, file: Path) -> Iterator[str]:
         yield f"this model is unsure of every image: {facts.doubt.why_no_promise}"
 
 
-def _may_get_flag(facts: AdapterFacts, file: Path) -> bool:
+def _may_get_flag(facts: AdapterFacts, report: Report | None) -> bool:
     """Whether this is a version of a run that goes on, and whose last evaluation is still to come."""
     is_solver = profile_of(facts.method.name).is_solver
     if is_solver and facts.early:
         return facts.early.run_goes_on
-    if not is_solver or facts.doubt or not run_folder.is_of_run_folder(file):
+    if not is_solver or facts.doubt or report is None:
         return False
-    report = run_folder.read_report(file.parent / run_folder.REPORT)
     return report.status == "unfinished" and not report.privacy

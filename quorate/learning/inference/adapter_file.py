@@ -11,7 +11,7 @@ from pathlib import Path
 import torch
 from pydantic import ValidationError
 
-from quorate.compute.tensors import Tensors, below, fingerprint, is_finite, metadata, pack, unpack
+from quorate.compute.tensors import Tensors, below, fingerprint, is_finite, metadata, omit, pack, unpack
 from quorate.infra.disk import files
 from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.schemas.adaptation import Adaptation
@@ -31,6 +31,14 @@ class Adapter:
 
     facts: AdapterFacts
     tensors: Tensors
+
+    def with_facts(self, **changes: object) -> "Adapter":
+        """The same tensors with these facts changed."""
+        return Adapter(self.facts.model_copy(update=changes), self.tensors)
+
+    def with_tensors(self, tensors: Tensors, **changes: object) -> "Adapter":
+        """Other tensors with their hash, and with these facts changed."""
+        return Adapter(self.facts, tensors).with_facts(sha256=fingerprint(tensors), **changes)
 
 
 def read_adapter(path: Path) -> Adapter:
@@ -75,27 +83,22 @@ def of_group(adapter: Adapter, group: str | None) -> Adapter:
         hint = f"--variant takes one of {', '.join(groups)}; or use --owner" if groups else "leave out --variant"
         error = f"this adapter has no variant {group}" if group else "this adapter has several models"
         raise ConfigError(error, hint=hint)
-    tensors = models[wanted]
-    return Adapter(
-        adapter.facts.model_copy(update={"group": wanted, "groups": {}, "sha256": fingerprint(tensors)}), tensors
-    )
+    return adapter.with_tensors(models[wanted], group=wanted, groups={})
 
 
 def _for_visitors(adapter: Adapter) -> Adapter:
     """As `visitors_model` builds it. The thresholds, the calibration and the flags hold only for the main model."""
     facts, model = adapter.facts, ModelTensors(adapter.tensors)
     is_narrower = model.has_model_on_embedding and not facts.visitors_get
-    tensors = model.on_embedding() if is_narrower else model.all
-    changes = {
-        "inner_blocks": facts.inner_blocks and not is_narrower,
-        "visitors_get": "this" if facts.visitors_get else None,
-        "zero_shot_for_visitors": 0.0,
-        "zero_shot_share": facts.zero_shot_for_visitors,
-        "sha256": fingerprint(tensors),
-        "thresholds": (),
-        "doubt": None,
-    }
-    return Adapter(facts.model_copy(update=changes), tensors)
+    return adapter.with_tensors(
+        model.on_embedding() if is_narrower else model.all,
+        inner_blocks=facts.inner_blocks and not is_narrower,
+        visitors_get="this" if facts.visitors_get else None,
+        zero_shot_for_visitors=0.0,
+        zero_shot_share=facts.zero_shot_for_visitors,
+        thresholds=(),
+        doubt=None,
+    )
 
 
 def by_group(adapter: Adapter) -> dict[str, Tensors]:
@@ -116,7 +119,7 @@ def personal_steps(tensors: Tensors) -> list[Tensors]:
     """The tensors of each PersonalModel, beginning with the one on the shared model."""
     steps = []
     while tensors := below(PERSONAL, tensors):
-        steps.append({name: tensor for name, tensor in tensors.items() if not name.startswith(PERSONAL)})
+        steps.append(omit(tensors, PERSONAL))
     return steps
 
 
@@ -124,19 +127,13 @@ def with_adaptation(adapter: Adapter, step: Adaptation, tensors: Tensors) -> Ada
     """The adapter with one more PersonalModel. Its flags, thresholds and calibration no longer hold."""
     prefix = PERSONAL * (len(personal_steps(adapter.tensors)) + 1)
     tensors = adapter.tensors | {prefix + name: tensor.contiguous() for name, tensor in tensors.items()}
-    changes = {
-        "classes": (*adapter.facts.classes, *step.new_classes),
-        "adaptations": (*adapter.facts.adaptations, step),
-        "sha256": fingerprint(tensors),
-        "thresholds": (),
-        "doubt": None,
-    }
-    return Adapter(adapter.facts.model_copy(update=changes), tensors)
+    classes, steps = (*adapter.facts.classes, *step.new_classes), (*adapter.facts.adaptations, step)
+    return adapter.with_tensors(tensors, classes=classes, adaptations=steps, thresholds=(), doubt=None)
 
 
 def shared_part(adapter: Adapter) -> Tensors:
     """The tensors that are not one client's own."""
-    return {name: tensor for name, tensor in adapter.tensors.items() if not name.startswith((PRIVATE, PERSONAL))}
+    return omit(adapter.tensors, PRIVATE, PERSONAL)
 
 
 def with_weights(adapter: Adapter, weights: Path | None) -> Adapter:
@@ -146,8 +143,7 @@ def with_weights(adapter: Adapter, weights: Path | None) -> Adapter:
     name, params = adapter.facts.backbone.name, dict(adapter.facts.backbone.params)
     if str(params.get("model", "")).startswith("local-dir:"):
         del params["model"]
-    backbone = Choice(name=name, params={**params, "weights": str(weights.absolute())})
-    return Adapter(adapter.facts.model_copy(update={"backbone": backbone}), adapter.tensors)
+    return adapter.with_facts(backbone=Choice(name=name, params={**params, "weights": str(weights.absolute())}))
 
 
 def serialise(facts: AdapterFacts, tensors: Tensors) -> bytes:

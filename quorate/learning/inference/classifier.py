@@ -217,10 +217,6 @@ class Classifier:
         """
         return self._exported(self.module.cpu(), self._example)
 
-    def _flags_program(self) -> bytes:
-        """As `program`, from its input and its output to the flags by name, each bool (B,)."""
-        return self._exported(self._flags, self._example, torch.zeros(2, len(self.facts.classes)))
-
     @property
     def _example(self) -> torch.Tensor:
         """An input of the module."""

@@ -85,15 +85,10 @@ def _never_named(logits: torch.Tensor, scored: Labels, classes: Sequence[str]) -
 
 
 def can_be_scored(labels: Labels, is_seen: torch.Tensor) -> torch.Tensor:
-    """For each image, whether the comparison scores it."""
-    return ~is_seen & _has_enough_of_class(labels)
-
-
-def _has_enough_of_class(labels: Labels) -> torch.Tensor:
-    """For each image, whether another group has its class. If none has, no fit without the image can learn it."""
+    """For each image, whether the comparison scores it. Another group must have its class, or no fit can learn it."""
     classes = labels.y.tolist()
     groups = Counter(label for label, _ in set(zip(classes, labels.units.tolist(), strict=True)))
-    return torch.tensor([groups[label] >= FEWEST_PER_CLASS for label in classes])
+    return ~is_seen & torch.tensor([groups[label] >= FEWEST_PER_CLASS for label in classes])
 
 
 def _gain(before: torch.Tensor, after: torch.Tensor, scored: Labels, weights: torch.Tensor) -> Difference:

@@ -5,7 +5,6 @@ from pathlib import Path
 
 from quorate.models import _export
 from quorate.orchestrator.storage import _lineage, run_folder
-from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.adapter import AdapterFacts
 from quorate.use.adapting import check, shares
 from quorate.use.adapting.adaptation import Adapted
@@ -60,19 +59,13 @@ def _card(facts: AdapterFacts, commands: str) -> Iterator[str]:
     steps = [(code(s.parent), f"`{s.parent_sha256}`", f"{s.images:,}") for s in facts.adaptations]
     yield table(("original model", "SHA-256 of its tensors", "labelled images"), steps)
     yield from ("## Use", commands, table(("file", "content"), FILES), model_card.TRUST_THE_PROGRAM)
-    yield from ("## Classes", *_classes(facts, step))
-    yield from ("## Accuracy", *_accuracy(step))
-    yield from ("## Limits of this model", "\n".join(f"- {limit}" for limit in LIMITS))
-    yield from ("## Privacy", PRIVACY)
-
-
-def _classes(facts: AdapterFacts, step: Adaptation) -> Iterator[str]:
+    yield "## Classes"
     kinds = {"Classes": facts.classes, "New": step.new_classes, "Without new images": step.unlabelled}
     yield from (f"{kind}: {', '.join(map(text, names))}." for kind, names in kinds.items() if names)
-
-
-def _accuracy(step: Adaptation) -> Iterator[str]:
+    yield "## Accuracy"
     if step.check:
         yield check.title(step.check)
         yield table(("model", *check.heading(step.check)), check.rows(step.check))
     yield text(" ".join([*check.verdict(step), shares.assumption(step)]))
+    yield from ("## Limits of this model", "\n".join(f"- {limit}" for limit in LIMITS))
+    yield from ("## Privacy", PRIVACY)

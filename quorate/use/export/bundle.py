@@ -225,7 +225,9 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
     is_personal = wanted.client is None and not report.privacy and has_personal_models(adapter.facts.method.name)
     are_stored = is_personal and not is_snapshot(events)
     clients = personal_adapters(adapter, events, connect_blobs(environment, warn_once)) if are_stored else {}
-    _refuse_other_backbones(adapter, clients)
+    for name, own in clients.items():
+        if own.facts.backbone != adapter.facts.backbone:  # an export holds only one
+            raise ConfigError(f"{name} has its own backbone", hint="export one owner at a time, with --owner")
     lineage = [run.model_dump(mode="json") for run in _lineage.lineage(report.run, adapter.facts.version, events)]
     with new_export(opened, to, lineage, clients) as part:
         difference = write_onnx(opened, part, single_output=single_output) if onnx else None
@@ -243,39 +245,26 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
 
 
 def _write_all(folder: Path, opened: Opened, clients: dict[str, Adapter], lineage: object) -> None:
-    """Write the model, and the other ones below it."""
+    """Write the model, and below it the personal models and the one for visitors."""
     adapter, model = opened.adapter, opened.classifier
     tag, fit = _export.tag(adapter.facts.backbone), adapter.facts.fit
     source = Source.of(opened.file, adapter.facts.version, opened.wanted)
-    more = {"lineage": lineage, **_described(adapter, source)}
-    _write(folder, adapter, model, load_arguments(tag, fit=fit), more)
-    for path, other in _other_models(adapter, clients).items():
+    _write(folder, adapter, model, load_arguments(tag, fit=fit), _origin(adapter, source, lineage))
+    others = {Path(CLIENTS, name): own for name, own in clients.items()}
+    if adapter.facts.has_visitors:
+        others[Path(VISITORS)] = adapter_file.of_group(adapter, VISITORS)
+    for path, other in others.items():
         arguments = load_arguments(tag, "../" * len(path.parts), fit)
         wanted = replace(opened.wanted, group=None if other.facts.client else VISITORS)
-        more = {"lineage": lineage, **_described(other, replace(source, wanted=wanted))}
-        _write(folder / path, other, attached(other, model.features, wanted.plugins), arguments, more)
+        origin = _origin(other, replace(source, wanted=wanted), lineage)
+        _write(folder / path, other, attached(other, model.features, wanted.plugins), arguments, origin)
 
 
-def _described(adapter: Adapter, source: Source) -> dict[str, object]:
-    """The entry of config.json that says which model this is. The exact scores of a private run stay in the card."""
+def _origin(adapter: Adapter, source: Source, lineage: object) -> dict[str, object]:
+    """The entries of config.json that say which model this is. The exact scores of a private run stay in the card."""
     is_private = source.started.experiment.get("privacy")
     description = describe(adapter, replace(source, report=None) if is_private else source)
-    return {KEY: description.model_dump() if description else None}
-
-
-def _other_models(adapter: Adapter, clients: dict[str, Adapter]) -> dict[Path, Adapter]:
-    """The personal models, and the one for visitors, by their folders in the export."""
-    models = {Path(CLIENTS, name): own for name, own in clients.items()}
-    if adapter.facts.has_visitors:
-        models[Path(VISITORS)] = adapter_file.of_group(adapter, VISITORS)
-    return models
-
-
-def _refuse_other_backbones(adapter: Adapter, clients: dict[str, Adapter]) -> None:
-    """An export holds one backbone. Raises ConfigError."""
-    elsewhere = [name for name, own in clients.items() if own.facts.backbone != adapter.facts.backbone]
-    if elsewhere:
-        raise ConfigError(f"{elsewhere[0]} has its own backbone", hint="export one owner at a time, with --owner")
+    return {"lineage": lineage, KEY: description.model_dump() if description else None}
 
 
 def load_arguments(tag: tuple[str, str] | None, up: str = "", fit: Fit | None = None) -> str:
@@ -298,7 +287,8 @@ def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str, mo
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "adapter.pt2").write_bytes(model.program())
     if model._flags.names:
-        (folder / "flags.pt2").write_bytes(model._flags_program())
+        probabilities = torch.zeros(2, len(model.facts.classes))
+        (folder / "flags.pt2").write_bytes(model._exported(model._flags, model._example, probabilities))
     if model.text_side is not None:
         features = torch.eye(2, model.features.backbone.dim)
         (folder / "text_side.pt2").write_bytes(model._exported(model.text_side, features))

@@ -15,7 +15,7 @@ from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.experiment.starting_model import folder_of
 from quorate.orchestrator.storage.journal import read_beginning
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.events import StartedEvent, facts_of
+from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.experiment import Data
 from quorate.use.labelled.source import NO_FINDING, Labelled, model_names
 from quorate.use.labelled.trained_reading import Trained, TrainedReading
@@ -47,8 +47,7 @@ def labelled_for(
 def _trained(model: Opened, site_file: Path | None) -> Trained:
     """The recipe in the journal of the model's run, or that of the site here if it has taken part."""
     folder = folder_of(model.adapter, model.file)
-    events = map(facts_of, read_beginning(folder) if folder else ())
-    data = next((event.experiment.get("data") for event in events if isinstance(event, StartedEvent)), None)
+    data = first(read_beginning(folder), StartedEvent).experiment.get("data") if folder else None
     file = "" if data else str(site_file or SITE_FILE)
     with suppress(ConfigError):
         if not data and (site := site_here(site_file)) and SiteRecords(site.private).read(model.adapter.facts.run):

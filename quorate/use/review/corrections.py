@@ -26,7 +26,8 @@ def table(progress: Progress, suspects: Sequence[Suspect], file: Path) -> bytes:
     carried = list(_carried_rows(progress, file))
     if checked or carried:
         columns[CHECKED] = ["yes" * (path in checked) for path in labelled.images.paths]
-    rows: list[list[Cell]] = [["path", _label_column(labelled), "suggestion", "suspicion", *columns]]
+    label_column = "labels" if labelled.images.objective == "multi_label" else "label"
+    rows: list[list[Cell]] = [["path", label_column, "suggestion", "suspicion", *columns]]
     for suspect in suspects:
         suggestion = "" if suspect.path in checked else _suggestion(suspect, separator)
         names = [values[suspect.place] for values in columns.values()]
@@ -68,10 +69,6 @@ def encoded(rows: Iterable[Iterable[Cell]]) -> bytes:
     """A CSV file that is safe in a spreadsheet."""
     text = BYTE_ORDER_MARK + "".join(csv_line(cells, is_read_back=True) for cells in rows)
     return text.encode(errors="backslashreplace")
-
-
-def _label_column(labelled: Labelled) -> str:
-    return "labels" if labelled.images.objective == "multi_label" else "label"
 
 
 def _separator(progress: Progress) -> str:

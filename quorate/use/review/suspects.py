@@ -55,8 +55,7 @@ def model_for(labelled: Labelled, backbone: str | None = None) -> Model:
     everybody = Owner("all", images, all_for_testing(len(images)))
     name = backbone or _backbone(Owners({"all": everybody}, {}, images.classes))[0]
     chosen = {"name": name, "params": yaml.safe_load(PARAMS) if name == PHOTOS else {}}
-    values = {"backbone": chosen, "inner_blocks": name == PHOTOS}
-    document = Document(values)
+    document = Document({"backbone": chosen, "inner_blocks": name == PHOTOS})
     model = parse(Model, document.values, document.place, document.written)
     if labelled.site and not backbone and (refused := next(of_backbone(labelled.site.policy, model.backbone), None)):
         raise ConfigError(refused.message, hint=f"{refused.hint}; name one with --backbone")

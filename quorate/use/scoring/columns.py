@@ -81,7 +81,8 @@ def _texts(name: str, labelled: Labelled) -> Sequence[str]:
     titles, cells = column_cells(plain(name), labelled.recipe)
     if cells:
         return [cells.get(path, "") for path in paths]
-    own = _own_columns(labelled)
+    parts = {"domain": labelled.images.domains, "split": labelled.images.parts, "group": labelled.images.groups}
+    own = {title: values for title, values in parts.items() if values}
     if plain(name) == "owner":
         return _owners(labelled)
     if plain(name) in own:
@@ -91,12 +92,6 @@ def _texts(name: str, labelled: Labelled) -> Sequence[str]:
     hint = f"there are {listed(list(dict.fromkeys([*titles, 'owner', *own])))}, and DICOM tags such as PatientSex"
     hint += "" if titles else "; for a column of a table, name that table in place of the folder"
     raise ConfigError(f"the images have no column {shorten(name)!r}", hint=hint)
-
-
-def _own_columns(labelled: Labelled) -> dict[str, Sequence[str]]:
-    images = labelled.images
-    found = {"domain": images.domains, "split": images.parts, "group": images.groups}
-    return {name: values for name, values in found.items() if values}
 
 
 def _owners(labelled: Labelled) -> Sequence[str]:

@@ -11,18 +11,12 @@ from quorate.workers.governance.site_file import site_here
 
 
 def record_of(opened: Opened, labelled: Labelled, site_file: Path | None) -> SplitRecord | None:
-    """The record of the model's run, with the images that it was adapted to. Raises ConfigError."""
-    record = _of_run(opened, labelled, site_file)
+    """The record of the run, or else this site's, with the images that the model was adapted to. Raises ConfigError."""
+    record = split_of(opened.adapter, opened.file)
+    if record is None and (site := labelled.site or site_here(site_file)):
+        record = SiteRecords(site.private).read(opened.adapter.facts.run)
     further = [step.contents for step in opened.adapter.facts.adaptations]
     if not further:
         return record
     record = record or SplitRecord(keys={}, is_complete=False)
     return record.model_copy(update={"keys": record.keys | {"train": record.keys.get("train", "") + "".join(further)}})
-
-
-def _of_run(opened: Opened, labelled: Labelled, site_file: Path | None) -> SplitRecord | None:
-    """The record in the folder of the model's run, or else that of the site here."""
-    if record := split_of(opened.adapter, opened.file):
-        return record
-    site = labelled.site or site_here(site_file)
-    return SiteRecords(site.private).read(opened.adapter.facts.run) if site else None
