@@ -38,6 +38,7 @@ ALL_SEPARATORS = (*SEPARATORS, "|", " ", EVERY_SPACE)
 
 _FILE_NAME = re.compile(r".*\.[a-zA-Z][a-zA-Z0-9]{2,4}")
 _CAPTIONS = re.compile(rb"(?i)(?!.*(label|class))(.*\t)?(title|caption)[\t\r\n]")
+_FLICKR30K = re.compile(rb"image_name\| ?comment_number\|")
 _BARE_QUOTE = re.compile(rb'[\t\n]"(?!(?:[^"\r\n]|"")*+"(?:[\t\r\n]|$))')
 
 Row = tuple[int, list[str]]
@@ -70,7 +71,7 @@ class Table:
     def rows(self, first: int = 1) -> Iterator[Row]:
         """The rows from number `first` on, without empty ones. Raises DataError that names the row."""
         number = line = 0
-        quote = None if self._has_bare_quotes else '"'
+        quote = None if self._has_bare_quotes or _FLICKR30K.match(self.data) else '"'
         reader = csv.reader(
             self._lines(), delimiter=self.separator[0], quotechar=quote, skipinitialspace=True, strict=True
         )
@@ -137,6 +138,7 @@ def open_table(
     )
     if b"\0" in data and b"\0" not in "a".encode(text.encoding):
         raise _not_text(text)
+    separators = ["|"] if _FLICKR30K.match(data) else separators
     return max((_best_header(replace(text, separator=s), fit) for s in separators), key=lambda pair: pair[0])[1]
 
 

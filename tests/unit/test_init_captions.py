@@ -108,9 +108,29 @@ def test_karpathys_split_wins_over_the_folders() -> None:
         ("all.csv", "image;caption_1;caption_2;caption_3", "{};;{};{}", TWO),
         ("captions.txt", "image,caption", '{0},"{1}"\n{0},"{2}"', TWO),
         ("Flickr8k.token.txt", "", "{0}#0\t{1}\n{0}#1\t{2}", TWO),
+        ("results_20130124.token", "", "{0}#0\t{1}\n{0}#1\t{2}", TWO),
+        ("captions.txt", "image_name,comment_number,comment", '{0},0,"{1}"\n{0},1,"{2}"', TWO),
+        ("results.csv", "image_name| comment_number| comment", "{0}| 0| {1}\n{0}| 1| {2}", TWO),
+        ("d.jsonl", "", '{{"image": "{}", "caption": "{}", "caption_2": "{}"}}', TWO),
+        ("d.jsonl", "", '{{"image": "{}", "report": "{}"}}', ONE),
         ("metadata.jsonl", "", '{{"file_name": "images/{}", "text": ["{}", "{}"]}}', TWO),
     ],
-    ids=["open_clip", "absolute", "quotes", "products", "reports", "numbered", "rows", "tokens", "metadata"],
+    ids=[
+        "open_clip",
+        "absolute",
+        "quotes",
+        "products",
+        "reports",
+        "numbered",
+        "rows",
+        "tokens",
+        "30k",
+        "comments",
+        "pipes",
+        "keys",
+        "key",
+        "metadata",
+    ],
 )
 def test_captions_in_a_table_are_read(file: str, header: str, row: str, expected: dict, monkeypatch) -> None:
     monkeypatch.setattr(huggingface, "find_spec", lambda _: None)
@@ -121,7 +141,7 @@ def test_captions_in_a_table_are_read(file: str, header: str, row: str, expected
 
 @pytest.mark.parametrize(
     ("folders", "suffix", "encoding"),
-    [(".", ".txt", "utf-8"), ("00000 00001", ".txt", "utf-8-sig"), ("10_disc 20_box", ".caption", "utf-16")],
+    [(".", ".txt", "utf-8"), ("00000 00001", ".txt", "utf-8-sig"), ("10_disc", ".caption", "utf-16")],
 )
 def test_each_line_beside_an_image_is_a_caption(folders: str, suffix: str, encoding: str) -> None:
     beside(*folders.split(), suffix=suffix, encoding=encoding)
@@ -130,6 +150,33 @@ def test_each_line_beside_an_image_is_a_caption(folders: str, suffix: str, encod
     result = found("data")
     assert captions(result) == TWO and result.has_simulated_owners
     assert len(result.paths("no caption")) == 2 and "not images" not in result.kinds
+
+
+def test_class_folders_that_begin_with_a_number_stay_classes() -> None:
+    beside("10_mm", "20_mm")
+    result = found("data")
+    assert len(result.images.classes) == 2 and captions(result.following("unused captions")) == TWO
+
+
+@pytest.mark.parametrize(("key", "gap"), [("caption", ""), ("text", None), ("text", float("nan")), ("captions", [7])])
+def test_a_gap_in_records_matters_only_under_the_key_that_is_read(key: str, gap: object) -> None:
+    draw("images")
+    records = [{"image": name, key: b, "description": a} for name, (a, b) in TWO.items()]
+    records[2][key] = gap
+    write("d.json", records)
+    with pytest.raises(DataError, match=r"d.json: entry 3\b"):
+        found("data")
+    assert captions(found("data", "--role", "caption=description")) == ONE
+    write("d.json", [own | {"label": ["cat", "dog"][n % 2]} for n, own in enumerate(records)])
+    with pytest.raises(DataError, match="--role class=label"):
+        found("data")
+
+
+def test_the_original_captions_win_and_the_other_file_is_named() -> None:
+    draw("images")
+    write("Flickr8k.token.txt", rows("", "{0}#0\t{1}"))
+    write("Flickr8k.lemma.token.txt", rows("", "{0}#0\t{2}"))
+    assert captions(found("data")) == ONE and "lemma" in run_init("data", "--backbone", "tiny")
 
 
 def test_a_site_reads_an_edited_caption() -> None:

@@ -1,6 +1,7 @@
 """Reads the captions that are in no plain table: those in JSON, and those in a text file beside each image."""
 
 import json
+import math
 import os
 import re
 from collections.abc import Collection, Iterator
@@ -71,7 +72,7 @@ def captions_beside(image: Path, suffix: str) -> list[str]:
 def caption_table(file: Path) -> Table | None:
     """Return a row for each image of a JSON file with captions; None for other files. Raises DataError.
 
-    The columns are IMAGE, `caption` and the other plain values of an entry. An image without captions has an empty row.
+    The columns are IMAGE and the other keys of the entries. An image with an empty list of captions has an empty row.
     """
     if file.suffix.lower() not in json_tables.SUFFIXES:
         return None
@@ -82,7 +83,7 @@ def caption_table(file: Path) -> Table | None:
         return None
     try:
         entries = _entries(json_tables.parse(data))
-        if not any(isinstance(own, dict) and _first(own, IMAGE_KEYS) and _first(own, CAPTION_KEYS) for own in entries):
+        if not any(map(_may_have_caption, _dicts(entries))):
             return None
         rows = [_row(entry, f"entry {number}") for number, entry in enumerate(entries, start=1)]
     except (ValueError, RecursionError) as e:
@@ -105,6 +106,12 @@ def _entries(value: Any) -> list[Any]:
         case dict() if 2 * len(texts := set(map(str, value.values()))) > len(value) and are_phrases(texts, 3):
             return [{"file": name, "caption": own} for name, own in value.items()]
     return []
+
+
+def _may_have_caption(entry: dict[str, Any]) -> bool:
+    """Whether an entry names an image, and has a usual key for captions or a phrase under another one."""
+    phrases = (are_phrases([_cell(own)], 3) for key, own in entry.items() if key not in IMAGE_KEYS)
+    return bool(_first(entry, IMAGE_KEYS) and (_first(entry, CAPTION_KEYS) or any(phrases)))
 
 
 def _dicts(values: Collection[Any]) -> Iterator[dict[str, Any]]:
@@ -134,16 +141,27 @@ def _row(entry: Any, at: str) -> dict[str, Any]:
     """The cells of one entry. Raises ValueError."""
     if not (isinstance(entry, dict) and isinstance(name := _first(entry, IMAGE_KEYS), str)):
         raise ValueError(f"{at} names no image file")
-    if not (captions := _captions(_first(entry, CAPTION_KEYS), f"{at} ({shorten(name)})")):
+    if _first(entry, CAPTION_KEYS) == []:
         return {}
     if (folder := entry.get("filepath")) and isinstance(folder, str):
         name = folder if folder.endswith(name) else f"{folder.rstrip('/')}/{name}"
-    known = (IMAGE, *IMAGE_KEYS, *CAPTION_KEYS, *BOOKKEEPING)
-    others = {key: own for key, own in entry.items() if key not in known and isinstance(own, str | int | float)}
-    if others.get("split") == "restval":  # Karpathy's further training images
-        others["split"] = "train"
-    cell = json.dumps(captions, ensure_ascii=False).replace("' '", "'\\u0020'")  # or it looks like a NumPy array
-    return {IMAGE: name, "caption": cell} | others
+    cells = {key: _cell(own) for key, own in entry.items() if key not in (IMAGE, *IMAGE_KEYS, *BOOKKEEPING)}
+    if cells.get("split") == "restval":  # Karpathy's further training images
+        cells["split"] = "train"
+    if "sentences" in cells and "caption" not in cells:
+        cells["caption"] = cells.pop("sentences")
+    return {IMAGE: name} | {key: cell for key, cell in cells.items() if cell or key in CAPTION_KEYS}
+
+
+def _cell(value: Any) -> str:
+    """A plain value or a list of texts. All else is an empty cell, which only the column of the captions refuses."""
+    if isinstance(value, str | int) or (isinstance(value, float) and not math.isnan(value)):
+        return str(value)
+    try:
+        cell = json.dumps(_captions(value, ""), ensure_ascii=False)
+    except ValueError:
+        return ""
+    return cell.replace("' '", "'\\u0020'")  # or it looks like a NumPy array
 
 
 def _first(entry: dict[str, Any], keys: Collection[str]) -> Any:

@@ -248,7 +248,9 @@ def column_indices(header: Sequence[str], short_titles: Sequence[str] = ()) -> d
 def caption_series(header: Sequence[str]) -> dict[str, list[str]]:
     """The plain names of numbered columns such as `caption_1` and `caption_2`, by their common name `caption_*`."""
     matches = filter(None, map(NUMBERED_CAPTION.fullmatch, map(str.lower, header)))
-    return lists_by_key((f"{found[1]}*", plain(found[0])) for found in matches)
+    series = lists_by_key((f"{found[1]}*", plain(found[0])) for found in matches)
+    # The first may lack its number.
+    return {name: [*{name.rstrip(" _.-*")}.intersection(map(plain, header)), *own] for name, own in series.items()}
 
 
 def is_group_name(name: str) -> bool:

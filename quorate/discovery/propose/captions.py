@@ -1,6 +1,5 @@
 """Finds captions in a text file beside each image, and decides between captions and classes."""
 
-import re
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -16,6 +15,7 @@ from quorate.discovery.propose.levels import layout_of, levels_of, role
 from quorate.discovery.propose.sheets import sample
 from quorate.discovery.propose.tables import FEW_NAMESAKES, LAST_RESORT
 from quorate.discovery.reading import Reading
+from quorate.infra.terminal.formatting import listed
 from quorate.schemas.errors import DataError
 
 SUFFIXES = (".caption", ".txt", ".TXT")
@@ -42,12 +42,22 @@ def classes_or_captions(readings: Sequence[Reading], files: Files) -> list[Readi
     if files.choices.names_classes or not any(own.recipe.target == "caption" for own in readings):
         return list(readings)
     readings = [own for own in readings if not (own.is_folder and own.classes and _has_false_classes(own, files))]
-    has_better = any(own.score > LAST_RESORT for own in readings)
-    return [own for own in readings if not (has_better and own.score == LAST_RESORT)]
+    if any(own.score > LAST_RESORT for own in readings):
+        return [own for own in readings if own.score != LAST_RESORT]
+    # The first of equals wins. A derived file has the longer name, as `Flickr8k.lemma.token.txt` does.
+    return sorted(readings, key=lambda own: (own.is_folder, len(str(own.recipe.file))))
 
 
 def unused_captions(recipe: Recipe, files: Files) -> list[Finding]:
-    """Return a note on how to train on captions, if the data have some beside their preselected classes."""
+    """Say how to train on other captions: those of a second file, or those beside the preselected classes."""
+    if recipe.target == "caption" and recipe.file:
+        others = [
+            own.file.name for own in files.families if own.file != recipe.file and "caption" in own.members[0][0].roles
+        ]
+        text = f"the captions are those of {recipe.file.name}, and not those of {listed(others)}"
+        return (
+            [Finding("unused captions", text, "to use another file, name it in place of the folder")] if others else []
+        )
     if recipe.target == "caption" or files.choices.names_classes or files.is_huggingface:
         return []
     names = [title for family in files.families if (title := family.members[0][0].caption_title)]
@@ -94,8 +104,5 @@ def _layout(tree: FileTree, paths: Sequence[str]) -> str:
 
 
 def _are_batches(names: Sequence[str]) -> bool:
-    """Whether folders are img2dataset's shards (`00000`), or have kohya's repeats (`10_cat`) and no running numbers."""
-    repeats = [int(found[1]) for name in names if (found := re.fullmatch(r"([1-9]\d*)_\D.*", name))]
-    if repeats and len(repeats) == len(names):
-        return sorted(repeats) != list(range(min(repeats), min(repeats) + len(names)))
+    """Whether folders are img2dataset's shards."""
     return "00000" in names and all(map(str.isdecimal, names))

@@ -156,7 +156,8 @@ class Columns:
         """The title of the column that is likeliest to have captions, or `caption_*` for several; empty for none."""
         sheet, series = self.whole, caption_series(self.whole.header)
         titles = sheet.header if len(sheet.header) == 2 else likely_captions([*series, *sheet.header])
-        for title in titles:
+        counted = (title for title in sheet.header if f"{title}_number" in sheet.header)  # Flickr30k's `comment`
+        for title in (*titles, *counted):
             if any(self._has_captions(sheet.index_of(name)) for name in series.get(title, [title])):
                 return title
         return ""

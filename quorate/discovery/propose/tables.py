@@ -28,7 +28,7 @@ from quorate.discovery.reading import Choices, Reading
 from quorate.infra.formats.tables import WrongEncoding
 from quorate.schemas.errors import DataError
 
-TABLE_NAME = re.compile(r".*\.(csv|tsv|txt|lst|xls[xmb]?|ods)", re.IGNORECASE)
+TABLE_NAME = re.compile(r".*\.(csv|tsv|txt|lst|xls[xmb]?|ods)|.*results_\d+\.token", re.IGNORECASE)
 JSON_NAME = re.compile(r".*\.jsonl?", re.IGNORECASE)
 JOINED_NAME = re.compile(f"{TABLE_NAME.pattern}|{JSON_NAME.pattern}", re.IGNORECASE)
 NOT_LABELS = re.compile(r"submission|predictions?|readme|licen[sc]e|requirements", re.IGNORECASE)
