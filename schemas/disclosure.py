@@ -5,7 +5,7 @@ tests/runs/test_disclosure.py fails if a message has a field or a metric that is
 """
 
 from collections.abc import Callable, Iterable, Mapping, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 from pydantic import BaseModel
@@ -35,6 +35,7 @@ class Disclosure:
 
     fields: those that carry it, separated by spaces, by the name of their class or under one of KEYED.
     when: in words, if not always. is_sent: whether an experiment may ask for it. is_allowed: whether a policy agrees.
+    with_captions: `what` for a run on captions, if that differs; empty if such a run computes none of it.
     """
 
     what: str
@@ -42,6 +43,7 @@ class Disclosure:
     when: str = ""
     is_sent: Callable[[ExperimentJson], object] = lambda _: True
     is_allowed: Callable[[Policy], bool] = lambda _: True
+    with_captions: str | None = None
 
     def __str__(self) -> str:
         return f"{self.what} ({self.when})" if self.when else self.what
@@ -108,6 +110,7 @@ COMPARISONS = Disclosure(
 RARE = Disclosure(
     "how many test images its rare classes have, and their accuracy",
     {"metrics": "tail tail_zero_shot tail_examples"},
+    with_captions="",
     when=_WITH_SCORES,
     is_sent=_sends_scores,
     is_allowed=lambda policy: policy.per_class,
@@ -127,6 +130,7 @@ MATRICES = Disclosure(
         "Retrieval": "image_to_text_1 image_to_text_5 text_to_image_1 text_to_image_5",
         "Baselines": "commonest",
     },
+    with_captions="recalls with the captions of each image averaged",
     when="with `evaluate.per_class`",
     is_sent=_sends_per_class,
     is_allowed=lambda policy: policy.per_class,
@@ -163,6 +167,7 @@ DOUBT = Disclosure(
         "Confidence": "images right sums grouped_pairs",
         "Margins": "right wrong",
     },
+    with_captions="",
     when="with `evaluate.per_class`, and never with `privacy` or a `min_count`",
     is_sent=lambda experiment: _sends_per_class(experiment) and not experiment.get("privacy"),
     is_allowed=lambda policy: policy.allows_all_counts,
@@ -170,6 +175,7 @@ DOUBT = Disclosure(
 VISITOR_COUNTS = Disclosure(
     "how many test and validation images each class has, and how many the main model and that for new owners find",
     {"ClientResult": "visitors", "MixCounts": "images grouped_pairs main mixed"},
+    with_captions="",
     when="with a model for new owners and `evaluate.per_class`, and never with `privacy` or a `min_count`",
     is_sent=lambda experiment: _has_visitors(experiment) and DOUBT.is_sent(experiment),
     is_allowed=DOUBT.is_allowed,
@@ -190,6 +196,7 @@ DISCLOSURES = (
             "ClientResult": "client weight",
             "Label": "client weight",
         },
+        with_captions="the names of the site and its owners, and the numbers of images and of unreadable files",
     ),
     Disclosure(
         "which labels each owner records, and whether the policy has `share_lone_labels`",
@@ -218,6 +225,7 @@ DISCLOSURES = (
     Disclosure(
         "which classes lack test or training images or are in one fold, and why an owner has no test image",
         {"Description": "gaps", "Gaps": "owners without_test without_training one_fold"},
+        with_captions="why an owner has no test image",
         when="with `evaluate.per_class`, and never with `privacy` or a `min_count`",
         is_sent=DOUBT.is_sent,
         is_allowed=DOUBT.is_allowed,
@@ -225,6 +233,7 @@ DISCLOSURES = (
     Disclosure(
         "the new names of renamed, merged or split classes",
         {"SplitChanges": "relabelled"},
+        with_captions="",
         when="with `start_from`, and never with `privacy`, a `min_count` or `per_class: false`",
         is_sent=lambda experiment: experiment.get("start_from") and not experiment.get("privacy"),
         is_allowed=lambda policy: policy.allows_all_counts,
@@ -232,6 +241,7 @@ DISCLOSURES = (
     Disclosure(
         "updates, which the method computes from the images and their labels",
         {"ClientResult": "update payload_bytes", "BlobRef": "key sha256 size"},
+        with_captions="updates, which the method computes from the images and their captions",
     ),
     Disclosure(
         "in these updates, the mean and the deviation of each owner's features",
@@ -278,6 +288,7 @@ DISCLOSURES = (
             "Predictions": "histograms",
             "Histogram": "own others",
         },
+        with_captions="",
         when="with `evaluate.per_class`, and never with a `min_count`",
         is_sent=_sends_per_class,
         is_allowed=lambda policy: policy.allows_all_counts,
@@ -303,6 +314,7 @@ DISCLOSURES = (
         "and the other sites that send theirs; they can show which classes the owner has, and whether an image was "
         "used",
         {"ClientResult": "own_model"},
+        with_captions="",
         when="only with `share_own_model: true` in the site's policy, and never with `privacy` or `secure_aggregation`",
         is_sent=_is_unprotected,
         is_allowed=lambda policy: policy.share_own_model,
@@ -382,6 +394,14 @@ MOST_REVEALING: ExperimentJson = {
 def disclosures(experiment: ExperimentJson, policy: Policy | None = None) -> list[Disclosure]:
     """What may leave in a run of this experiment: a site with this policy, or else any site."""
     return [item for item in DISCLOSURES if item.is_sent(experiment) and (policy is None or item.is_allowed(policy))]
+
+
+def in_words(experiment: ExperimentJson) -> list[str]:
+    """What may leave any site in such a run, in the terms of its objective."""
+    rows = disclosures(experiment)
+    if experiment.get("objective") == "captions":
+        rows = [replace(row, what=row.with_captions or row.what) for row in rows if row.with_captions != ""]
+    return list(map(str, rows))
 
 
 def listed(groups: Iterable[Mapping[str, str]]) -> Listed:

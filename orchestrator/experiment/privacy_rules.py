@@ -120,7 +120,7 @@ def _per_unit(plan: Plan, unit: str) -> Iterator[str]:
             f"privacy per {unit} does not take {IN_WORDS[e.objective]}; use method fedavg with privacy.unit: client, "
             "or secure_aggregation without privacy"
         )
-    if not traits.clips:
+    if not traits.clips and e.objective != "captions":
         yield f"privacy per {unit} needs a method that clips each {unit}, which {e.method.name} does not; use logistic"
     if e.start_from:
         uncovered = f"privacy per {unit} covers neither an earlier model nor its split"

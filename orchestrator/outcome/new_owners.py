@@ -4,11 +4,13 @@ from collections.abc import Iterator
 
 from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome.confidence_intervals import share_interval
+from quorate.orchestrator.outcome.retrieval import retrieval_at
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.scores.class_scores import _units
 from quorate.schemas.scores.overall import FEWEST_OF_OWNER
 
 MOST_NAMED = 3
+_HARMED = "the model is clearly worse than no training for the held-out {}; for such a new owner, {}"
 
 
 def warnings(evaluations: Evaluations, version: int) -> Iterator[str]:
@@ -16,6 +18,9 @@ def warnings(evaluations: Evaluations, version: int) -> Iterator[str]:
     if evaluations.experiment.get("objective") == "multi_label":
         return
     yield from _unsure_scores(evaluations, version)
+    if evaluations.experiment.get("objective") == "captions":
+        yield from _lower_recalls(evaluations, version)
+        return
     share = evaluations.experiment.get("model", {}).get("zero_shot_for_visitors", 0.0)
     harmed = [
         f"{owner} ({percent(accuracy)} against {percent(evaluations.zero_shot[owner])})"
@@ -26,8 +31,18 @@ def warnings(evaluations: Evaluations, version: int) -> Iterator[str]:
         mixing = "raise model.zero_shot_for_visitors" if share else "set model.zero_shot_for_visitors: 0.5"
         would_help = evaluations.zero_shot_share(version) == share and not evaluations.experiment.get("privacy")
         cure = "use quorate adapt" + (f", or with logistic or fedclip {mixing}" if would_help else "")
-        who = listed(harmed, MOST_NAMED)
-        yield f"the model is clearly worse than no training for the held-out {who}; for such a new owner, {cure}"
+        yield _HARMED.format(listed(harmed, MOST_NAMED), cure)
+
+
+def _lower_recalls(evaluations: Evaluations, version: int) -> Iterator[str]:
+    found = retrieval_at(evaluations, version)
+    harmed = [
+        f"{owner} (mean recall {percent(own.final['mean'].value)} against {percent(own.zero_shot['mean'])})"
+        for owner, own in (found.held_out.items() if found else ())
+        if own.zero_shot.get("mean", 0.0) > own.final["mean"].high
+    ]
+    if harmed:
+        yield _HARMED.format(listed(harmed, MOST_NAMED), "start a new run in which it takes part")
 
 
 def _unsure_scores(evaluations: Evaluations, version: int) -> Iterator[str]:

@@ -64,7 +64,7 @@ class Answers:
 
     def benefit(self) -> Benefit | None:
         """The federation against each owner alone; None if nobody has compared them."""
-        if not self.baselines:
+        if not self.baselines or (self.has_captions and len(self.evaluations.clients) == 1):
             return None
         evaluations = self.evaluations
         personal = self.question("personal") if "personal" in self._pairs else None

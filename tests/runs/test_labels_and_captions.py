@@ -96,6 +96,7 @@ def test_an_export_predicts_the_same(results, objective, monkeypatch, capsys):
     folder = result.export(f"export-{objective}", onnx=objective == "captions")
     if objective == "captions":
         assert_export_as_recorded(folder, "captions")
+        assert "classes" not in (folder / "README.md").read_text(encoding="utf-8")
     expected = command("predict", result.name, *arguments)
     monkeypatch.setattr(sys, "argv", ["load.py", *arguments])
     monkeypatch.setattr(sys, "path", list(sys.path))

@@ -21,6 +21,8 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.outcome import retrieval, summary
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports import short_report, site_results
+from quorate.schemas import disclosure
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.scoring import recalls as scoring
@@ -79,6 +81,34 @@ def test_a_held_out_owner_searches_its_own_images(experiment):
     unseen = sum(picture not in trained for picture in pictures[2::3])
     assert (report.retrieval.pooled.images, report.retrieval.held_out["owner-2"].images) == (24, unseen)
     assert f"among {unseen} images" in " ".join(short_report.result(report))
+    events = read_journal(Path("runs", report.run))
+    for joint, warnings in ((0.25, 1), (0.74, 0)):
+        for event in (own for own in events if own.client == "owner-2" and "recalls" in own.facts):
+            event.facts["recalls"] |= {"joint": [joint] * 7, "zero_shot": [0.75] * 7}
+        said = [own for own in summary.build_report(report.run, events, None).warnings if "worse" in own]
+        assert len(said) == warnings
+        assert all(f"recall {percent(joint)}" in own and "new run" in own and "adapt" not in own for own in said)
+
+
+def test_a_single_owner_is_not_asked_about_joining(experiment):
+    params = experiment["data"]["params"] | {"columns": {"caption": "caption", "domain": "client"}}
+    data = {"name": "csv", "params": params, "hold_out": ["owner-1", "owner-2"]}
+    result = quorate.run(experiment | {"data": data, "method": "cca", "rounds": {"versions": 2}})
+    page = result.report().read_text(encoding="utf-8")
+    assert "joining" not in page + command("report", result.name)
+
+
+def test_the_best_version_has_no_figures_of_another_measure(experiment):
+    page = quorate.run(experiment | {"evaluate": {"every": 1}}).report().read_text(encoding="utf-8")
+    assert "%" not in re.search("best by validation.*", page)[0]
+
+
+def test_refusals_advise_only_what_takes_captions(result, experiment):
+    with pytest.raises(ConfigError, match="new run"):
+        quorate.adapt(result.name, "images.csv", to="adapted")
+    with pytest.raises(ConfigError, match="unit: client") as refused:
+        plan(Experiment.model_validate(experiment | {"privacy": {"epsilon": 3, "unit": "image"}}))
+    assert "logistic" not in str(refused.value)
 
 
 def test_personal_models_are_not_pooled(experiment):
@@ -124,6 +154,9 @@ def test_a_site_sends_and_sees_the_recalls_of_its_owners(result, experiment, tmp
     report = runs.execute(plan(Experiment.model_validate(at_site)), runtime, "r", ignore).report
     assert report.retrieval.pooled is None and report.long_captions == LONG
     assert report.retrieval.within_owners.alone == pytest.approx(result.details.retrieval.within_owners.alone)
+    unsaid = disclosure.listed(row.fields for row in disclosure.DISCLOSURES if row.with_captions == "")
+    names = "|".join(name for kind, name in unsaid if kind in ("ClientResult", "Predictions", *disclosure.KEYED))
+    assert not re.findall(rf'"({names})": ?(?!null|0\.0[,}}]|\[]|{{}})\S'.encode(), b"".join(bus.sent))
     rows = list(site_results.own_scores(KeptResults(tmp_path / "private")))
     assert {row["owner"]: row["retrieval"] for row in rows} == report.retrieval.model_dump()["owners"]
     site_results.print_scores(rows, stdout())

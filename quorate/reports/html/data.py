@@ -19,6 +19,7 @@ from quorate.schemas.from_events.measure import Measure, measured
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.messages import ALL
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.report import Accuracies
 from quorate.schemas.run_records import Event, LedgerEntry
@@ -184,6 +185,8 @@ def _curve(accuracies: Iterable[tuple[int, float | None]], times: Mapping[int, f
 
 def _validation(evaluations: Evaluations, timeline: RunTimeline) -> list[tuple[int, float | None]]:
     """By version. Workers of earlier releases report it only with their updates, for the version before."""
+    if profile_of(evaluations.method).sums_validation_images:  # the model has learned from them
+        return []
     scores = [(version, evaluations.validation(version)) for version in sorted(evaluations.facts)]
     is_known = any(score is not None for _, score in scores)
     return scores if is_known else [(r.version - 1, r.validation) for r in timeline.rounds]

@@ -128,8 +128,9 @@ def _for_other_images(choices: Choices, added: Option) -> Option:
 def check_objective(facts: AdapterFacts) -> None:
     """Raises ConfigError unless the model gives one class per image."""
     if facts.objective != "single_label":
-        method = " and method: logistic" * (facts.objective == "multi_label")
-        hint = f"write an experiment for your table with `quorate init`, and run it with start_from{method}"
+        hint = "write an experiment for your table with `quorate init`, and run it with start_from and method: logistic"
+        if facts.objective == "captions":
+            hint = "start a new run in which the new owner takes part"
         message = f"only a model with one class per image can be adapted, and this one has {IN_WORDS[facts.objective]}"
         raise ConfigError(message, hint=hint)
 

@@ -7,7 +7,7 @@ from math import sqrt
 from quorate.infra.plugins import plugin_class
 from quorate.orchestrator.privacy.budget import group_epsilon
 from quorate.schemas.adapter import AdapterFacts
-from quorate.schemas.disclosure import disclosures
+from quorate.schemas.disclosure import in_words
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.from_events.evaluations import Evaluations
@@ -64,7 +64,7 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
         yield "The sites sent their images to the black boxes that the method names. The run could get from a site:"
     else:
         yield "Image files and their names never left the sites. The run could get from a site:"
-    yield "\n".join(f"- {item}" for item in disclosures(experiment))
+    yield "\n".join(f"- {item}" for item in in_words(experiment))
     yield f"The updates are those of the method (transforms applied to them: {text(transforms)}). {sends}".strip()
     if sites and re.match(r"0\.[0-3]\.", report.code_version):
         yield BEFORE_0_4

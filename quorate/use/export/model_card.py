@@ -224,11 +224,12 @@ def onnx_content(facts: AdapterFacts, flags: Sequence[str], difference: float) -
 
 def _use(card: CardData, *, has_held_out: bool) -> list[str]:
     output, usage = ("probabilities", "") if card.facts.classes else ("embeddings", TEXTS_USAGE)
+    classes = "classes in the order of the probabilities, prompts, " if card.facts.classes else ""
     rows = [
-        ("`load.py`", "loads CLIP, attaches the adapter, prints the most likely classes"),
+        ("`load.py`", f"loads CLIP, attaches the adapter, prints the most likely {'classes' if classes else 'texts'}"),
         ("`adapter.pt2`", PROGRAM[card.is_cached].format(output)),
         ("`adapter.safetensors`", "the tensors and their metadata, for `quorate predict`"),
-        ("`config.json`", "classes in the order of the probabilities, prompts, method, backbone, preprocessing"),
+        ("`config.json`", f"{classes}method, backbone, preprocessing"),
         ("`decoding/`", f"reads images exactly as in training; {DECODING_NEEDS}"),
         ("`encoder.py`", ENCODER[card.is_cached]),
         *([] if card.facts.classes else [("`vectors.py`", VECTORS)]),
