@@ -29,6 +29,7 @@ from quorate.infra.plugins import load
 from quorate.learning.linear import cca
 from quorate.learning.method import Examples
 from quorate.learning.methods._moments import symmetric
+from quorate.learning.retrieval import recalls
 from quorate.models._inner_blocks import inner_blocks
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.scores.retrieval import Recalls
@@ -40,6 +41,7 @@ RUNS: dict[str, dict[str, Any]] = {
     "cca without inner blocks": {"model": {"inner_blocks": False}},
     "fedavg": {"method": "fedavg"},
 }
+QUICK = {"every": 0, "alone": False}
 FEW, DRAWS = (50, 100, 400), 5
 RATES = (1e-4, 3e-4, 1e-3, 3e-3, 1e-2)
 SUMMED, PROBES, RIDGE = (100, 400, 800, 1900), 200, 1e-6
@@ -69,7 +71,7 @@ class Pairs:
 
     def recalls(self, train: list[str], test: list[str], changes: Mapping[str, Any]) -> Recalls:
         """Run it, and return the recalls among all test images."""
-        changes = {"evaluate": {"every": 0, "alone": False}, **changes}
+        changes = {"evaluate": QUICK, **changes}
         with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
             scores = quorate.run(self.experiment(train, test), verbose=False, **changes).details.retrieval
         assert scores and scores.pooled
@@ -108,6 +110,26 @@ def few(pairs: Pairs) -> None:
         found = (pairs.recalls(train, pairs.images("test"), {}) for train in draws)
         gains = sorted(one.final["mean"].value - one.zero_shot["mean"] for one in found)
         click.echo(f"{count} images: {' '.join(f'{gain:+.1%}' for gain in gains)}")
+
+
+@main.command()
+@click.pass_obj
+def unseen(pairs: Pairs) -> None:
+    """Train without each owner in turn, and print how its test pairs are found among all; beside zero-shot."""
+    test, owner_of = pairs.images("test"), {row["path"]: row["owner"] for row in pairs.rows}
+    rows = [row for row in pairs.rows if row["split"] == "test"]
+    texts, image_of_text = [row["caption"] for row in rows], torch.tensor([test.index(row["path"]) for row in rows])
+    for method in ("zero_shot", "cca"):
+        found = []
+        for owner in sorted(set(owner_of.values())):
+            parts = ([path for path in pairs.images(split) if owner_of[path] != owner] for split in ("train", "test"))
+            with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
+                result = quorate.run(pairs.experiment(*parts), method=method, evaluate=QUICK, verbose=False)
+                images, distinct = torch.tensor(result.embed_images(test)), sorted(set(texts))
+                vectors = torch.tensor(result.embed_texts(distinct))[list(map(distinct.index, texts))]
+            found.append(recalls(images, vectors, image_of_text)[[owner_of[path] == owner for path in test]])
+        to_text, to_image = torch.cat(found).mean(dim=0).view(2, -1).mean(dim=1)
+        click.echo(f"{method}: text to image {to_image:.1%}, image to text {to_text:.1%}")
 
 
 @main.command()

@@ -43,6 +43,8 @@ def _objective(plan: Plan) -> Iterator[str]:
         yield "a run on captions has no classes; leave out model.classes"
     if (e.objective, e.method.params.get("loss")) in (("multi_label", "contrastive"), ("captions", "cross_entropy")):
         yield f"objective {e.objective} has a loss of its own; leave out method.params.loss"
+    if e.method_profile.sums_validation_images and e.evaluate.patience:
+        yield f"method {name} ends by itself, and learns from the validation images; leave out evaluate.patience"
     if e.method_profile.sums_validation_images and plan.versions and e.start_from:
         yield f"method {name} keeps nothing of an earlier model; leave out start_from, and train on all images"
     if e.use_all_labels and against_all_labels(e, plan.method.traits):

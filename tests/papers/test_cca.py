@@ -67,20 +67,22 @@ def test_the_captions_of_an_image_share_a_weight_of_one(monkeypatch):
 
 def test_without_a_ridge_the_variates_have_the_canonical_correlations_and_no_others():
     x, t, weights = rows_and_weights(pairs(400))
-    (fitted,) = cca.fit(cca.second_moments(cca.Projections(DIM, 1.0), pairs(400)), DIM, [1e-9])
+    (fitted,) = cca.fit(cca.second_moments(cca.Projections(DIM, 1.0), pairs(400)), DIM, [1e-9], 0.5)
     centred = [weights.sqrt()[:, None] * (side - weights @ side / 400) for side in (x, t)]
     angles = torch.linalg.svdvals(torch.linalg.qr(centred[0]).Q.T @ torch.linalg.qr(centred[1]).Q)
     u, v = (rows @ fitted[f"{s}_side.weight"].double().T for rows, s in zip(centred, ("image", "text"), strict=True))
     for one, other, power in ((u, u, 2), (v, v, 2), (u, v, 3)):
-        torch.testing.assert_close(one.T @ other / 400, angles.pow(power).diag(), atol=1e-5, rtol=0)
+        torch.testing.assert_close(
+            one.T @ other / 400, angles.pow(power).diag() / angles.square().sum(), atol=1e-5, rtol=0
+        )
 
 
 def test_owners_with_their_own_topics_get_the_model_of_all_pooled_pairs():
     train, val, test = pairs(400), pairs(100, 1), pairs(100, 2)
-    joint, _ = trained(divided(train, val, 4), shrinkages=[0.1], mixes=[0.2])
+    joint, _ = trained(divided(train, val, 4), shrinkages=[0.1], share=0.8)
     pooled = cca.Projections(DIM, 1.0)
-    (fitted,) = cca.fit(cca.second_moments(pooled, train) + cca.second_moments(pooled, val), DIM, [0.1])
-    pooled.load_state_dict(cca.mixed(fitted, 0.2))
+    (fitted,) = cca.fit(cca.second_moments(pooled, train) + cca.second_moments(pooled, val), DIM, [0.1], 0.8)
+    pooled.load_state_dict(fitted)
     torch.testing.assert_close(scores(joint, test), scores(pooled, test), atol=1e-4, rtol=0)
     assert gain(joint, test) > 0.3
 
@@ -101,13 +103,23 @@ def test_the_model_is_zero_shot_until_enough_images_have_scored_it(rounds, valid
 def test_few_images_do_not_spoil_a_backbone_that_is_right_already(monkeypatch):
     def worst():
         draws = (divided(pairs(24, seed, 1), pairs(16, 50 + seed, 1), 2) for seed in range(20))
-        return min(gain(trained(owners)[0], pairs(300, 99, 1)) for owners in draws)
+        return min(gain(trained(owners, share=0.65)[0], pairs(300, 99, 1)) for owners in draws)
 
     assert worst() > -0.02
-    monkeypatch.setattr(cca, "choose", lambda _: 1)  # as if chance had favoured the boldest candidate
+    monkeypatch.setattr(cca, "choose", lambda _: 0)  # as if chance had favoured the boldest candidate
     assert worst() > -0.02
     monkeypatch.setattr(cca, "PRIOR_IMAGES", 0)
     assert worst() < -0.02
+
+
+def test_a_text_far_from_the_captions_is_matched_mostly_by_the_backbone():
+    side = cca.Projection(2, 2)
+    side.load_state_dict(
+        {"weight": torch.tensor([0.5, 3.0]).diag(), "mean": torch.zeros(2), "share": torch.tensor([0.45])}
+    )
+    embeddings = side(torch.eye(2))
+    assert embeddings[:, :2].square().sum(dim=1).tolist() == pytest.approx([0.45, 0.45 / 9])
+    assert embeddings.norm(dim=1).tolist() == pytest.approx([1, 1])
 
 
 def test_a_steady_gain_beats_a_larger_one_that_may_be_chance():
@@ -142,7 +154,7 @@ def test_it_learns_from_the_mean_of_the_last_inner_block_however_little_that_var
     assert gain(trained(owners, setting=setting)[0], hidden(pairs(100, 2))) > 0.2
 
 
-@pytest.mark.parametrize("params", [{"shrinkages": [100]}, {"mixes": [0.8]}])
+@pytest.mark.parametrize("params", [{"shrinkages": [100]}, {"share": 0.2}])
 def test_each_parameter_changes_the_result(params):
     owners, test = [(pairs(60), pairs(60, 1))], pairs(20, 2)
     usual, other = (scores(trained(owners, **given)[0], test) for given in ({}, params))

@@ -12,20 +12,20 @@ import torch
 from torch import nn
 from torch.nn import functional
 
-from quorate.compute.tensors import Tensors
+from quorate.compute.tensors import Tensors, prefixed
 from quorate.data.encoding.half_features import dense
 from quorate.learning.method import Examples
 from quorate.learning.methods._moments import symmetric, triangle
 from quorate.learning.retrieval import recalls
 
-SHRINKAGES, MIXES = (0.1, 1.0), (0.6, 0.35)
-"""The default candidates. Cross-validation on the training images of two sets chose them (docs/captions.md)."""
+SHRINKAGES, SHARE = (0.1, 0.3, 1.0), 0.45
+"""The defaults. Cross-validation on the training images of two sets chose them (docs/captions.md)."""
 
 RANK = 256
 """The most pairs of directions that a model keeps."""
 
 PRIOR_IMAGES = 100
-"""With so many images, the canonical variates get half of their weight. From fewer they learn too little to lead."""
+"""With so many images, the canonical variates get half of their share, because they have learned little."""
 
 STANDARD_ERRORS = 1.5
 """A candidate must beat zero-shot by so many."""
@@ -41,24 +41,29 @@ class Projection(nn.Module):
     """One side of a model: inputs (B, W) -> unit embeddings (B, R + D).
 
     The first R numbers are the canonical variates, and the others the centred embedding of the backbone. So the product
-    of two embeddings is a mean of two cosines, in which the second has the weight `mix`. It starts as zero-shot.
+    of two embeddings is a mean of two cosines, in which the first has the weight `share`. It starts as zero-shot.
+
+    The variates of the training data have a length of about 1. Those of a text on another topic are longer, and would
+    pull it towards the known topics. So the share falls with the square of that length.
     """
 
     mean: torch.Tensor
-    mix: torch.Tensor
+    share: torch.Tensor
 
     def __init__(self, width: int, dim: int) -> None:
         super().__init__()
         self.dim = dim
         self.weight = nn.Parameter(torch.zeros(min(RANK, dim), width))
         self.register_buffer("mean", torch.zeros(width))
-        self.register_buffer("mix", torch.ones(1))
+        self.register_buffer("share", torch.zeros(1))
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """(B, W) -> (B, R + D)."""
         x = x - self.mean
-        learned = functional.normalize(x @ self.weight.T, dim=1) * (1 - self.mix).sqrt()
-        kept = functional.normalize(x[:, : self.dim], dim=1) * self.mix.sqrt()
+        variates = x @ self.weight.T
+        length = self.share.sqrt() / variates.norm(dim=1, keepdim=True).clamp(min=1)
+        learned = functional.normalize(variates, dim=1) * length
+        kept = functional.normalize(x[:, : self.dim], dim=1) * (1 - length.square()).sqrt()
         return torch.cat([learned, kept], dim=1)
 
 
@@ -96,28 +101,30 @@ def second_moments(model: Projections, examples: Examples) -> torch.Tensor:
     return triangle(gram)
 
 
-def fit(moments: torch.Tensor, dim: int, shrinkages: Sequence[float]) -> Iterator[Tensors]:
-    """Yield a model for each shrinkage, with the lowest mix. moments: a sum of `second_moments`.
+def fit(moments: torch.Tensor, dim: int, shrinkages: Sequence[float], share: float) -> Iterator[Tensors]:
+    """Yield the tensors of a model for each shrinkage. moments: a sum of `second_moments`.
 
     Each side is whitened with a ridge, which is the shrinkage times its total variance over `dim`. The singular vectors
     of the whitened cross-covariance are the canonical directions, and each is weighted by its correlation.
     """
-    gram = symmetric(moments.double(), math.isqrt(2 * len(moments))) / moments[-1].clamp(min=1)
+    images = moments[-1].clamp(min=1)
+    gram = symmetric(moments.double(), math.isqrt(2 * len(moments))) / images
     mean = gram[-1, :-1]
     covariance = gram[:-1, :-1] - mean.outer(mean)
     x, t = slice(-dim), slice(-dim, None)
-    mix = PRIOR_IMAGES / (PRIOR_IMAGES + moments[-1:].clamp(min=0))
+    share *= float(images / (images + PRIOR_IMAGES))
     whitened = zip(*(_whiteners(covariance[side, side], dim, shrinkages) for side in (x, t)), strict=True)
     for white_x, white_t in whitened:
         u, correlations, vh = torch.linalg.svd(white_x @ covariance[x, t] @ white_t.T, full_matrices=False)
-        yield {
-            "image_side.mean": mean[x].float(),
-            "text_side.mean": mean[t].float(),
-            "image_side.mix": mix.float(),
-            "text_side.mix": mix.float(),
-            "image_side.weight": ((u * correlations).T[:RANK] @ white_x).float(),
-            "text_side.weight": ((vh.T * correlations).T[:RANK] @ white_t).float(),
-        }
+        of_images = _projection((u * correlations).T[:RANK] @ white_x, mean[x], covariance[x, x], share)
+        of_texts = _projection((vh.T * correlations).T[:RANK] @ white_t, mean[t], covariance[t, t], share)
+        yield prefixed("image_side.", of_images) | prefixed("text_side.", of_texts)
+
+
+def _projection(weight: torch.Tensor, mean: torch.Tensor, covariance: torch.Tensor, share: float) -> Tensors:
+    """The tensors of one side, whose variates have a mean squared length of 1."""
+    length = (weight @ covariance * weight).sum().clamp(min=1e-9).sqrt()
+    return {"weight": (weight / length).float(), "mean": mean.float(), "share": torch.tensor([share])}
 
 
 def _whiteners(covariance: torch.Tensor, dim: int, shrinkages: Sequence[float]) -> Iterator[torch.Tensor]:
@@ -129,11 +136,6 @@ def _whiteners(covariance: torch.Tensor, dim: int, shrinkages: Sequence[float]) 
     values = values.clamp(min=1e-9)
     for shrinkage in shrinkages:
         yield (vectors / (values + shrinkage * values.sum() / dim).sqrt()).T * scales
-
-
-def mixed(fitted: Tensors, mix: float) -> Tensors:
-    """Return the model in which the canonical variates give up this share of their weight."""
-    return fitted | {name: t + mix * (1 - t) for name, t in fitted.items() if name.endswith(".mix")}
 
 
 @torch.no_grad()
@@ -164,15 +166,14 @@ def choose(summed_gains: torch.Tensor) -> int | None:
 
 
 def best_model(
-    moments: torch.Tensor, summed_gains: torch.Tensor, dim: int, shrinkages: Sequence[float], mixes: Sequence[float]
+    moments: torch.Tensor, summed_gains: torch.Tensor, dim: int, shrinkages: Sequence[float], share: float
 ) -> Tensors:
     """Return the tensors of the chosen candidate, fitted to these moments; or those of zero-shot."""
     chosen = choose(summed_gains)
     if chosen is None:
         inner = math.isqrt(2 * len(moments)) - 2 * dim - 1
         return Projections(dim, 1.0, (inner, inner)).state_dict()
-    row, column = divmod(chosen, len(mixes))
-    return mixed(next(fit(moments, dim, [shrinkages[row]])), mixes[column])
+    return next(fit(moments, dim, [shrinkages[chosen]], share))
 
 
 def own_model(train: Examples, val: Examples, scale: float, statistics: Sequence[int] = ()) -> nn.Module:
@@ -180,9 +181,8 @@ def own_model(train: Examples, val: Examples, scale: float, statistics: Sequence
     model = Projections(train.y.shape[1] - 1, scale, statistics)
     train, val = with_validation(train, val)
     moments = second_moments(model, train)
-    candidates = [mixed(fitted, mix) for fitted in fit(moments, model.dim, SHRINKAGES) for mix in MIXES]
-    scores = gains(model, candidates, val)
-    model.load_state_dict(best_model(moments + second_moments(model, val), scores, model.dim, SHRINKAGES, MIXES))
+    scores = gains(model, list(fit(moments, model.dim, SHRINKAGES, SHARE)), val)
+    model.load_state_dict(best_model(moments + second_moments(model, val), scores, model.dim, SHRINKAGES, SHARE))
     return model
 
 

@@ -8,7 +8,7 @@ import torch
 from pydantic import Field
 from torch import nn
 
-from quorate.compute.tensors import Tensors, below
+from quorate.compute.tensors import Tensors, below, prefixed
 from quorate.learning.linear import cca
 from quorate.learning.method import SOLVER, Client, Method, State, Traits, Update, added
 from quorate.learning.methods._moments import MAX_IMAGES
@@ -57,16 +57,17 @@ class Cca(Method):
     _takes_chunks = True
 
     class Params(Frozen):
-        """The candidates, which are all combinations of these values.
+        """The candidates.
 
-        shrinkages: ridges, as multiples of the features' mean variance. Few images need a larger one.
-        mixes: the weights of the backbone's own cosine in the score. With few images it gets more.
+        shrinkages: the ridge of each, as a multiple of the features' mean variance. Few images need a larger one.
+        share: the most weight of the learned cosine in the score; the rest is the backbone's own. A higher share gains
+        little, and harms searches for topics that no caption has.
         """
 
         shrinkages: tuple[Annotated[float, Field(ge=1e-4, le=1e4)], ...] = Field(
             default=cca.SHRINKAGES, min_length=1, max_length=8
         )
-        mixes: tuple[Annotated[float, Field(ge=0, le=1)], ...] = Field(default=cca.MIXES, min_length=1, max_length=8)
+        share: float = Field(default=cca.SHARE, gt=0, lt=1)
 
     params: Params
 
@@ -82,16 +83,15 @@ class Cca(Method):
         """The sums."""
         size = len(model["image_side.mean"]) + len(model["text_side.mean"]) + 1
         gram = torch.empty(size * (size + 1) // 2, device="meta")
-        candidates = len(self.params.shrinkages) * len(self.params.mixes)
-        return {TRAIN: gram, VAL: gram, GAINS: torch.empty(candidates, 3, device="meta")}
+        return {TRAIN: gram, VAL: gram, GAINS: torch.empty(len(self.params.shrinkages), 3, device="meta")}
 
     def train(self, client: Client) -> Update:
         """Send the moments; or, once the candidates have learned from them, how the owner's scores have changed."""
         model = self.build(client.setting, client.group, torch.Generator())
         train, val = cca.with_validation(client.train, client.val)
         if client.private:
-            fits = (below(f"{SOLVER}{row}.", client.incoming) for row in range(len(self.params.shrinkages)))
-            gains = cca.gains(model, [cca.mixed(fit, mix) for fit in fits for mix in self.params.mixes], val)
+            candidates = [below(f"{SOLVER}{number}.", client.incoming) for number in range(len(self.params.shrinkages))]
+            gains = cca.gains(model, candidates, val)
             sent = {GAINS: gains - client.private[GAINS].cpu()}
         else:
             gains = torch.zeros(self.form(client.incoming)[GAINS].shape)
@@ -111,11 +111,11 @@ class Cca(Method):
         if not any(t.any() for t in folded[ALL].values()):  # the run only waits for another owner
             return state
         sums, model = added(state.server, folded[ALL]), dict(state.tensors[ALL])
-        dim, shrinkages, mixes = len(model["text_side.mean"]), self.params.shrinkages, self.params.mixes
+        dim, shrinkages, share = len(model["text_side.mean"]), self.params.shrinkages, self.params.share
         if TRAIN in folded[ALL]:
-            for row, fitted in enumerate(cca.fit(sums[TRAIN], dim, shrinkages)):
-                model |= {f"{SOLVER}{row}.{name}": t for name, t in fitted.items()}
-        model |= cca.best_model(sums[TRAIN] + sums[VAL], sums[GAINS], dim, shrinkages, mixes)
+            for number, candidate in enumerate(cca.fit(sums[TRAIN], dim, shrinkages, share)):
+                model |= prefixed(f"{SOLVER}{number}.", candidate)
+        model |= cca.best_model(sums[TRAIN] + sums[VAL], sums[GAINS], dim, shrinkages, share)
         return replace(state, tensors={ALL: model}, server=sums)
 
     def model_change(self, before: State, after: State) -> float:
