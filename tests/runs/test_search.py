@@ -56,7 +56,7 @@ def tower(table):
 
 @pytest.fixture(scope="module")
 def cca(table):
-    return quorate.run(scenes_experiment(table, "captions", "cca", 2) | {"name": "cca", "model": model()})
+    return quorate.run(scenes_experiment(table, "captions", "cca", 2, share=0.8) | {"name": "cca", "model": model()})
 
 
 @pytest.fixture(params=["linear", "cca", pytest.param("tower", marks=pytest.mark.slow)])
