@@ -56,7 +56,10 @@ def tower(table):
 
 @pytest.fixture(scope="module")
 def cca(table):
-    return quorate.run(scenes_experiment(table, "captions", "cca", 2, share=0.8) | {"name": "cca", "model": model()})
+    """The backbone has random weights, so validation would rightly keep zero-shot."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("quorate.learning.linear.cca.choose", lambda _: 0)
+        return quorate.run(scenes_experiment(table, "captions", "cca", 2) | {"name": "cca", "model": model()})
 
 
 @pytest.fixture(params=["linear", "cca", pytest.param("tower", marks=pytest.mark.slow)])
