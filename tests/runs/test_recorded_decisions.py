@@ -1,7 +1,7 @@
 """The engine decides as decisions.txt says. If that is meant to change, the failing test prints the new record.
 
 A record has a line for each second in which something was decided. `v2 of ENW` lacks south.
-Each trouble meets every kind of run under the defaults of 0.36, and one kind under each of the older ones.
+Each trouble meets every kind of run under the defaults of 0.36, and one kind under each of the others.
 """
 
 import contextlib
@@ -14,6 +14,7 @@ import pytest
 
 from quorate.infra.state_store.state import FileState
 from quorate.schemas.decisions import ON_HOLD
+from quorate.schemas.earlier_defaults import RELEASES
 from tests.support.embedded import Killed
 from tests.support.four_sites import NARROW, images, joint
 from tests.support.hospitals import PENDING, REFUSES, Trouble
@@ -23,7 +24,7 @@ from tests.support.ticking import Crash, Work, assert_true_waits, ticking
 __all__ = ["images", "ticking"]
 
 RECORD = Path(__file__).with_name("decisions.txt")
-OLDER_DEFAULTS = ("0.3", "0.4", "0.29", "0.31", "0.32")
+OTHER_DEFAULTS = [release for release in RELEASES if release != "0.36"]
 ROUNDS = {"versions": 4, "in_flight": 4, "quorum": 3, "floor": 3, "deadline_s": 20, "tolerance": 0}
 RUNS = {
     "plain": {},
@@ -56,7 +57,7 @@ START_EVENTS = ("paused", "postponed", "offline")
 
 def cases():
     for row, trouble in enumerate(TROUBLES):
-        for column, defaults in enumerate(OLDER_DEFAULTS):
+        for column, defaults in enumerate(OTHER_DEFAULTS):
             yield f"{trouble} {list(RUNS)[(row + column) % len(RUNS)]} {defaults}"
         yield from (f"{trouble} {run} 0.36" for run in RUNS)
     for trouble in ("slow-to-encode", "late", "off", "dead-in-round-2"):
