@@ -275,6 +275,7 @@ def _run_to_end(
     status: Literal["finished", "failed", "cancelled"] = "finished"
     try:
         last, since = commits.last(), outages.began if outages.away else None
+        lease.version = last.version if last else 0  # the key holder may be away before that is loaded
         commit = migrated(last, commits, plan.experiment) if last else start.commit(__version__, since)
         extended = more_versions.extended(commit, commits, plan.experiment)
         loop = Loop(plan.among(commit.descriptions), runtime, commits, lease, watch)

@@ -139,7 +139,7 @@ class Attendance:
         if online := [task for task in state.unanswered() if task.site in absent - state.offline]:
             is_stuck = all(task.task_id in state.excuses for task in online)
             until += LONGEST_PAUSE_S if is_stuck else inf  # it is asked once more
-        if state.has_last_version() or (state.may_start_without(absent) and not online):
+        if state.has_last_version() or (state.may_start_without(absent) and not online and now < until):
             return until
         return max(until, deadline) + (self.spec.retries - current.retries) * deadline_s
 

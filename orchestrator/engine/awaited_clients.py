@@ -20,7 +20,7 @@ from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.orchestrator.privacy.key_holder_client import waits_announced_to
 from quorate.schemas.activity import Activity
 from quorate.schemas.decisions import ON_HOLD
-from quorate.schemas.events import KEY_HOLDER, Trouble, way_out
+from quorate.schemas.events import KEY_HOLDER, Trouble, held_versions, way_out
 from quorate.schemas.messages import STILL_ENCODING
 from quorate.schemas.run_records import Event, OpenTask
 
@@ -209,7 +209,8 @@ def showing_key_holder(state: RunState, clock: Clock, run: str) -> AbstractConte
 
     def announce(is_waiting: bool) -> None:
         who = [KEY_HOLDER] if is_waiting else []
-        waiting = _waiting(who, (), clock.now(), state.version, inf, blocked=is_waiting)
+        models = held_versions(state.journal.events, filter(None, state.roster.sites.values()))
+        waiting = _waiting(who, (), clock.now(), state.version, inf, blocked=is_waiting, models=models)
         state.journal.announce(with_troubles(_with_work(waiting, state, only_joining=True), state, run))
 
     return waits_announced_to(announce)

@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Callable, Collection
 from functools import cached_property
+from math import inf
 
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.stream import Entry
@@ -16,6 +17,7 @@ from quorate.orchestrator.engine.registration import dispensable_needs, is_refus
 from quorate.orchestrator.engine.site_monitor import GONE_S, POLL_S, SiteMonitor, gives_up_offline_sites, silence_s
 from quorate.orchestrator.engine.task_state import ATTEMPTS, Pause, TaskState
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.preflight import needs_all_sites
 from quorate.orchestrator.privacy import key_holder_client
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.journal import Journal
@@ -148,6 +150,8 @@ class StartupTasks(TaskState, Listener):
         until = self._derive_statuses(now)
         if (pause_s := self._pause_s(until, self._without_worker())) or self.awaited_sites(now):
             until += pause_s + min(self.start_s, ABSENT_S)
+        if needs_all_sites(self.plan) and not self.sites_asked_to("describe"):
+            until = inf  # round 1 would wait for the same sites again
         busy, off = awaited_clients.busy_sites(self, now), self.sites_that_are("silent", "gone")
         return awaited_clients.in_pause(self, now, until) or awaited_clients.at_start(
             self.open.values(), now, until, self.excuses, self.activity_of, busy=busy, off=off

@@ -102,7 +102,8 @@ def _troubles(spool: Spool) -> Iterator[tuple[str, dict[str, Trouble]]]:
     for job in spool.jobs():
         with suppress(QuorateError, OSError):
             if job.is_open() and not job.is_cancelled() and (progress := job.progress()):
-                yield job.name, progress.troubles
+                waits = job.has_loop() or spool.service()  # a stopped coordinator waits for nobody
+                yield job.name, {site: t for site, t in progress.troubles.items() if waits or t.kind != "absence"}
 
 
 def _versions(settings: Settings) -> dict[str, str]:

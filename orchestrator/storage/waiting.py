@@ -15,9 +15,14 @@ KEPT_S, BLOCKED_S = 60.0, 3600.0
 
 
 def save_waiting(state: StateStore, run: str, event: Event) -> None:
-    """Store the event if it is `waiting`. The run does not depend on that."""
+    """Store the event if it is `waiting`. The run does not depend on that.
+
+    A blocked loop that has lost its state keeps what was last known of the sites' models.
+    """
     if event.event == "waiting":
         with suppress(StoreError):
+            if event.facts.get("blocked") and (before := read_waiting(state, run, event.version)):
+                event = event.model_copy(update={"facts": {"models": before.models} | event.facts})
             state.beat(run, WAITING, BLOCKED_S if event.facts.get("blocked") else KEPT_S, event.model_dump_json())
 
 

@@ -5,6 +5,7 @@ import click
 from quorate.cli.cancel import stores_of_open_run
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import keys
+from quorate.orchestrator.storage.waiting import read_waiting
 from quorate.schemas.errors import ConfigError
 
 
@@ -18,14 +19,22 @@ def finish(name: str) -> None:
     job = Spool().job(name)
     if job.is_open():
         progress = job.progress()
-        _require_model(name, progress.version if progress else 0)
+        version, waiting = (progress.version, progress.waiting_now()) if progress else (0, None)
+        _require_model(name, version)
         job.finish()
         when = "" if job.has_loop() else " when the service runs it"
     else:
         runtime = stores_of_open_run(name, was_submitted=job.exists())
-        _require_model(name, max(map(keys.commit_version, runtime.blobs.keys(keys.versions(name))), default=0))
+        version = max(map(keys.commit_version, runtime.blobs.keys(keys.versions(name))), default=0)
+        _require_model(name, version)
+        waiting = read_waiting(runtime.state, name, version)
         runtime.state.flag(name, "finish")
         when = "" if runtime.state.owner(name) else f" when it is resumed: quorate run --resume {name}"
+    if waiting and waiting.blocked:
+        when += (
+            f", but it needs the key holder for that, which has not answered yet; `quorate cancel {name}` ends the run "
+            f"without it, and `quorate export {name} --version {version} --to DIR` gives you the last version"
+        )
     click.echo(f"run {name} will score its last version and finish{when}", err=True)
 
 

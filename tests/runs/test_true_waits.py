@@ -23,7 +23,7 @@ from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder
 from quorate.orchestrator.privacy.key_holder_server import answer
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.service.loop_process import Feed
-from quorate.orchestrator.service.spool import Spool, Submission
+from quorate.orchestrator.service.spool import Job, Spool, Submission
 from quorate.orchestrator.storage import outages
 from quorate.orchestrator.storage.waiting import save_waiting
 from quorate.schemas.events import KEY_HOLDER
@@ -174,8 +174,12 @@ def test_the_last_site_is_not_blamed_for_the_time_of_the_others(ticking, masks, 
 @pytest.fixture(params=["describe", "train"])
 def without_key_holder(request, ticking, tmp_path, monkeypatch):
     """The key holder goes away while north works on a task of this kind, and returns at second 100."""
-    holder, ticking.key_holder = KeyHolder(tmp_path / "holder"), "http://127.0.0.1:1"
     ticking.troubles = [Work("north", request.param, seconds=5)]
+    return lose_key_holder(ticking, tmp_path, monkeypatch)
+
+
+def lose_key_holder(ticking, tmp_path, monkeypatch):
+    holder, ticking.key_holder = KeyHolder(tmp_path / "holder"), "http://127.0.0.1:1"
 
     def ask(_, path, body, size):
         return (503, b"") if 2 <= ticking.clock.now() < 100 else answer(holder, path, body or b"")
@@ -223,11 +227,69 @@ def test_no_limit_is_exceeded_for_a_needed_site_that_never_answers(ticking, kind
 
 
 def test_the_time_of_a_run_includes_a_loop_that_was_killed_before_version_0(ticking):
-    def kill(event):
-        if event.at >= 20:
-            raise Killed
-
     ticking.troubles = [Work("south", "describe", seconds=25)]
     with pytest.raises(Killed):
-        ticking.run(experiment(), watch=kill)
+        ticking.run(experiment(), watch=kill_at_20)
     assert ticking.run(experiment()).report.seconds == pytest.approx(25)
+
+
+@pytest.fixture
+def key_holder_dies_at_version_2(ticking, tmp_path, monkeypatch):
+    """The sites have scored that version by then. The key holder returns at second 100."""
+    ticking.troubles = [Work("north", "train", 2, seconds=5)]
+    return lose_key_holder(ticking, tmp_path, monkeypatch)
+
+
+def kill_at_20(event):
+    if event.at >= 20:
+        raise Killed
+
+
+def test_a_new_loop_shows_the_wait_for_the_key_holder_and_the_models_of_the_sites(key_holder_dies_at_version_2):
+    sites, made = key_holder_dies_at_version_2, experiment(**LOGISTIC, evaluate={"every": 1})
+    with pytest.raises(Killed):
+        execute(plan(made), sites.runtime(), "r", kill_at_20, patience_s=300)
+    found = watched(sites, made, 30)
+    assert f"version 2: waiting for {KEY_HOLDER}" in found.watched
+    assert [f"waiting for {KEY_HOLDER}" in shown for shown in found.shown] == [True] * 4
+    assert found.models == dict.fromkeys(FOUR, "r@2")
+
+
+@pytest.mark.parametrize("is_submitted", [True, False])
+def test_finish_says_that_it_needs_the_key_holder(key_holder_dies_at_version_2, monkeypatch, is_submitted):
+    def finish():
+        monkeypatch.setattr(Job, "is_open", lambda _: is_submitted)
+        said = CliRunner().invoke(quorate, ["finish", "r"]).stderr
+        assert f"needs {KEY_HOLDER}" in said and "quorate cancel r" in said and "export r --version 2 --to" in said
+
+    found = watched(key_holder_dies_at_version_2, experiment(**LOGISTIC), 30, finish)
+    assert found.shown and found.report.status == "finished"
+
+
+def test_the_summary_names_a_late_site_that_had_nothing_to_encode(ticking):
+    execute(plan(experiment()), ticking.runtime(), "fills-the-caches", lambda _: None)
+    ticking.troubles = [Trouble("south", "describe", seconds=40)]
+    outcome = ticking.run(experiment(**LOGISTIC))
+    assert not any(event.facts["encodes"] for event in events(outcome.events, "answered"))
+    assert "the start waited 40 s for south" in " ".join(pace.sentences(outcome.report.pace))
+
+
+@pytest.mark.parametrize("kind", ["encode", "train"])
+def test_no_limit_ends_before_the_wait_for_the_first_masked_sum(ticking, kind):
+    ticking.troubles, seen = [Trouble("south", kind)], []
+    if kind == "train":
+        ticking.troubles.append(Trouble("west", kind, failure=PENDING))
+    ticking.run(experiment(**LOGISTIC, start_s=45), watch=seen.append)
+    waits = [event for event in events(seen, "waiting") if "south" in event.facts["sites"]]
+    assert min(e.at + e.facts["left_s"] for e in waits if e.facts.get("has_limit", True)) >= waits[-1].at
+
+
+def test_a_stopped_coordinator_asks_nobody_to_start_a_site(ticking):
+    def stop():
+        assert "start the site" in printed("runs")
+        raise Killed
+
+    ticking.troubles = [Crash("south", "train", 1)]
+    with pytest.raises(Killed):
+        watched(ticking, experiment(**LOGISTIC), 30, stop)
+    assert "start the site" not in printed("runs")
