@@ -3,17 +3,12 @@
 These are manifests and failures of workers and, in a replay, the decisions made before the restart.
 """
 
-from dataclasses import dataclass, field
-
 from quorate.infra.state_store.stream import Entry
 from quorate.orchestrator.engine import awaited_clients, unwanted_tasks
-from quorate.orchestrator.engine.admission import Admission
 from quorate.orchestrator.engine.attendance import Attendance
-from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.delivery import Delivery
 from quorate.orchestrator.engine.listener import Listener
 from quorate.orchestrator.engine.liveness import LivenessMonitor
-from quorate.orchestrator.engine.refinement import Refinement
 from quorate.orchestrator.engine.registration import Registration, is_refusal, refusal
 from quorate.orchestrator.engine.replay import why_invalid
 from quorate.orchestrator.engine.run_state import RunState
@@ -26,7 +21,6 @@ from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import Event, OpenTask
 
 
-@dataclass(eq=False)
 class Dispatcher(Listener):
     """Listens in the rounds of one run. must_finish: an operator has run `quorate finish`.
 
@@ -34,19 +28,15 @@ class Dispatcher(Listener):
     """
 
     state: RunState
-    admission: Admission
-    decisions: DecisionLog
-    registration: Registration
-    refinement: Refinement
-    attendance: Attendance
-    undecided: list[tuple[Manifest | TaskFailure, float]] = field(default_factory=list)
-    delivery: Delivery = field(kw_only=True)
-    lease: Lease = field(kw_only=True)
-    liveness: LivenessMonitor = field(kw_only=True)
-    must_finish: bool = False
 
-    def __post_init__(self) -> None:
-        self.runtime, self.publisher = self.decisions.runtime, self.decisions.publisher
+    def __init__(self, attendance: Attendance, delivery: Delivery, lease: Lease, liveness: LivenessMonitor) -> None:
+        self.attendance, self.delivery, self.lease, self.liveness = attendance, delivery, lease, liveness
+        self.decisions = decisions = attendance.decisions
+        self.state, self.runtime, self.publisher = decisions.state, decisions.runtime, decisions.publisher
+        self.admission, self.refinement = decisions.versions.admission, decisions.refinement
+        self.registration = Registration(self.state, decisions, self.runtime.blobs, self.runtime.key_holder)
+        self.undecided: list[tuple[Manifest | TaskFailure, float]] = []
+        self.must_finish = False
 
     def dispatch(self, entry: Entry, *, replaying: bool = False) -> None:
         """Handle one entry. Outside a replay, decisions were applied when they were made."""

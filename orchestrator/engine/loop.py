@@ -28,7 +28,6 @@ from quorate.orchestrator.engine.notices import send_notices
 from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.publisher import Publisher
 from quorate.orchestrator.engine.refinement import Refinement
-from quorate.orchestrator.engine.registration import Registration
 from quorate.orchestrator.engine.replay import has_end, in_order_of_decisions
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.scheduler import Scheduler, failed_new_start
@@ -76,13 +75,9 @@ class Loop:
         )  # fmt: skip
         self.scheduler = Scheduler(plan, state, self.decisions, self.clock, simulator)
         self.attendance = Attendance(plan, state, self.decisions)
-        registration = Registration(state, self.decisions, runtime.blobs, runtime.key_holder)
         self.delivery = Delivery(state, commits, calibrates_by_test=plan.experiment.may_lack_validation)
         self.liveness = LivenessMonitor(self.run, runtime.state, runtime.bus, simulator)
-        self.dispatcher = Dispatcher(
-            state, self.admission, self.decisions, registration, self.refinement,
-            attendance=self.attendance, delivery=self.delivery, lease=lease, liveness=self.liveness,
-        )  # fmt: skip
+        self.dispatcher = Dispatcher(self.attendance, self.delivery, lease, self.liveness)
 
     def load(self, commit: Commit, *, invite_again: bool = False) -> None:
         """Load the state of a commit. The next step replays what was decided after it.

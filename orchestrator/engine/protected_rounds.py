@@ -61,7 +61,7 @@ class ProtectedRounds:
         self.mechanism = Mechanism(plan.sealed_experiment, self.budget, lease.run, runtime.key_holder)
         self.codec: Codec = MaskedCodec() if masked else plan.codec
         self.dtype = torch.int32 if masked else torch.float32
-        self.blobs, self.skipped, self.key_holder_bytes = runtime.blobs, 0, 0
+        self.blobs, self.skipped = runtime.blobs, 0
         self.has_warned_of_rounding = False
         self.has_split_numbers = False
         self.running_sum: RunningSum | None = None
@@ -112,7 +112,7 @@ class ProtectedRounds:
         state, before, group = self.state, self.state.model, counted[0].group
         form = update_form(self.plan.method, before.tensors[group], is_first=state.is_first_round)
         before = replace(before, server={name: t for name, t in before.server.items() if not name.startswith(SUM)})
-        received = self.mechanism.received
+        self.mechanism.received = 0
         self._note_split_numbers()
         try:
             if self.mechanism.key_holder and (self.mechanism.client_noise or self._sums_constants):
@@ -122,8 +122,6 @@ class ProtectedRounds:
         except MaskRefused as e:
             self._skip(e.message)
             return before
-        finally:
-            self.key_holder_bytes = self.mechanism.received - received
         self.skipped = 0
         own = {name: t for name, t in before.server.items() if name != WIDTH}
         merged = self.plan.method.merge(replace(before, server=own), {group: step}, state.spec.server_lr)
@@ -282,7 +280,7 @@ class ProtectedRounds:
 
         A site that adds its own noise also pays for an update that was not counted, but only once per version.
         """
-        traffic: dict[str, object] = {"key_holder_bytes": self.key_holder_bytes} if self.key_holder_bytes else {}
+        traffic: dict[str, object] = {"key_holder_bytes": self.mechanism.received} if self.mechanism.received else {}
         if self.budget is None:
             constants: dict[str, object] = {"constants": True} if self._sums_constants else {}
             split: dict[str, object] = {"split_numbers": True} if self.has_split_numbers else {}

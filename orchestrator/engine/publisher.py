@@ -99,11 +99,8 @@ class Publisher:
 
         is_last: the run has its last version.
         """
-        message = self.message(task, setting, model, is_last=is_last)
-        if protection and task.kind in ("train", "describe"):
-            message = message.model_copy(update={"protection": protection})
-        if notice:
-            message = message.model_copy(update={"notice": notice})
+        told = {"protection": protection if task.kind in ("train", "describe") else None, "notice": notice}
+        message = self.message(task, setting, model, is_last=is_last).model_copy(update=told)
         text = message.model_dump_json().encode()
         is_small = len(text) <= LARGEST
         try:

@@ -37,7 +37,7 @@ class Mechanism:
     """Differential privacy, secure aggregation, or both, for one run.
 
     key_holder: its URL. Raises SettingsError and StoreError if it is needed and cannot be reached.
-    received: the bytes of all sums of masks that it has sent.
+    received: the bytes of the sums of masks that it has sent, since the caller last set this to 0.
     """
 
     def __init__(self, experiment: Experiment, budget: Budget | None, run: str, key_holder: str) -> None:
