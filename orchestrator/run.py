@@ -57,7 +57,7 @@ from quorate.schemas.errors import (
 from quorate.schemas.events import KEY_HOLDER
 from quorate.schemas.experiment import Experiment, Setting, StoredExperiment
 from quorate.schemas.from_events.evaluations import Evaluations
-from quorate.schemas.messages import OWN, BlobRef
+from quorate.schemas.messages import OWN
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.run_records import Commit, Event, Final
 from quorate.schemas.validation_errors import main_error
@@ -300,7 +300,10 @@ def _run_to_end(
     journal.record("finished", at, number, status=status, reason=reason, **coded, **chosen, **_kept_at_sites(last))
     stored = commits.put_journal(number, journal.events)
     final = Final(run=commits.run, status=status, reason=reason, code=code, version=number, journal=stored, best=best)
-    commits.finish(final.model_copy(update={"setting": _last_setting(loop, last) if loop else None}))
+    setting = (loop.versions.last_setting or loop.state.commit.setting) if loop else None
+    if not (last and setting == last.setting):  # the sweep then keeps it for absent sites
+        final = final.model_copy(update={"setting": setting})
+    commits.finish(final)
     lost_tasks.report_at_end(runtime, commits.run, loop.state if loop else start.tasks)
 
 
@@ -314,12 +317,6 @@ def _ending(error: Exception, experiment: Experiment, lease: Lease) -> tuple[Lit
     trains_at_sites = experiment.sites and not experiment.evaluate.all_images
     is_resumable = trains_at_sites and more_versions.is_resumable(status, str(error), error.code)
     return status, f"{error}; the run can be resumed" if is_resumable else str(error), error.code
-
-
-def _last_setting(loop: Loop, last: Commit | None) -> BlobRef | None:
-    """That of the last evaluation, unless the last commit names it. The sweep keeps it for absent sites."""
-    setting = loop.versions.last_setting or loop.state.commit.setting
-    return None if last and setting == last.setting else setting
 
 
 def _grown(experiment: Experiment) -> dict[str, object]:

@@ -120,7 +120,8 @@ def _for_updates(state: RunState, now: float, needed_until: float | None) -> Eve
     else:
         until = _given_up_at(state, tasks) if required else max(starmap(deadline_at, rounds))
     reasons = sorted({state.policy.explain(found.reason) for found in required})
-    return _waiting(_names(state, tasks, now), _sites(tasks), now, state.version, until, reasons=reasons)
+    sites = [task.site for task in tasks]
+    return _waiting(_names(state, tasks, now), sites, now, state.version, until, reasons=reasons)
 
 
 def _given_up_at(state: RunState, tasks: Iterable[OpenTask]) -> float:
@@ -140,17 +141,14 @@ def _for_results(state: RunState, now: float, needed_until: float | None) -> Eve
     """Who evaluates or merges. The run may pause for the last scores too."""
     tasks = [task for task in state.open.values() if task.kind in ("evaluate", "merge")]
     until = _given_up_at(state, tasks)
-    if stragglers.needs_sites(state, {task.site for task in tasks if task.site}):
+    sites = {task.site for task in tasks if task.site}
+    if stragglers.needs_sites(state, sites):
         until = max(until, needed_until or inf)
     who, idle = {}, _why_idle(state, now)  # a site may owe the scores of several versions
     for task in sorted(tasks, key=lambda task: state.activity_of(task) is not None):
         name = f"{'the evaluation' if task.kind == 'evaluate' else 'the merge'} by {task.site or 'the pool'}"
         who[name] = _doing(name, _in_words(state.activity_of(task)) or idle.get(task.site or ""))
-    return _waiting(sorted(who.values()), _sites(tasks), now, state.version, until)
-
-
-def _sites(tasks: Iterable[OpenTask]) -> list[str | None]:
-    return [task.site for task in tasks]
+    return _waiting(sorted(who.values()), sites, now, state.version, until)
 
 
 def _names(state: RunState, tasks: Iterable[OpenTask], now: float) -> list[str]:

@@ -88,11 +88,6 @@ class DecisionLog:
             lost_tasks.report(self.runtime, self.publisher.run, task, reason)
         self.decide(Expired(version=self.state.version, task_id=task.task_id, reason=reason))
 
-    def retry(self, group: str) -> None:
-        """Continue the round of a group with a new deadline, and ask replacements."""
-        number = self.state.rounds[group].retries + 1
-        self.decide(Retried(version=self.state.version, group=group, number=number))
-
     def close(self, group: str) -> None:
         """Close the round of a group with the accepted updates: commit, or send the merged model to be refined."""
         state = self.state
@@ -101,10 +96,6 @@ class DecisionLog:
         self.decide(Closed(version=state.version, group=group, counted=counted, without=without))
         if refining := state.closing.get(group):
             self.send([state.open[refining.task_id]])
-
-    def start_anew(self) -> None:
-        """Give up the open round of the early model, and commit the version from which all sites train."""
-        self.decide(Closed(version=self.state.version, counted=(), without=(), starts_anew=True))
 
     def _publish(self, task: OpenTask) -> bool:
         model = None if task.kind == "describe" else self.state.model_blobs[task.base][task.group]
@@ -129,7 +120,9 @@ class DecisionLog:
                 for task_id in decision.task_ids:
                     self.state.mark_started(task_id, at)
             case Resent():
-                self._resend(decision, at)
+                facts = {"task": decision.task_id, "attempt": decision.attempt, "reason": decision.reason}
+                self.state.journal.record("resent", at, self.state.version, **facts)
+                self.state.mark_resent(decision, at)
             case Expired():
                 self._expire(decision, at)
             case Retried():
@@ -138,7 +131,7 @@ class DecisionLog:
                 self.versions.stop(decision.reason, at)
             case Joined() | Invited() | Offline() | Paused() | Postponed():
                 self._apply_to_sites(decision, at)
-            case Closed() if self.refinement.is_wanted(decision):
+            case Closed() if self.plan.method.refines(decision.version + 1):
                 self.refinement.begin(decision, at)
             case Closed():
                 self._commit(decision, at)
@@ -167,11 +160,6 @@ class DecisionLog:
         """How long a pause for these sites may last."""
         limits = self.plan.experiment
         return min(limits.start_s, limits.pause_s) if self.state.may_start_without(absent) else limits.pause_s
-
-    def _resend(self, decision: Resent, at: float) -> None:
-        facts = {"task": decision.task_id, "attempt": decision.attempt, "reason": decision.reason}
-        self.state.journal.record("resent", at, self.state.version, **facts)
-        self.state.mark_resent(decision, at)
 
     def _ask(self, decision: Asked, at: float) -> None:
         state = self.state

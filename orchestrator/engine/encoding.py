@@ -50,7 +50,8 @@ class Batches:
         self.allowance = {d.site: passes * _images(d) for d in descriptions}
         if has_public:
             self.allowance[None] = self.allowance.get(None, 0) + TASKS * MOST_PUBLIC
-        self._sizes = {site: _batch_size(most // TASKS) if site else TASKS for site, most in self.allowance.items()}
+        needed = {site: max(1, ceil(most // TASKS / IMAGES_PER_TASK)) for site, most in self.allowance.items()}
+        self._sizes = {site: min(TASKS, tasks) if site else TASKS for site, tasks in needed.items()}
         self.silent: set[str | None] = set()
         self._asked: dict[str | None, list[str]] = {}
         self._answers: dict[str, Manifest | str] = {}
@@ -133,10 +134,6 @@ class Encoding:
             elif task.started_at is not None:
                 left.append(now - max(task.started_at, tasks.advanced_at(task)))
         return max(left)
-
-
-def _batch_size(images: int) -> int:
-    return min(TASKS, max(1, ceil(images / IMAGES_PER_TASK)))
 
 
 def _images(description: Description) -> int:

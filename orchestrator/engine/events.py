@@ -77,12 +77,6 @@ def site_warnings(plan: Plan, found: Description) -> Iterator[str]:
         )
 
 
-def _site_classes(descriptions: Iterable[Description]) -> dict[str, dict[str, tuple[str, ...]]]:
-    """The fact `site_classes`. A simulation has no such fact."""
-    classes = {found.site: found.classes for found in descriptions if found.site}
-    return {"site_classes": classes} if classes else {}
-
-
 def _tests(descriptions: Iterable[Description]) -> dict[str, dict[str, Any]]:
     """The fact `tests`."""
     tests = {d.site or "": SiteTest(classes=d.classes, review=d.review, gaps=d.gaps) for d in descriptions}
@@ -98,6 +92,7 @@ def described_facts(
 ) -> dict[str, Any]:
     """What the event `described` says. missing: the tasks of the sites that have not answered."""
     clients = {c: s.model_dump() for d in descriptions for c, s in d.clients.items()}
+    classes = {found.site: found.classes for found in descriptions if found.site}
     return {
         "clients": clients,
         "held_out": sorted({h for d in descriptions for h in d.held_out}),
@@ -110,7 +105,7 @@ def described_facts(
         **({"same_members": True} if plan.straggler_policy.has_same_members else {}),
         **adapters(plan.method, clients),
         **digests(setting.split),
-        **_site_classes(descriptions),
+        **({"site_classes": classes} if classes else {}),
         **_tests(descriptions),
     }
 
@@ -119,7 +114,7 @@ def _first_warnings(plan: Plan, descriptions: Collection[Description]) -> Iterat
     """What the descriptions at the start of a run give reason to warn of."""
     for found in descriptions:
         yield from site_warnings(plan, found)
-    classes = _site_classes(descriptions).get("site_classes", {})
+    classes = {found.site: found.classes for found in descriptions if found.site}
     are_labels = plan.experiment.objective == "multi_label"
     yield from lone_class_warnings(classes, plan.experiment.model.classes, are_labels=are_labels)
     yield from vote_rules.warnings(plan, vote_rules.of_descriptions(descriptions))

@@ -102,18 +102,14 @@ class LivenessMonitor:
         """
         self.last_attempts = {id: task for id, task in self.last_attempts.items() if task.task_id not in expired}
         attempts = {attempt_id(task.task_id, task.attempt): task for task in tasks}
-        self.earliest = self._earliest_alive(attempts.values()) if attempts else {}
+        beats = self._beats(attempts.values())
+        heard = self.state.beating(self.run, beats) if beats else ()
+        self.earliest = dict(attempt for beat, attempt in beats.items() if beat in heard)
         alive = {id for id, task in attempts.items() if task.task_id in self.earliest}
         started = [task for id, task in attempts.items() if id in alive and task.started_at is None]
         dead = [task for task in self._without_worker(attempts, alive, now) if not self.simulator.drops(task)]
         lost = self._lost(attempts, alive)
         return started, [(task, WORKER_GONE) for task in dead] + [(task, "lost on the way") for task in lost]
-
-    def _earliest_alive(self, tasks: Iterable[OpenTask]) -> dict[str, int]:
-        """The first attempt with a heartbeat, by the id of each task that has one."""
-        beats = self._beats(tasks)
-        heard = self.state.beating(self.run, beats)
-        return dict(attempt for beat, attempt in beats.items() if beat in heard)
 
     def _beats(self, tasks: Iterable[OpenTask]) -> dict[str, tuple[str, int]]:
         """The task and the attempt by each id that a heartbeat may have, the latest attempt first.

@@ -38,7 +38,7 @@ from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
-from quorate.schemas.decisions import MEMBER_GONE, NO_SECOND_SUM, ON_HOLD, ON_REQUEST, SETTLED, Stopped
+from quorate.schemas.decisions import MEMBER_GONE, NO_SECOND_SUM, ON_HOLD, ON_REQUEST, SETTLED, Closed, Retried, Stopped
 from quorate.schemas.errors import AggregationError, BlobExists, BlobMissing
 from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import Commit, Event
@@ -199,7 +199,7 @@ class Loop:
                 self._stop("")
                 self._change_course()
             case "start anew":
-                self.decisions.start_anew()
+                self.decisions.decide(Closed(version=state.version, counted=(), without=(), starts_anew=True))
             case "hold":
                 for task in state.training_tasks():
                     self.decisions.give_up(task, "the run is on hold")
@@ -283,7 +283,8 @@ class Loop:
             case round_rule.Retry() if self.state.rounds[group].retries >= self.spec.retries:
                 self._give_up(group)
             case round_rule.Retry():
-                self.decisions.retry(group)
+                number = self.state.rounds[group].retries + 1
+                self.decisions.decide(Retried(version=self.state.version, group=group, number=number))
         return None
 
     def _no_retry_until(self, group: str, progress: round_rule.Progress) -> float | None:

@@ -157,9 +157,6 @@ class ProtectedRounds:
     def _stamped(self, form: Tensors) -> Tensors:
         return form | ({STAMP: torch.zeros(1)} if self.running_sum else {})
 
-    def _joined(self, sums: Tensors) -> Tensors:
-        return {name: fixed_point.join(t) if self._has_digits(name) else t for name, t in sums.items()}
-
     def _has_digits(self, name: str) -> bool:
         return is_wide(name, incremental=self.plan.method.traits.incremental)
 
@@ -209,7 +206,8 @@ class ProtectedRounds:
             return self.mechanism.wide_total(updates, scale, bound, self._stamped(form))
         if packing := self._packing:
             return self.mechanism.packed_total(updates, packing, form)
-        return self._joined(self.mechanism.total(updates, bound, self.widened(form)))
+        sums = self.mechanism.total(updates, bound, self.widened(form))
+        return {name: fixed_point.join(t) if self._has_digits(name) else t for name, t in sums.items()}
 
     def _discounted(self, mean: Tensors, counted: list[Accepted]) -> Tensors:
         """Single updates cannot be discounted, so the step gets the mean of their discounts."""

@@ -50,10 +50,6 @@ class Refinement:
     has_warned: bool = False
     has_succeeded: bool = False
 
-    def is_wanted(self, closed: Closed) -> bool:
-        """Whether a worker refines the model that this closing makes."""
-        return self.plan.method.refines(closed.version + 1)
-
     def begin(self, closed: Closed, at: float) -> None:
         """Merge, and open the task, without sending it. The same closing gives the same task. Raises BlobError."""
         state, group = self.state, closed.group

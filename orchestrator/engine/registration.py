@@ -143,9 +143,14 @@ def received(blobs: BlobStore, run: str, task: OpenTask, manifest: Manifest) -> 
 
 def read_description(blobs: BlobStore, task: OpenTask, blob: BlobRef) -> Description | str:
     """The description that a site has uploaded for a task, or what is wrong with it."""
-    found = _read(blobs, blob, LARGEST if task.site else LARGEST_OF_POOL)
-    if isinstance(found, str):
-        return f"an unreadable description: {found}"
+    if blob.size > (LARGEST if task.site else LARGEST_OF_POOL):
+        return f"an unreadable description: {blob.size} bytes are too many"
+    try:
+        found = Description.model_validate_json(blobs.get(blob))
+    except ValidationError as e:
+        return f"an unreadable description: {e.errors()[0]['msg']}"
+    except (BlobMissing, BlobCorrupt) as e:
+        return f"an unreadable description: {e}"
     return found if found.site == task.site else f"it described itself as {found.site or 'the pool'}"
 
 
@@ -252,17 +257,6 @@ def check_descriptions(
 def _most_common(prints: Iterable[str]) -> str | None:
     counts = Counter(prints).most_common(2)
     return counts[0][0] if counts and (len(counts) == 1 or counts[0][1] > counts[1][1]) else None
-
-
-def _read(blobs: BlobStore, blob: BlobRef, largest: int) -> Description | str:
-    if blob.size > largest:
-        return f"{blob.size} bytes are too many"
-    try:
-        return Description.model_validate_json(blobs.get(blob))
-    except ValidationError as e:
-        return str(e.errors()[0]["msg"])
-    except (BlobMissing, BlobCorrupt) as e:
-        return str(e)
 
 
 keep_released_names(__name__)

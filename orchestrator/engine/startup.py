@@ -45,7 +45,7 @@ from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobCorrupt, BlobExists, BlobMissing, ConfigError, RunFailed
 from quorate.schemas.experiment import Setting
-from quorate.schemas.messages import BlobRef, Description, Manifest
+from quorate.schemas.messages import BlobRef, Description, Kind, Manifest
 from quorate.schemas.names import unknown_names
 from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.schemas.run_records import Commit, Event, OpenTask
@@ -107,7 +107,9 @@ class Startup:
         state, warning = sum_width.choose(self.plan, state, descriptions, self.runtime.key_holder)
         if warning:
             self.journal.record("warned", self.clock.now(), 0, reason=warning)
-        self._check_size(state, descriptions)
+        with self._failing_the_run():  # the key holder may not take updates of this size
+            if text := checked_estimate(self.plan, state, descriptions, self.runtime.key_holder):
+                self.journal.record("noted", self.clock.now(), 0, text=text)
         commit = self._first_commit(state, ref, start, self._encode(ref, start, began))
         try:
             return self.commits.write(commit)
@@ -388,12 +390,6 @@ class Startup:
         tasks = self.tasks
         return next((t for t in tasks.asked if t.task_id in tasks.answers and t.site not in tasks.refused), None)
 
-    def _check_size(self, state: State, descriptions: tuple[Description, ...]) -> None:
-        """Record what the run will need. Raises RunFailed if the key holder does not take its updates."""
-        with self._failing_the_run():
-            if text := checked_estimate(self.plan, state, descriptions, self.runtime.key_holder):
-                self.journal.record("noted", self.clock.now(), 0, text=text)
-
     def _encode(self, setting: BlobRef, start: EarlyStart, began: float) -> set[str]:
         """Let the workers fill their caches. Returns the sites without which the rounds begin."""
         experiment = self.plan.experiment
@@ -449,7 +445,6 @@ class Startup:
         reason = label_rules.against_worker(experiment, found)
         return reason or tried_at_key_holder(found, experiment, self.run, self.runtime.key_holder)
 
-    def _task(self, kind: str, site: str | None, name: str = "") -> OpenTask:
+    def _task(self, kind: Kind, site: str | None, name: str = "") -> OpenTask:
         task_id = f"v0-{name or kind}-{site or 'pool'}"
-        facts = {"task_id": task_id, "kind": kind, "site": site, "asked_at": self.clock.now()}
-        return OpenTask.model_validate({**facts, "base": 0, "clients": ()})
+        return OpenTask(task_id=task_id, kind=kind, base=0, clients=(), site=site, asked_at=self.clock.now())

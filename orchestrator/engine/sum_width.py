@@ -10,7 +10,6 @@ from dataclasses import replace
 
 import torch
 
-from quorate.compute.tensors import Tensors
 from quorate.learning.method import State
 from quorate.learning.privacy.wide import has_wide_numbers
 from quorate.orchestrator.engine.increments import update_form
@@ -43,13 +42,13 @@ def choose(plan: Plan, first: State, descriptions: Collection[Description], key_
         return with_width(first, 64), ""
     split = with_width(first, 32)
     if too_large_to_unmask(plan, Shapes.of(plan.method, split), key_holder):  # packing is smaller, but shows more
-        split = _with_server(split, packing_rule.for_first_round(plan.experiment, descriptions))
+        split = replace(split, server=split.server | packing_rule.for_first_round(plan.experiment, descriptions))
     return split, _warning(plan, f"upgrade {', '.join(older)} to Quorate {WIDE_SUMS.release}, and start a new run")
 
 
 def with_width(model: State, bits: Bits) -> State:
     """Return the version with the width of the integers that its updates have."""
-    return _with_server(model, {WIDTH: torch.tensor(float(bits))})
+    return replace(model, server=model.server | {WIDTH: torch.tensor(float(bits))})
 
 
 def stored_run_warning(plan: Plan) -> str:
@@ -68,10 +67,6 @@ def against_late_site(state: RunState, late: Description) -> str:
 def _training_at_older(found: Description) -> list[str]:
     is_older = not WIDE_SUMS.is_known_to(found.release)
     return [name for name, split in found.clients.items() if split.train and is_older]
-
-
-def _with_server(model: State, tensors: Tensors) -> State:
-    return replace(model, server=model.server | tensors)
 
 
 def _warning(plan: Plan, cure: str) -> str:

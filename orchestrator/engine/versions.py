@@ -82,7 +82,8 @@ class Versions:
         merged = time.perf_counter()
         self._inform_selector(before, counted, closed, at)
         stored = self._store_models(before, closed)
-        changed = self._changed_groups(closed, stored)
+        old = {group: ref.sha256 for group, ref in state.model_blobs[closed.version].items()}
+        changed = {group for group, ref in stored.items() if group == closed.group or ref.sha256 != old.get(group)}
         self._record_closing(counted, closed, at, {"changed": sorted(changed), **waited, **change, **stand_ins})
         self._open_round(closed, stored, changed, at)
         if state.joint_start and state.version == state.first_version + 1:
@@ -210,11 +211,6 @@ class Versions:
             group: now[group] if group in untouched and version % KEEP_EVERY else self.commits.put_model(version, model)
             for group, model in tensors.items()
         }
-
-    def _changed_groups(self, closed: Closed, stored: dict[str, BlobRef]) -> set[str]:
-        """The groups that have another model now: the one that closed, and others that its merge made or moved."""
-        now = self.state.model_blobs[closed.version]
-        return {g for g, ref in stored.items() if g == closed.group or g not in now or ref.sha256 != now[g].sha256}
 
     def _record_closing(self, counted: list[Accepted], closed: Closed, at: float, facts: dict[str, object]) -> None:
         state, weights = self.state, dict[str, float]()
