@@ -42,6 +42,7 @@ class _Wait:
     seconds: float
     has_answered: bool = False
     is_given_up: bool = False
+    has_encoded: bool = False
 
 
 class Pacing:
@@ -51,7 +52,7 @@ class Pacing:
     and site. held: by site and version, the seconds that it has cost.
     first_task_s: by site, what it had cost when it first answered.
     starting: by site, its wait in the step of the start that `began` last; None after version 0.
-    describing_s: the cost of the first step. start_s: of both steps.
+    describing_s: the cost of the first step. start_s: of both steps, for those that encoded or were deferred.
     is_disturbed: the loop was away in the open round, so its times say nothing about the sites.
     resumed_at: when the rounds went on after the last hold, whose time belongs to no round.
     """
@@ -116,7 +117,9 @@ class Pacing:
             case kinds.AnsweredEvent() if task := _START_TASK.fullmatch(facts.task):
                 site = task["describing"] or task["encoding"]
                 if site in self.evaluations.sites and (task["describing"] or facts.encodes):
-                    waits[site] = _Wait(site, event.at, seconds, has_answered=True)
+                    waits[site] = _Wait(site, event.at, seconds, has_answered=True, has_encoded=facts.encodes > 0)
+                elif site in waits:  # its cache had all features
+                    waits[site] = replace(waits[site], has_encoded=True)
             case kinds.DescribedEvent():
                 waits |= {site: _Wait(site, event.at, seconds, is_given_up=True) for site in facts.missing}
                 self.describing_s, self.began = _start_holders(waits.values(), self.began), event.at
@@ -125,8 +128,12 @@ class Pacing:
                 waits |= {site: _Wait(site, event.at, seconds, is_given_up=True) for site in facts.sites}
             case kinds.LoadedEvent() | kinds.AskedEvent():
                 slow, self.starting = _start_holders(waits.values(), self.began), None
-                costs = {site: self.describing_s.get(site, 0.0) + slow.get(site, 0.0) for site in waits}
-                self.start_s = {site: cost_s for site, cost_s in costs.items() if cost_s}
+                self.start_s = {
+                    site: cost_s
+                    for site, wait in waits.items()
+                    if (wait.has_encoded or wait.is_given_up)
+                    and (cost_s := self.describing_s.get(site, 0.0) + slow.get(site, 0.0))
+                }
 
     def _cost_s(self, site: str) -> float:
         return sum(self.held.get(site, {}).values())
