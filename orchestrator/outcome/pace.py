@@ -52,7 +52,8 @@ class Pacing:
     and site. held: by site and version, the seconds that it has cost.
     first_task_s: by site, what it had cost when it first answered.
     starting: by site, its wait in the step of the start that `began` last; None after version 0.
-    describing_s: the cost of the first step. start_s: of both steps, for those that encoded or were deferred.
+    describing_s: the cost of the first step. start_s: of both steps.
+    only_described: the sites that have answered before round 1, but have encoded nothing.
     is_disturbed: the loop was away in the open round, so its times say nothing about the sites.
     resumed_at: when the rounds went on after the last hold, whose time belongs to no round.
     """
@@ -65,6 +66,7 @@ class Pacing:
         self.held = defaultdict[str, dict[int, float]](dict)
         self.first_task_s: dict[str, float] = {}
         self.offline: set[str] = set()
+        self.only_described: set[str] = set()
         self.starting: dict[str, _Wait] | None = {}
         self.began, self.start_s, self.was_on_hold = 0.0, dict[str, float](), False
         self.resumed_at, self.describing_s = 0.0, dict[str, float]()
@@ -118,8 +120,6 @@ class Pacing:
                 site = task["describing"] or task["encoding"]
                 if site in self.evaluations.sites and (task["describing"] or facts.encodes):
                     waits[site] = _Wait(site, event.at, seconds, has_answered=True, has_encoded=facts.encodes > 0)
-                elif site in waits:  # its cache had all features
-                    waits[site] = replace(waits[site], has_encoded=True)
             case kinds.DescribedEvent():
                 waits |= {site: _Wait(site, event.at, seconds, is_given_up=True) for site in facts.missing}
                 self.describing_s, self.began = _start_holders(waits.values(), self.began), event.at
@@ -128,12 +128,9 @@ class Pacing:
                 waits |= {site: _Wait(site, event.at, seconds, is_given_up=True) for site in facts.sites}
             case kinds.LoadedEvent() | kinds.AskedEvent():
                 slow, self.starting = _start_holders(waits.values(), self.began), None
-                self.start_s = {
-                    site: cost_s
-                    for site, wait in waits.items()
-                    if (wait.has_encoded or wait.is_given_up)
-                    and (cost_s := self.describing_s.get(site, 0.0) + slow.get(site, 0.0))
-                }
+                costs = {site: self.describing_s.get(site, 0.0) + slow.get(site, 0.0) for site in waits}
+                self.start_s = {site: cost_s for site, cost_s in costs.items() if cost_s}
+                self.only_described = {w.site for w in waits.values() if w.has_answered and not w.has_encoded}
 
     def _cost_s(self, site: str) -> float:
         return sum(self.held.get(site, {}).values())
@@ -174,6 +171,8 @@ class Pacing:
             self.held[site][event.version] = seconds
         for site in self.task_seconds.keys() - self.first_task_s.keys():
             self.first_task_s[site] = self._cost_s(site)
+            if site in self.only_described and self._cost_s(site) > self.start_s.get(site, inf):
+                del self.start_s[site]  # it was mostly slow to encode in its first task, which is no warning
         self.rounds, self.seconds, self.is_disturbed = self.rounds + 1, self.seconds + event.at - opened, False
 
     def _grace_end_s(self, quorum_s: float) -> float:

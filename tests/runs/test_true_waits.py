@@ -266,10 +266,11 @@ def test_finish_says_that_it_needs_the_key_holder(key_holder_dies_at_version_2, 
     assert found.shown and found.report.status == "finished"
 
 
-def test_the_summary_names_a_late_site_that_had_nothing_to_encode(ticking):
-    execute(plan(experiment()), ticking.runtime(), "fills-the-caches", lambda _: None)
+@pytest.mark.parametrize("model", [SLOW_BACKBONE, joint().model], ids=["slow", "fast"])
+def test_the_summary_names_a_late_site_that_had_nothing_to_encode(ticking, model):
+    execute(plan(experiment(model=model)), ticking.runtime(), "fills-the-caches", lambda _: None)
     ticking.troubles = [Trouble("south", "describe", seconds=40)]
-    outcome = ticking.run(experiment(**LOGISTIC))
+    outcome = ticking.run(experiment(**LOGISTIC, model=model))
     assert not any(event.facts["encodes"] for event in events(outcome.events, "answered"))
     assert "the start waited 40 s for south" in " ".join(pace.sentences(outcome.report.pace))
 
