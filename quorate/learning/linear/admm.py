@@ -29,7 +29,7 @@ from quorate.data.encoding.lazy_images import select
 from quorate.learning.linear import losses
 from quorate.learning.linear.folds import learns, votes
 from quorate.learning.method import Examples
-from quorate.learning.methods._moments import triangle
+from quorate.learning.methods._moments import mean_and_covariance, triangle
 
 PRODUCTS, TARGETS, CANDIDATES, SCORES = "products", "targets", "candidates", "scores"
 """Tensors of each part: the sum Z^T T, the targets (N, C, K), and the heads (K, C, D + 1) with the bias last. SCORES
@@ -71,13 +71,11 @@ class Penalty:
 
         standardised: the plain penalty acts as if each number of the feature had the same variance.
         """
-        images = gram[-1, -1]
-        mean = gram[-1, :-1] / images
-        covariance = gram[:-1, :-1] / images - torch.outer(mean, mean)
+        mean, covariance = mean_and_covariance(gram)
         variance = covariance.trace().clamp(min=MIN_VARIANCE)
         if standardised:
             variance = len(mean) * covariance.diagonal().clamp(min=0) + VARIANCE_FLOOR * variance
-        ridge = self.plain * variance + self.rho * ROUNDING * images
+        ridge = self.plain * variance + self.rho * ROUNDING * gram[-1, -1]
         return functional.pad(self.whitened * covariance + torch.diag(ridge.expand(len(mean))), (0, 1, 0, 1))
 
 

@@ -7,6 +7,7 @@ import torch
 from torch.nn import functional
 
 from quorate.learning.linear.admm import Parts
+from quorate.learning.methods._moments import mean_and_covariance
 
 SEPARATION = 5.0
 """How far the logit of a class is above that of other images, in standard deviations within a class."""
@@ -20,18 +21,12 @@ SHRINKAGE = 0.5
 TINY = 1e-30
 
 
-def moments(gram: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
-    """The mean (D,) and the covariance (D, D) of the features. gram: Z^T Z, whose last column is that of the ones."""
-    mean = gram[-1, :-1] / gram[-1, -1]
-    return mean, gram[:-1, :-1] / gram[-1, -1] - torch.outer(mean, mean)
-
-
 def from_own_images(head: torch.Tensor, gram: torch.Tensor, counts: torch.Tensor) -> torch.Tensor:
     """The means (K, D), from a head (K, D + 1) and the sums of the images that it was trained on.
 
     Each is the regression of the feature on the logit of the class, taken at the typical logit of that class.
     """
-    (mean, covariance), shares = moments(gram), (counts / counts.sum())[:, None]
+    (mean, covariance), shares = mean_and_covariance(gram), (counts / counts.sum())[:, None]
     weight = head[:, :-1].double() - head[counts > 0, :-1].double().mean(dim=0)
     directions = weight @ covariance
     deviations = (directions * weight).sum(dim=1, keepdim=True).clamp(min=TINY).sqrt()
@@ -45,7 +40,7 @@ def from_other_images(heads: list[Parts], grams: Parts) -> torch.Tensor:
     Each is the point near the mean of these images at which all heads are sure of the class.
     heads: for each a matrix (K, D + 1) for the first parts of the feature. The logits are the mean over the parts.
     """
-    means, covariances = zip(*map(moments, grams), strict=True)
+    means, covariances = zip(*map(mean_and_covariance, grams), strict=True)
     mean, classes = torch.cat(means), len(heads[0][0])
     joined = torch.cat([_joined(parts, len(mean)) for parts in heads])
     weight, logits = joined[:, :-1], joined[:, :-1] @ mean + joined[:, -1]

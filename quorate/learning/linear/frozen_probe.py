@@ -14,7 +14,7 @@ from torch.nn import functional
 
 from quorate.compute.tensors import Tensors
 from quorate.learning.method import SOLVER
-from quorate.learning.methods._moments import symmetric, triangle
+from quorate.learning.methods._moments import symmetric, triangle, triangle_size
 
 PROBE = SOLVER + "probe"
 """The probe's tensor in a model: (K, inputs + 1), with the bias at the end."""
@@ -40,7 +40,7 @@ def input_shares(dim: int, statistics: Sequence[int]) -> torch.Tensor:
 
 def empty_moments(prefix: str, width: int, classes: int) -> Tensors:
     """Return zeros with the names and the shapes of `mean_moments`."""
-    squares, products = torch.zeros((width + 1) * (width + 2) // 2), torch.zeros(width + 1, classes)
+    squares, products = torch.zeros(triangle_size(width + 1)), torch.zeros(width + 1, classes)
     return {prefix + "squares": squares, prefix + "products": products}
 
 

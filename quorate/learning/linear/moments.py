@@ -10,7 +10,7 @@ from quorate.learning.linear import admm, losses, sketch
 from quorate.learning.linear.folds import OUTSIDE_THE_OUTLINE
 from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.learning.method import INNER, Examples
-from quorate.learning.methods._moments import symmetric
+from quorate.learning.methods._moments import symmetric, triangle_size
 
 GRAM, COUNTS, SKETCH = "gram", "counts", "sketch"
 """The upper triangle of Z^T Z, the images per class, and with folds the sketch of the images that the outline may see.
@@ -32,7 +32,7 @@ def of_images(examples: Examples, model: ModelTensors, folds: torch.Tensor | Non
 
 def shapes(model: ModelTensors) -> dict[str, tuple[int, ...]]:
     """Return those of `of_images`."""
-    found = _shapes_by_part(GRAM, [((width + 1) * (width + 2) // 2,) for width in model.widths])
+    found = _shapes_by_part(GRAM, [(triangle_size(width + 1),) for width in model.widths])
     found[COUNTS] = tuple(model.class_weights.shape)
     if model.has_folds and not model.has_several_labels:
         found |= _shapes_by_part(SKETCH, [(width + 1, len(sketch.columns(width))) for width in model.widths])

@@ -16,6 +16,7 @@ from quorate.compute.tensors import Tensors, omit
 from quorate.learning.linear import admm, class_means
 from quorate.learning.linear.folds import DELIVERED_ONLY, NO_FOLD
 from quorate.learning.method import Examples
+from quorate.learning.methods._moments import mean_and_covariance
 
 EARLIER_COUNTS, EARLIER_MEANS = "earlier.counts", "earlier.means"
 """Server tensors. The earlier model's images of each class (K,), or 1 if it only is known to have had the class. The
@@ -150,7 +151,7 @@ def _around(means: torch.Tensor, grams: admm.Parts) -> torch.Tensor:
     """A feature for each row, in pairs with opposite noise. Parts that the means lack get the run's own mean."""
     generator, parts, start = torch.Generator().manual_seed(0), [], 0
     for gram in grams:
-        mean, covariance = class_means.moments(gram)
+        mean, covariance = mean_and_covariance(gram)
         covariance.diagonal().add_(OTHER_VARIANCE * covariance.diagonal().mean().clamp(min=0) + 2 * admm.ROUNDING)
         noise = torch.randn(len(means) // 2, len(mean), generator=generator, dtype=mean.dtype)
         noise = noise @ torch.linalg.cholesky_ex(covariance).L.T

@@ -66,7 +66,7 @@ class SumOfMoments(Method):
     def form(self, model: Tensors) -> Tensors:
         """Two float32 vectors (M,), the high and low parts of: the upper triangle of Z^T Z by rows, then Z^T Y."""
         rows, classes = _size(model)
-        length = _triangle(rows) + rows * classes
+        length = triangle_size(rows) + rows * classes
         return {name: torch.empty(length, device="meta") for name in (HIGH, LOW)}
 
     def train(self, client: Client) -> Update:
@@ -85,7 +85,7 @@ class SumOfMoments(Method):
 
     def implausible(self, update: Tensors, model: Tensors) -> str:
         """No |z| exceeds 1, so no moment exceeds the number of images, which is the last element of Z^T Z."""
-        count = float(update[HIGH][_triangle(_size(model)[0]) - 1])
+        count = float(update[HIGH][triangle_size(_size(model)[0]) - 1])
         largest = float(update[HIGH].abs().max())
         if not 1 <= count <= MAX_IMAGES or largest > count * TOLERANCE or float(update[LOW].abs().max()) > count:
             return f"moments up to {largest:g} are impossible for {count:g} images"
@@ -141,7 +141,18 @@ def trust(products: torch.Tensor, prior: torch.Tensor) -> float:
 def _unpacked(total: torch.Tensor, start: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
     """Z^T Z and Z^T Y of a sum of moments (M,). start: a head of the same size."""
     classes, rows = start.shape
-    return symmetric(total[: _triangle(rows)], rows), total[_triangle(rows) :].reshape(rows, classes)
+    return symmetric(total[: triangle_size(rows)], rows), total[triangle_size(rows) :].reshape(rows, classes)
+
+
+def mean_and_covariance(gram: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+    """The mean (D,) and the covariance (D, D) of the features. gram: Z^T Z, whose last column is that of the ones."""
+    mean = gram[-1, :-1] / gram[-1, -1]
+    return mean, gram[:-1, :-1] / gram[-1, -1] - torch.outer(mean, mean)
+
+
+def triangle_size(rows: int) -> int:
+    """The length of the `triangle` of a matrix with so many rows."""
+    return rows * (rows + 1) // 2
 
 
 def triangle(matrix: torch.Tensor) -> torch.Tensor:
@@ -167,14 +178,10 @@ def _initial(model: Tensors) -> Tensors:
     start = torch.cat([model["weight"], model["bias"][:, None]], dim=1)
     classes, rows = start.shape
     prior = {PRIOR: model[PRIOR]} if PRIOR in model else {}
-    return prior | {SUM: torch.zeros(_triangle(rows) + rows * classes, dtype=torch.float64), START: start}
+    return prior | {SUM: torch.zeros(triangle_size(rows) + rows * classes, dtype=torch.float64), START: start}
 
 
 def _size(model: Tensors) -> tuple[int, int]:
     """The length of a row of Z, and the number of classes."""
     classes, dim = model["weight"].shape
     return dim + 1, classes
-
-
-def _triangle(rows: int) -> int:
-    return rows * (rows + 1) // 2

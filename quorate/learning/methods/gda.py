@@ -5,7 +5,7 @@ from pydantic import PositiveFloat
 from torch import nn
 from torch.nn import functional
 
-from quorate.learning.methods._moments import SumOfMoments, trust
+from quorate.learning.methods._moments import SumOfMoments, mean_and_covariance, trust
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen
@@ -98,9 +98,9 @@ def log_odds(gram: torch.Tensor, products: torch.Tensor) -> torch.Tensor:
     Negative eigenvalues can only come from rounding or invented moments, and count as zero.
     """
     count, images = gram[-1, -1], products[-1]
-    centre, present = gram[-1, :-1] / count, images > 0
+    centre, whole = mean_and_covariance(gram)
+    present = images > 0
     away = torch.where(present[:, None], products[:-1].T / images.clamp(min=1)[:, None] - centre, 0.0)
-    whole = gram[:-1, :-1] / count - torch.outer(centre, centre)
     between = (away.T * images) @ away / count
     values, vectors = torch.linalg.eigh(whole - between)
     least = (whole.trace() / count).clamp(min=torch.finfo(torch.float32).tiny)
