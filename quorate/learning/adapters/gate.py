@@ -26,15 +26,15 @@ class AttentionGate(nn.Module):
     is normalised, the untrained model is nearly zero-shot.
     """
 
-    def __init__(self, texts: torch.Tensor, scale: float, generator: torch.Generator) -> None:
+    def __init__(self, texts: torch.Tensor, scale: float, generator: torch.Generator, units: int | None = None) -> None:
         super().__init__()
-        dim = texts.shape[1]
-        self.hidden, self.gate = random_linear(dim, dim, generator), random_linear(dim, dim, generator)
+        dim, units = texts.shape[1], units or texts.shape[1]
+        self.hidden, self.gate = random_linear(dim, units, generator), random_linear(units, dim, generator)
         self.readout = Cosine(texts, scale)
 
     def attention(self, x: torch.Tensor) -> torch.Tensor:
         """Raw features (B, D) -> a (B, D), positive, rows sum to 1. Normalised features would be too small for tanh."""
-        return torch.softmax(self.gate(torch.tanh(self.hidden(x))), dim=1)
+        return self._attention_from(self.hidden(x))
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """Features (B, D) -> logits (B, K)."""
@@ -42,30 +42,25 @@ class AttentionGate(nn.Module):
 
     def from_hidden(self, x: torch.Tensor, outputs: torch.Tensor) -> torch.Tensor:
         """As `forward`, if the first layer has these outputs."""
-        return self.readout(torch.softmax(self.gate(torch.tanh(outputs)), dim=1) * x)
+        return self.readout(self._attention_from(outputs) * x)
+
+    def _attention_from(self, outputs: torch.Tensor) -> torch.Tensor:
+        return torch.softmax(self.gate(torch.tanh(outputs)), dim=1)
 
 
-class BottleneckGate(nn.Module):
+class BottleneckGate(AttentionGate):
     """The gate for standardised features, on which two D x D layers would have millions of weights.
 
     It has few hidden units. Its second layer starts at 0, so the untrained model is zero-shot.
     """
 
     def __init__(self, texts: torch.Tensor, scale: float, generator: torch.Generator) -> None:
-        super().__init__()
-        dim = texts.shape[1]
-        self.hidden, self.gate = random_linear(dim, UNITS, generator), random_linear(UNITS, dim, generator)
+        super().__init__(texts, scale, generator, UNITS)
         for parameter in self.gate.parameters():
             nn.init.zeros_(parameter)
-        self.readout = Cosine(texts, scale)
 
-    def forward(self, x: torch.Tensor) -> torch.Tensor:
-        """Features (B, D) -> logits (B, K)."""
-        return self.from_hidden(x, self.hidden(x))
-
-    def from_hidden(self, x: torch.Tensor, outputs: torch.Tensor) -> torch.Tensor:
-        """As `forward`, if the first layer has these outputs."""
-        return self.readout(torch.softmax(GAIN * self.gate(torch.tanh(outputs)), dim=1) * x)
+    def _attention_from(self, outputs: torch.Tensor) -> torch.Tensor:
+        return torch.softmax(GAIN * self.gate(torch.tanh(outputs)), dim=1)
 
 
 def gate_for(setting: Setting, generator: torch.Generator) -> nn.Module:
