@@ -263,6 +263,11 @@ def added(total: Tensors, more: Tensors) -> Tensors:
     return total | {name: t.double() + total.get(name, 0.0) for name, t in more.items()}
 
 
+def first_generator(setting: "Setting") -> torch.Generator:
+    """The generator of version 0. With it, `build` makes the same model on every worker."""
+    return generator(setting.experiment.seed, "init")
+
+
 class Method(Plugin, ABC):
     """A federated method. The docstring's first line is its summary in `quorate list`.
 
@@ -386,7 +391,7 @@ class Method(Plugin, ABC):
 
     def init(self, setting: "Setting") -> State:
         """Version 0. By default the initial model of `build`, for all owners."""
-        module = self.build(setting, ALL, generator(setting.experiment.seed, "init"))
+        module = self.build(setting, ALL, first_generator(setting))
         return State(tensors={ALL: cloned(module.state_dict())})
 
     def adapter_of(self, client: str) -> str:

@@ -10,9 +10,9 @@ import torch
 from pydantic import BeforeValidator, Field, model_validator
 from torch import nn
 
-from quorate.compute.tensors import Tensors, generator
+from quorate.compute.tensors import Tensors
 from quorate.infra.plugins import load
-from quorate.learning.method import Method
+from quorate.learning.method import Method, first_generator
 from quorate.learning.methods._local import LocalTraining, Training, _by_name
 from quorate.learning.setting import Setting
 from quorate.learning.unused_params import under
@@ -123,4 +123,4 @@ class SeveralAdapters(Method):
     def initial(self, setting: Setting, name: str) -> nn.Module:
         """An adapter before any training, on its own backbone. Raises ConfigError."""
         kind = self.kinds[name]
-        return kind.build(setting.with_backbone(kind.other_backbone), name, generator(setting.experiment.seed, "init"))
+        return kind.build(setting.with_backbone(kind.other_backbone), name, first_generator(setting))

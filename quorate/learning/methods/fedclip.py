@@ -7,10 +7,10 @@ import torch
 from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt, field_validator, model_validator
 from torch import nn
 
-from quorate.compute.tensors import Tensors, generator
+from quorate.compute.tensors import Tensors
 from quorate.learning.adapters.gate import AttentionGate, for_gate
 from quorate.learning.local import Fit, LocalMethod
-from quorate.learning.method import Client, State, Traits, Update
+from quorate.learning.method import Client, State, Traits, Update, first_generator
 from quorate.learning.methods import _narrow_gate, _training_error
 from quorate.learning.recipe_warnings import recipe_warnings
 from quorate.learning.setting import Setting
@@ -156,7 +156,7 @@ class FedClip(LocalMethod):
         """Version 0. With preset `narrow` it has several gates."""
         if not self._is_narrow:
             return super().init(setting)
-        tensors = _narrow_gates(self, setting).first_tensors(generator(setting.experiment.seed, "init"))
+        tensors = _narrow_gates(self, setting).first_tensors(first_generator(setting))
         if self.params.track_error:
             tensors[_training_error.ERROR] = torch.ones(1)
         return State(tensors={ALL: tensors})

@@ -11,9 +11,9 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.compute.device import within_memory
-from quorate.compute.tensors import Tensors, cloned, generator
+from quorate.compute.tensors import Tensors, cloned
 from quorate.data import packed_images
-from quorate.learning.method import Client, Merged, Method, State, Traits, Update
+from quorate.learning.method import Client, Merged, Method, State, Traits, Update, first_generator
 from quorate.learning.methods._adapters_of_clients import AdaptersOfClients, SeveralAdapters
 from quorate.learning.optimiser import Adam
 from quorate.learning.orchestrator_plugins import Aggregator, Fold
@@ -174,7 +174,7 @@ class FedMD(SeveralAdapters):
         kind = self.kinds[name]
         if private:
             return kind.restore(setting, name, {key: t for key, t in private.items() if key != KIND})
-        return kind.build(setting, name, generator(setting.experiment.seed, "init")).to(setting.texts.device)
+        return kind.build(setting, name, first_generator(setting)).to(setting.texts.device)
 
     # --- the server
 

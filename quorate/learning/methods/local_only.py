@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 from torch import nn
 
-from quorate.compute.tensors import Tensors, generator
-from quorate.learning.method import Client, State, Traits, Update
+from quorate.compute.tensors import Tensors
+from quorate.learning.method import Client, State, Traits, Update, first_generator
 from quorate.learning.methods._local import LocalTraining, Training
 from quorate.learning.setting import Setting
 from quorate.learning.training import local_update
@@ -57,5 +57,5 @@ class LocalOnly(LocalTraining):
 
     def personal(self, setting: Setting, group: str, incoming: Tensors, private: Tensors) -> nn.Module:
         """The client's own adapter, or version 0 if it has none."""
-        initial = private or self.build(setting, group, generator(setting.experiment.seed, "init")).state_dict()
+        initial = private or self.build(setting, group, first_generator(setting)).state_dict()
         return self.restore(setting, group, initial)

@@ -10,8 +10,8 @@ import torch
 from pydantic import Field, NonNegativeFloat, NonNegativeInt, PositiveFloat, PositiveInt
 from torch import nn
 
-from quorate.compute.tensors import Tensors, cloned, generator, norm
-from quorate.learning.method import Client, Traits, Update
+from quorate.compute.tensors import Tensors, cloned, norm
+from quorate.learning.method import Client, Traits, Update, first_generator
 from quorate.learning.methods._penalised import Penalised, PenalisedTraining
 from quorate.learning.optimiser import Sgd
 from quorate.learning.penalties import unit_length
@@ -198,7 +198,7 @@ class PFedMac(PenalisedTraining):
 
     def origin(self, setting: Setting, group: str) -> Tensors:
         """The model of version 0, from which models are measured."""
-        module = self.build(setting, group, generator(setting.experiment.seed, "init")).to(setting.texts.device)
+        module = self.build(setting, group, first_generator(setting)).to(setting.texts.device)
         return {name: t.detach() for name, t in module.state_dict().items()}
 
     def density(self, model: Tensors, origin: Tensors, length: float = 1.0) -> float:

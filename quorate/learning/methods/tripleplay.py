@@ -13,7 +13,7 @@ from quorate.compute.tensors import Tensors, generator
 from quorate.learning.adapters.gate import AttentionGate, gate_for
 from quorate.learning.layers import freeze_linear, random_linear
 from quorate.learning.local import Fit, LocalMethod
-from quorate.learning.method import Client, Examples, Traits, Update
+from quorate.learning.method import Client, Examples, Traits, Update, first_generator
 from quorate.learning.methods._feature_generator import FeatureGenerator, class_means, complete, train_generator
 from quorate.learning.rare_classes import RARE, rare_classes
 from quorate.learning.readout import Cosine
@@ -188,8 +188,3 @@ class TriplePlay(LocalMethod):
         made = FeatureGenerator(means.shape[1], seeded).to(means.device)
         made.load_state_dict(known)
         return made
-
-
-def first_generator(setting: Setting) -> torch.Generator:
-    """The generator that `Method.init` gives to `build`, which must make the same frozen base on every worker."""
-    return generator(setting.experiment.seed, "init")
