@@ -23,7 +23,7 @@ def model_and_tag(name: str) -> tuple[str, str] | None:
         _refuse_without_tag(model)
         return None
     architecture = architecture_of(model)
-    if bool(published_config(library(), model, tag).get("quick_gelu")) != bool(architecture.get("quick_gelu")):
+    if bool(published_config(model, tag).get("quick_gelu")) != bool(architecture.get("quick_gelu")):
         model = twin(model)
     refuse_without_transformers(model, architecture)
     return model, tag
@@ -62,10 +62,10 @@ def architecture_of(name: str) -> dict[str, Any]:
     return found
 
 
-def published_config(open_clip: Any, name: str, tag: str) -> dict[str, Any]:
+def published_config(name: str, tag: str) -> dict[str, Any]:
     """The config of a tag: where its weights are, and how they were trained. Raises ConfigError."""
-    _refuse_unknown(f"tag of {name}", tag, open_clip.list_pretrained_tags_by_model(name))
-    published = dict(open_clip.get_pretrained_cfg(name, tag))
+    _refuse_unknown(f"tag of {name}", tag, library().list_pretrained_tags_by_model(name))
+    published = dict(library().get_pretrained_cfg(name, tag))
     if not twin(name):  # some tags do not say it; then the architecture, which exists only for them, does
         published["quick_gelu"] = bool(architecture_of(name).get("quick_gelu"))
     return published

@@ -171,11 +171,11 @@ class OpenClip(Clip):
 
     def _in(self, folder: Path, *, of_transformers: bool) -> Checkpoint:
         found, params = _transformers.find(folder) if of_transformers else _folder.find(folder), self.params
-        tag = params.pretrained if params.model and not params.model.startswith(LOCAL) else None
-        published = published_config(library(), str(params.model), tag) if tag else {}
+        name = None if (params.model or "").startswith(LOCAL) else params.model
+        published = published_config(name, params.pretrained) if name and params.pretrained else {}
         self._check_activation(str(folder), found.architecture, published, "the folder")
-        if params.model and not params.model.startswith(LOCAL):
-            _refuse_other_sizes(folder, found.architecture, params.model)
+        if name:
+            _refuse_other_sizes(folder, found.architecture, name)
         return found
 
     def _named(self, where: Path | None) -> Checkpoint:
@@ -183,9 +183,9 @@ class OpenClip(Clip):
         if self.params.model is None:
             missing = "" if where and exists(where) else "it does not exist; "
             raise ConfigError(f"weights {where}: {missing}a file also needs `model`, its open_clip name", hint=HINT)
-        open_clip, name = library(), self.params.model
+        name = self.params.model
         architecture = architecture_of(name)
-        published = published_config(open_clip, name, self.params.pretrained) if self.params.pretrained else {}
+        published = published_config(name, self.params.pretrained) if self.params.pretrained else {}
         if not published and self.params.quick_gelu is None:
             raise ConfigError(
                 f"weights {where}: the file does not say which activation it was trained with",
@@ -243,7 +243,7 @@ def _published_files(name: str) -> tuple[list[str], list[Path]]:
         return list(revisions), _transformers.files_in(folder)
     model, _, tag = name.partition(":")
     architecture_of(model)
-    return [], [_download(model, tag, published_config(library(), model, tag))]
+    return [], [_download(model, tag, published_config(model, tag))]
 
 
 def _copy_of_tag(name: str) -> Path | None:
