@@ -9,13 +9,17 @@ from torch.nn import functional
 from quorate.learning.nf4 import Nf4Weight
 
 
+def random_parameter(shape: tuple[int, ...], inputs: int, generator: torch.Generator | None) -> nn.Parameter:
+    """A parameter on the CPU from U(-1/sqrt(inputs), 1/sqrt(inputs)). Without a generator, load its values."""
+    values, bound = torch.empty(shape, device="cpu"), 1 / math.sqrt(inputs)
+    return nn.Parameter(values.uniform_(-bound, bound, generator=generator) if generator else values)
+
+
 def random_linear(inputs: int, outputs: int, generator: torch.Generator | None) -> nn.Linear:
     """A linear layer that starts from U(-1/sqrt(inputs), 1/sqrt(inputs)). Without a generator, load its values."""
     layer = nn.Linear(inputs, outputs, device="meta")  # takes no global random numbers
-    layer.weight = nn.Parameter(torch.empty(outputs, inputs, device="cpu"))  # `to_empty` would import sympy
-    layer.bias = nn.Parameter(torch.empty(outputs, device="cpu"))
-    for parameter in layer.parameters() if generator else ():
-        nn.init.uniform_(parameter, -1 / math.sqrt(inputs), 1 / math.sqrt(inputs), generator=generator)
+    layer.weight = random_parameter((outputs, inputs), inputs, generator)  # `to_empty` would import sympy
+    layer.bias = random_parameter((outputs,), inputs, generator)
     return layer
 
 

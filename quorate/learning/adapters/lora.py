@@ -1,6 +1,5 @@
 """LoRA: low-rank changes of the image tower."""
 
-import math
 import operator
 import re
 from collections.abc import Callable, Iterator
@@ -22,6 +21,7 @@ from quorate.learning.adapters._image_tower import (
     precision_for,
     precision_warnings,
 )
+from quorate.learning.layers import random_parameter
 from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen, Plugin
 from quorate.schemas.errors import ConfigError
@@ -50,10 +50,9 @@ class LowRank(TowerModel):
         self.base: Callable[[str], torch.Tensor] = lambda name: selected[name].detach()  # shared, see TowerModel
         for name, weight in selected.items():
             rows, columns = len(weight), weight[0].numel()
-            rank, bound = min(params.rank, rows, columns), 1 / math.sqrt(columns)
-            down = torch.empty(rank, columns)
-            nn.init.uniform_(down, -bound, bound, generator=generator)
-            self.register_parameter(f"{parameter_name(name)}-down", nn.Parameter(down))
+            rank = min(params.rank, rows, columns)
+            down = random_parameter((rank, columns), columns, generator)
+            self.register_parameter(f"{parameter_name(name)}-down", down)
             self.register_parameter(f"{parameter_name(name)}-up", nn.Parameter(torch.zeros(rows, rank)))
 
     def weights(self) -> Tensors:

@@ -1,6 +1,5 @@
 """CLIP-Adapter's bottleneck on the image feature."""
 
-import math
 from collections.abc import Iterator
 from typing import Annotated
 
@@ -8,6 +7,7 @@ import torch
 from pydantic import Field, PositiveInt
 from torch import nn
 
+from quorate.learning.layers import random_parameter
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen, Plugin
@@ -26,7 +26,8 @@ class Bottleneck(nn.Module):
         super().__init__()
         dim = texts.shape[1]
         width = max(1, dim // reduction)
-        self.down, self.up = _random_matrix(width, dim, generator), _random_matrix(dim, width, generator)
+        self.down = random_parameter((width, dim), dim, generator)
+        self.up = random_parameter((dim, width), width, generator)
         self.ratio, self.readout = ratio, Cosine(texts, scale)
 
     def adapted(self, x: torch.Tensor) -> torch.Tensor:
@@ -37,11 +38,6 @@ class Bottleneck(nn.Module):
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         """Features (B, D) -> logits (B, K)."""
         return self.readout(self.adapted(x))
-
-
-def _random_matrix(rows: int, columns: int, generator: torch.Generator) -> nn.Parameter:
-    bound = 1 / math.sqrt(columns)
-    return nn.Parameter(torch.empty(rows, columns).uniform_(-bound, bound, generator=generator))
 
 
 class Residual(Plugin):
