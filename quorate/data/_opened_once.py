@@ -4,14 +4,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import wraps
-from typing import Any, TypeVar, cast
+from typing import Any, TypeVar, TypeVarTuple, cast
 
 from quorate.schemas.base import set_to
 
-K = TypeVar("K")
+Arguments = TypeVarTuple("Arguments")
 T = TypeVar("T")
 
-_RESULTS: ContextVar[dict[tuple[object, str], Any] | None] = ContextVar("results", default=None)
+_RESULTS: ContextVar[dict[tuple[object, ...], Any] | None] = ContextVar("results", default=None)
 
 
 @contextmanager
@@ -22,17 +22,17 @@ def remembering_files() -> Iterator[None]:
         yield
 
 
-def remembered(read: Callable[[K], T]) -> Callable[[K], T]:
-    """A function of files whose results `remembering_files` keeps by its argument's text. Errors are not kept."""
+def remembered(read: Callable[[*Arguments], T]) -> Callable[[*Arguments], T]:
+    """A function of files whose results `remembering_files` keeps by its arguments' texts. Errors are not kept."""
 
     @wraps(read)
-    def cached(path: K) -> T:
+    def cached(*arguments: *Arguments) -> T:
         results = _RESULTS.get()
         if results is None:
-            return read(path)
-        key = read, str(path)  # a text is hashed and compared much faster
+            return read(*arguments)
+        key = read, *map(str, arguments)  # a text is hashed and compared much faster
         if key not in results:
-            results[key] = read(path)
+            results[key] = read(*arguments)
         return cast(T, results[key])
 
     return cached

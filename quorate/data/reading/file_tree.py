@@ -66,12 +66,11 @@ def excluded_files(root: Path, paths: Sequence[str]) -> list[Finding]:
 
 def list_files(root: Path, exclude: Sequence[str] = ()) -> FileTree:
     """The files under a folder, as `folder_walk` finds them. Raises DataError."""
-    return _walk((root, tuple(exclude)))
+    return _walk(root, tuple(exclude))
 
 
 @remembered
-def _walk(arguments: tuple[Path, Sequence[str]]) -> FileTree:
-    root, exclude = arguments
+def _walk(root: Path, exclude: Sequence[str]) -> FileTree:
     refuse_other_source(root)
     tree, exclusions = FileTree(root), Exclusions(exclude)
     for entry in folder_walk.walk(root, lambda path: bool(exclude) and path in exclusions):

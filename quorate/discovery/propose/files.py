@@ -47,9 +47,7 @@ class _Listing:
         self.index = ImageIndex(tree.root, {path: {} for path in self.tree.images}, any_extension=True)
 
 
-@remembered
-def _listed(arguments: tuple[Path, bool, Choices]) -> _Listing:
-    return _Listing(*arguments)
+_listed = remembered(_Listing)
 
 
 class Files:
@@ -63,9 +61,7 @@ class Files:
         self.is_table = not is_dir(source) and (exists(source) or has_fields(str(source)))
         if choices.root and not self.is_table:
             raise DataError(f"{source} is no table", hint="leave out --root, which says where a table's images are")
-        listing = _listed(
-            (source, self.is_table, replace(choices, columns={}, classes={}, roles={}, unknown_labels={}))
-        )
+        listing = _listed(source, self.is_table, replace(choices, columns={}, classes={}, roles={}, unknown_labels={}))
         self.tree, self.masks, self.masked = listing.tree, listing.masks, listing.masked
         self.is_huggingface = listing.is_huggingface
         self.tables = TableSearch(self.tree, choices, listing.index)
