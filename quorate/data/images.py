@@ -46,10 +46,6 @@ UNREADABLE_HINT = "repair the file, or leave such files out: data.params.on_unre
 _PER_IMAGE = (
     "domains", "clients", "parts", "groups", "texts", "unknown", "names", "contents", "stamps", "copies", "corrected",
 )  # fmt: skip
-_COMMON = (
-    "classes", "objective", "recorded", "is_val_added", "is_pinned", "group_spellings", "dropped",
-    "dropped_from_training", "has_uncounted_review",
-)  # fmt: skip
 
 
 @dataclass(frozen=True)
@@ -119,12 +115,15 @@ class Images:
 
     def take(self, indices: Indices) -> "Images":
         """Only these images, in this order. The classes stay."""
+        return replace(self.keeping(indices), skipped=(), ignored=0, notes=(), splits=(), warnings=(), findings=())
+
+    def keeping(self, indices: Indices) -> "Images":
+        """As `take`, but still the whole data set: what was found when it was read stays too."""
         chosen = np.asarray(indices, dtype=np.int64).tolist()
         per_image: dict[str, Any] = {name: getattr(self, name) for name in _PER_IMAGE}
         per_image |= {name: tuple([values[i] for i in chosen]) for name, values in per_image.items() if values}
-        common = {name: getattr(self, name) for name in _COMMON}
         paths = self.paths.strings if isinstance(self.paths, PathList) else self.paths
-        return Images(PathList([paths[i] for i in chosen]), self.labels[indices], **per_image, **common)
+        return replace(self, paths=PathList([paths[i] for i in chosen]), labels=self.labels[indices], **per_image)
 
     def class_counts(self) -> Indices:
         """The number of images of each class."""

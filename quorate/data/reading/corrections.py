@@ -70,9 +70,7 @@ class Corrections:
         images = replace(with_classes(source, labels, without_images), texts=tuple(labels) if source.texts else ())
         images = replace(images, unknown=_still_unknown(source.unknown, labels))
         if source.objective == "single_label":
-            of_all = ("skipped", "ignored", "notes", "splits", "warnings", "findings")
-            kept = images.take(np.flatnonzero(images.labels != NO_CLASS))
-            images = replace(kept, **{name: getattr(source, name) for name in of_all})
+            images = images.keeping(np.flatnonzero(images.labels != NO_CLASS))
         return images.with_findings(*self.findings())
 
     def findings(self) -> Iterator[Finding]:
