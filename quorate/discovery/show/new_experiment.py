@@ -21,18 +21,8 @@ from quorate.data.splitting.owners import Owners, owners_of
 from quorate.data.splitting.run_split import Splitter
 from quorate.data.splitting.split_gaps import find_gaps
 from quorate.discovery.check.data_warnings import share_no_class
-from quorate.discovery.check.icons import (
-    COLOURS,
-    DARK,
-    FLAT,
-    ICON_SIDE,
-    MOSTLY,
-    SAMPLE,
-    THUMBNAIL,
-    has_icons,
-)
+from quorate.discovery.check.icons import has_icons
 from quorate.discovery.check.image_shapes import choose_fit
-from quorate.discovery.check.trial import SIMULATED_OWNERS
 from quorate.discovery.decision import Decision, DoubtfulReading, decide
 from quorate.discovery.options import Option
 from quorate.discovery.reading import Choices
@@ -43,7 +33,7 @@ from quorate.infra import settings
 from quorate.infra.disk.file_status import is_dir, resolve
 from quorate.infra.formats.yaml_files import Document
 from quorate.infra.plugins import load
-from quorate.infra.terminal.formatting import MOST_NAMES, counted, listed
+from quorate.infra.terminal.formatting import counted, listed
 from quorate.models._recommended import pinned
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM, Setup, Size, best_settings
@@ -54,9 +44,6 @@ from quorate.schemas.experiment import HUB_NAME, Data, Model
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import DEFAULT_METHODS, Objective
 from quorate.schemas.validation_errors import shorten
-
-__all__ = ["SIMULATED_OWNERS", "Proposal", "propose", "propose_site", "run_name"]
-__all__ += ["COLOURS", "DARK", "FLAT", "ICON_SIDE", "MOSTLY", "MOST_NAMES", "SAMPLE", "THUMBNAIL"]  # offered by 0.4
 
 PHOTOS = PUBLISHED
 PARAMS = "{precision: int8, reduced_decoding: true}"
