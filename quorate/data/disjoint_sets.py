@@ -22,3 +22,10 @@ class DisjointSets:
             self._parent[key] = self._parent.get(parent, parent)
             key = parent
         return key
+
+
+def connected(items: Iterable[Iterable[str]]) -> list[str]:
+    """Join the keys of each item, and return the root of each. Empty keys do not count; with no others it is empty."""
+    keys = [list(filter(None, own)) or [""] for own in items]
+    sets = DisjointSets((own[0], key) for own in keys for key in own[1:])
+    return [sets.root(own[0]) for own in keys]

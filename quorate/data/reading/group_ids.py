@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 from collections.abc import Container, Iterator, Sequence
 from functools import reduce
 
-from quorate.data.disjoint_sets import DisjointSets
+from quorate.data.disjoint_sets import connected
 from quorate.data.findings import Finding, examples
 from quorate.data.reading.cells import id_key, loose_id
 from quorate.data.reading.field_values import FieldValues
@@ -37,9 +37,7 @@ def _ids(field: Source, values: FieldValues, *, is_alone: bool) -> list[str]:
     if isinstance(field, Place):
         is_folder = field.level and not field.below and is_alone
         return list(map(reading if is_folder else words, values.of(field)))
-    ids = [sorted(filter(None, map(id_key, cells))) or [""] for cells in values.all_of(field)]
-    sets = DisjointSets((own[0], other) for own in ids for other in own[1:])
-    return [sets.root(own[0]) for own in ids]
+    return connected(map(id_key, cells) for cells in values.all_of(field))
 
 
 def _merged(groups: Sequence[str], keys: Sequence[str]) -> Sequence[str]:

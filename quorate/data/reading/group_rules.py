@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Protocol
 
-from quorate.data.disjoint_sets import DisjointSets
+from quorate.data.disjoint_sets import connected
 from quorate.data.findings import Finding
 from quorate.data.images import Images
 from quorate.data.reading.fields import Column
@@ -116,9 +116,7 @@ def joined(groups: Sequence[str], keys: Sequence[str]) -> tuple[str, ...]:
     """The groups after images with the same key were joined too. An empty text means no group."""
     if not groups:
         return tuple(keys)
-    pairs = [(group, key and f"~{key}") for group, key in zip(groups, keys, strict=True)]
-    sets = DisjointSets(pair for pair in pairs if all(pair))
-    return tuple(sets.root(group or key) for group, key in pairs)
+    return tuple(connected((group, key and f"~{key}") for group, key in zip(groups, keys, strict=True)))
 
 
 def _taken(pattern: re.Pattern[str], name: str, otherwise: str) -> tuple[str, bool]:

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.data.disjoint_sets import DisjointSets
+from quorate.data.disjoint_sets import connected
 from quorate.data.findings import Finding, note
 from quorate.data.images import Images
 from quorate.data.multimaps import lists_by_key
@@ -43,9 +43,7 @@ def with_patients(images: Images) -> Images:
         images = images.with_findings(Finding("no patient ids", warning))
     if not any(patients) and not any(studies):
         return images
-    keys = [list(filter(None, own)) for own in zip(patients, images.groups or patients, studies, strict=True)]
-    sets = DisjointSets((own[0], key) for own in keys for key in own[1:])
-    groups = tuple(sets.root(own[0]) if own else "" for own in keys)
+    groups = tuple(connected(zip(patients, images.groups or patients, studies, strict=True)))
     return replace(images, groups=groups).with_findings(*(note("DICOM", text) for text in _notes(patients, studies)))
 
 
