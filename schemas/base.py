@@ -64,6 +64,11 @@ class Choice(Frozen):
     params: dict[str, Any] = {}
 
 
+def without_params(choice: Choice, *names: str) -> Choice:
+    """The same plugin without these parameters."""
+    return Choice(name=choice.name, params={name: value for name, value in choice.params.items() if name not in names})
+
+
 class CompletedChoice(Choice):
     """A choice that has inherited parameters from an earlier run. written: as the user gave it."""
 

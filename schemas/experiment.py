@@ -6,9 +6,9 @@
 import operator
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Annotated, Literal, Self, TypeVar
+from typing import Annotated, Any, Literal, Self, TypeVar
 
 from pydantic import (
     BeforeValidator,
@@ -24,7 +24,7 @@ from pydantic import (
     model_validator,
 )
 
-from quorate.schemas.base import UNRESOLVED, Choice, Frozen, Label, TypedName, resumed_choice
+from quorate.schemas.base import UNRESOLVED, Choice, Frozen, Label, TypedName, resumed_choice, without_params
 from quorate.schemas.bool_or_auto import BoolOrAuto
 from quorate.schemas.earlier_defaults import PLAIN_DEFAULTS, Release, Switches, as_stored
 from quorate.schemas.method_profile import MethodProfile, profile_of
@@ -265,36 +265,32 @@ class Experiment(Frozen):
 
     def continuing(self, stored: "Experiment") -> Self:
         """This experiment as it continues a stored one, which decides the unset keys whose defaults have changed."""
-        model, evaluate, method = self.model, self.evaluate, resumed_choice(self.method, stored.method)
+        inherited, changes = ["defaults"], dict[str, object](method=resumed_choice(self.method, stored.method))
         if self.start_from:
-            model = with_default(model, "prompts", stored.model.prompts)
-            model = with_default(model, "inner_blocks", stored.model.inner_blocks)
-            model = with_default(model, "standardise", stored.model.standardise)
-            model = model.model_copy(update={"classes": model.classes or stored.model.classes})
-        is_newly_inspected = "inspect_tower" in model.backbone.params.keys() - stored.model.backbone.params.keys()
+            inherited += ["model.prompts", "model.inner_blocks", "model.standardise"]
+            changes["model.classes"] = self.model.classes or stored.model.classes
+        is_newly_inspected = "inspect_tower" in self.model.backbone.params.keys() - stored.model.backbone.params.keys()
         if self.data and is_newly_inspected:  # the loader adds the key to simulations, but a run keeps its features
-            params = {key: value for key, value in model.backbone.params.items() if key != "inspect_tower"}
-            model = model.model_copy(update={"backbone": Choice(name=model.backbone.name, params=params)})
+            changes["model.backbone"] = without_params(self.model.backbone, "inspect_tower")
         if self.privacy:
-            evaluate = with_default(evaluate, "per_class", stored.evaluate.per_class)
-        keeps_floor = stored.rounds.floor == FLOOR and not self.has_method_defaults
-        rounds = with_default(self.rounds, "floor", FLOOR) if keeps_floor else self.rounds
-        changes = {"model": model, "evaluate": evaluate, "rounds": rounds, "method": method}
-        continued = with_default(self, "defaults", stored.defaults).model_copy(update=changes)
+            inherited.append("evaluate.per_class")
+        if stored.rounds.floor == FLOOR and not self.has_method_defaults:
+            inherited.append("rounds.floor")
+        continued = with_values(self._inheriting(stored, inherited), changes)
         return continued._with_sizes_of(stored) if self.has_method_defaults else continued
+
+    def _inheriting(self, stored: "Experiment", keys: Iterable[str]) -> Self:
+        return with_unset(self, {key: operator.attrgetter(key)(stored) for key in keys})
 
     def _with_sizes_of(self, stored: "Experiment") -> Self:
         """With the stored defaults that follow from data and sites, which may grow; unchanged if other keys differ."""
         kept = self if stored.has_method_defaults else self.with_plain_defaults()
-        rounds, evaluate = self.rounds, with_default(self.evaluate, "tuning_images", stored.evaluate.tuning_images)
         is_weakly_masked = self.secure_aggregation and stored.rounds.floor == 2  # keeping that must be a choice
         at_sites = () if is_weakly_masked else stored.protected_counts
-        for key in COUNTS if self.data else (*at_sites, "restart", "short_tasks"):
-            rounds = with_default(rounds, key, getattr(stored.rounds, key))
-        kept = with_default(kept, "use_all_labels", stored.use_all_labels)
-        kept = kept.model_copy(update={"rounds": rounds, "evaluate": evaluate})
+        of_rounds = (f"rounds.{key}" for key in (COUNTS if self.data else (*at_sites, "restart", "short_tasks")))
+        kept = kept._inheriting(stored, ["use_all_labels", "evaluate.tuning_images", *of_rounds])
         ours, theirs = (e.model_dump(mode="json", exclude={"rounds", "sites"}) for e in (kept, stored))
-        return kept if ours == theirs and not any(rounds.conflicts()) else self
+        return kept if ours == theirs and not any(kept.rounds.conflicts()) else self
 
     @property
     def method_profile(self) -> MethodProfile:
@@ -338,11 +334,9 @@ class Experiment(Frozen):
         if not self.has_method_defaults:
             return self
         backbone = self.model.backbone
-        params = {key: value for key, value in backbone.params.items() if (key, value) != ("reduced_decoding", False)}
-        if backbone.name == "open_clip":
-            backbone = Choice(name=backbone.name, params=params)
-        model = self.model.model_copy(update={"backbone": backbone})
-        return self.model_copy(update={"defaults": PLAIN_DEFAULTS, "model": model})
+        if backbone.name == "open_clip" and ("reduced_decoding", False) in backbone.params.items():
+            backbone = without_params(backbone, "reduced_decoding")
+        return with_values(self, {"defaults": PLAIN_DEFAULTS, "model.backbone": backbone})
 
     @property
     def is_logistic_on_labels(self) -> bool:
@@ -371,7 +365,7 @@ class Experiment(Frozen):
 
     def with_tuning_images(self, images: int | None) -> Self:
         """The experiment with this value for `evaluate.tuning_images`."""
-        return self.model_copy(update={"evaluate": self.evaluate.model_copy(update={"tuning_images": images})})
+        return with_values(self, {"evaluate.tuning_images": images})
 
     @field_serializer("evaluate", mode="wrap")
     def _keep_no_thresholds(self, evaluate: Evaluate, serialise: SerializerFunctionWrapHandler) -> object:
@@ -441,6 +435,27 @@ def with_default(section: Section, key: str, value: object) -> Section:
     changed = section.model_copy(update={key: value})
     changed.model_fields_set.discard(key)
     return changed
+
+
+def with_values(whole: Section, values: Mapping[str, object], *, only_unset: bool = False) -> Section:
+    """Return an experiment or a setting with these values, by their dotted keys."""
+
+    def changed(section: Frozen | dict[str, Any], path: str, value: object) -> Any:
+        key, _, rest = path.partition(".")
+        if isinstance(section, dict):
+            return section if only_unset and key in section else section | {key: value}
+        if rest:
+            return section.model_copy(update={key: changed(getattr(section, key), rest, value)})
+        return with_default(section, key, value) if only_unset else section.model_copy(update={key: value})
+
+    for key, value in values.items():
+        whole = changed(whole, key, value)
+    return whole
+
+
+def with_unset(whole: Section, values: Mapping[str, object]) -> Section:
+    """The same, wherever it sets no value itself. The keys still count as unset."""
+    return with_values(whole, values, only_unset=True)
 
 
 StoredExperiment = Annotated[Experiment, BeforeValidator(as_stored)]

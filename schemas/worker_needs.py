@@ -6,8 +6,8 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Experiment, Setting
+from quorate.schemas.base import without_params
+from quorate.schemas.experiment import Setting, with_values
 from quorate.schemas.presets import NARROW_PARAMS, has_narrow_preset
 from quorate.schemas.releases import CONSTANTS_ONCE, UNKNOWN_LABELS, Since
 from quorate.schemas.zero_shot_share import may_unmix, unmixed
@@ -40,19 +40,14 @@ def obstacles(setting: Setting, version: str) -> list[Need]:
     return [need for need in lacking(setting, version) if need.without(setting) is None]
 
 
-def _with(setting: Setting, experiment: Experiment) -> Setting:
-    return setting.model_copy(update={"experiment": experiment})
-
-
-def _without_restart(setting: Setting) -> Setting:
-    rounds = setting.experiment.rounds.model_copy(update={"restart": False})
-    return _with(setting, setting.experiment.model_copy(update={"rounds": rounds}))
+def _turning_off(key: str, value: object = False) -> Callable[[Setting], Setting]:
+    return lambda setting: with_values(setting, {key: value})
 
 
 def _with_plain_gate(setting: Setting) -> Setting:
     method = setting.experiment.method
-    params = {name: value for name, value in method.params.items() if (name, value) not in NARROW_PARAMS.items()}
-    return _with(setting, setting.experiment.model_copy(update={"method": Choice(name=method.name, params=params)}))
+    newer = (name for name, value in NARROW_PARAMS.items() if method.params.get(name) == value)
+    return with_values(setting, {"experiment.method": without_params(method, *newer)})
 
 
 def _repeating_constants(setting: Setting) -> Setting | None:
@@ -84,7 +79,7 @@ NEEDS = (
         "rounds.restart",
         Since("0.36"),
         lambda s: s.experiment.may_restart,
-        without=_without_restart,
+        without=_turning_off("experiment.rounds.restart"),
         loss="the training does not start anew for a late site",
         is_harmless=True,
     ),
@@ -119,7 +114,7 @@ NEEDS = (
         "penalty_unit",
         Since("0.25"),
         lambda s: s.penalty_unit,
-        without=lambda s: s.model_copy(update={"penalty_unit": None}),
+        without=_turning_off("penalty_unit", None),
         loss="the method's penalty has next to no effect",
     ),
     Need("preset: narrow", Since("0.23"), lambda s: has_narrow_preset(_of_method(s)), "set preset: default"),
@@ -127,7 +122,7 @@ NEEDS = (
         "model.zero_shot_for_visitors",
         Since("0.23"),
         lambda s: s.experiment.model.zero_shot_for_visitors,
-        without=lambda s: _with(s, unmixed(s.experiment)) if may_unmix(s.experiment) else None,
+        without=lambda s: with_values(s, {"experiment": unmixed(s.experiment)}) if may_unmix(s.experiment) else None,
         loss="the sites' models for visitors and their scores of held-out owners lack zero-shot's share",
     ),
     Need("logistic with several labels", UNKNOWN_LABELS, lambda s: s.experiment.is_logistic_on_labels),
@@ -135,7 +130,7 @@ NEEDS = (
         "evaluate.tuning_images",
         Since("0.19"),
         lambda s: s.experiment.evaluate.tuning_images,
-        without=lambda s: _with(s, s.experiment.with_tuning_images(None)),
+        without=_turning_off("experiment.evaluate.tuning_images", None),
         loss="own models are tuned on all images",
         is_harmless=True,
     ),
@@ -146,7 +141,7 @@ NEEDS = (
         "use_all_labels",
         Since("0.10"),
         lambda s: s.experiment.use_all_labels,
-        without=lambda s: _with(s, s.experiment.with_all_labels(False)),
+        without=_turning_off("experiment.use_all_labels"),
         loss="all owners keep the split 60/20/20",
     ),
     Need("evaluate.error_rate", Since("0.9"), lambda s: s.experiment.evaluate.error_rate),

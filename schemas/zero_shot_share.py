@@ -1,6 +1,6 @@
 """The shares that a run tries for `model.zero_shot_for_visitors`, and when it does without that key."""
 
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.experiment import Experiment, with_values
 
 UNMIXED = "unmixed_accuracy"
 """The metric of a held-out owner for its model without zero-shot. Its worker cannot know which share will count."""
@@ -25,7 +25,7 @@ def has_skill(balanced_accuracy: float, classes: int) -> bool:
 
 def unmixed(experiment: Experiment) -> Experiment:
     """The experiment without the key."""
-    return experiment.model_copy(update={"model": experiment.model.model_copy(update={"zero_shot_for_visitors": 0.0})})
+    return with_values(experiment, {"model.zero_shot_for_visitors": 0.0})
 
 
 def may_unmix(experiment: Experiment) -> bool:

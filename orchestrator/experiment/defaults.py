@@ -8,12 +8,11 @@ from pydantic_core import to_jsonable_python
 from quorate.infra import plugins
 from quorate.learning.adapters.gate import bottleneck_recipe
 from quorate.learning.training import AutoSteps, Recipe
-from quorate.orchestrator.experiment.draft import with_values
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.spelling import with_params
 from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.experiment import Experiment, with_values
 from quorate.schemas.input_parsing import parse_input
 
 

@@ -14,8 +14,7 @@ from quorate.learning.opening import load_method
 from quorate.learning.orchestrator_plugins import Aggregator
 from quorate.learning.pipeline import Transform
 from quorate.orchestrator.experiment.plan import load_plugin
-from quorate.schemas.base import Frozen
-from quorate.schemas.experiment import Experiment, with_default
+from quorate.schemas.experiment import Experiment, with_values
 
 LEAVE_OUT = "leave it out"
 
@@ -118,27 +117,6 @@ def leaves(value: object, path: str = "", *, only_set: bool = False) -> Iterator
         yield path, value
 
 
-def with_values(experiment: Experiment, values: Mapping[str, object], *, only_unset: bool = False) -> Experiment:
-    """Return the experiment with these values, by their dotted keys."""
-
-    def changed(section: Frozen | dict[str, Any], path: str, value: object) -> Any:
-        key, _, rest = path.partition(".")
-        if isinstance(section, dict):
-            return section if only_unset and key in section else section | {key: value}
-        if rest:
-            return section.model_copy(update={key: changed(getattr(section, key), rest, value)})
-        return with_default(section, key, value) if only_unset else section.model_copy(update={key: value})
-
-    for key, value in values.items():
-        experiment = changed(experiment, key, value)
-    return experiment
-
-
-def with_unset(experiment: Experiment, values: Mapping[str, object]) -> Experiment:
-    """The same, wherever the experiment sets no value itself. The keys still count as unset."""
-    return with_values(experiment, values, only_unset=True)
-
-
 def with_rounds(experiment: Experiment, **changes: object) -> Experiment:
     """Return the experiment with these values under `rounds`."""
-    return experiment.model_copy(update={"rounds": experiment.rounds.model_copy(update=changes)})
+    return with_values(experiment, {f"rounds.{key}": value for key, value in changes.items()})

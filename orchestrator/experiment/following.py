@@ -13,24 +13,14 @@ from quorate.learning.privacy.adaptive_head import FEWEST_ROUNDS
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment import presets, starting_model
 from quorate.orchestrator.experiment.adjustments import first_reason
-from quorate.orchestrator.experiment.draft import (
-    LEAVE_OUT,
-    Change,
-    Conflict,
-    Draft,
-    Note,
-    Respelling,
-    with_rounds,
-    with_unset,
-    with_values,
-)
+from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Conflict, Draft, Note, Respelling, with_rounds
 from quorate.orchestrator.experiment.inherited_params import inheriting
 from quorate.orchestrator.experiment.older_files import IsChosen
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.straggler_policy import against_latest_models
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import Experiment, with_default, with_fit
+from quorate.schemas.experiment import Experiment, with_default, with_fit, with_unset, with_values
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.privacy import MAX_PARTICIPATIONS
 from quorate.schemas.rounds import COUNTS, MAX_CLIENTS_PER_TASK
@@ -70,16 +60,11 @@ def withhold_class_counts(draft: Draft) -> Iterator[Change]:
 
 
 def choose_thresholds(draft: Draft) -> Iterator[Change]:
-    """See `with_thresholds`."""
-    yield Change(with_thresholds(draft.experiment), "with a threshold of one half, a model finds almost no rare label")
-
-
-def with_thresholds(experiment: Experiment) -> Experiment:
-    """With `evaluate.thresholds: auto` where that is the default."""
-    spec = experiment.evaluate
-    if not experiment.is_logistic_on_labels or experiment.privacy or spec.all_images or not spec.per_class:
-        return experiment
-    return with_unset(experiment, {"evaluate.thresholds": "auto"})
+    """Set `evaluate.thresholds: auto` where that is the default."""
+    e = draft.experiment
+    if e.is_logistic_on_labels and e.evaluate.per_class and not (e.privacy or e.evaluate.all_images):
+        reason = "with a threshold of one half, a model finds almost no rare label"
+        yield Change(with_unset(e, {"evaluate.thresholds": "auto"}), reason)
 
 
 def clip_each_unit(draft: Draft) -> Iterator[Respelling | Note | Conflict]:

@@ -29,14 +29,14 @@ from quorate.orchestrator.experiment.best_settings import (
     best_settings,
     private_counts,
 )
-from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note, with_unset
+from quorate.orchestrator.experiment.draft import Change, Conflict, Draft, Note
 from quorate.orchestrator.experiment.older_files import named_owners
 from quorate.orchestrator.experiment.presets import is_narrow
 from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
 from quorate.schemas.base import Choice
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.experiment import Experiment, with_unset
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.rounds import COUNTS, Rounds
 

@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterator
 from math import ceil
 
 from quorate.learning.method import Traits
-from quorate.orchestrator.experiment.draft import Change, Draft, with_rounds, with_values
+from quorate.orchestrator.experiment.draft import Change, Draft, with_rounds
 from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
-from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Experiment, with_default
+from quorate.schemas.base import without_params
+from quorate.schemas.experiment import Experiment, with_default, with_values
 from quorate.schemas.rounds import COUNTS, FLOOR, Rounds, counts_for
 
 WRITTEN_BY_INIT = {"precision": ("auto", "int8"), "reduced_decoding": (True,), "inspect_tower": (True,)}
@@ -34,12 +34,9 @@ def drop_backbone_params(draft: Draft) -> Iterator[Change]:
     e, backbone = draft.experiment, draft.experiment.model.backbone
     if e.has_method_defaults or "model.backbone.name" not in draft.document.changed():
         return
-    kept = {
-        name: value
-        for name, value in backbone.params.items()
-        if value not in WRITTEN_BY_INIT.get(name, ()) or draft.is_overridden(f"model.backbone.params.{name}")
-    }
-    changed = with_values(e, {"model.backbone": Choice(name=backbone.name, params=kept)})
+    of_init = (name for name, value in backbone.params.items() if value in WRITTEN_BY_INIT.get(name, ()))
+    dropped = (name for name in of_init if not draft.is_overridden(f"model.backbone.params.{name}"))
+    changed = with_values(e, {"model.backbone": without_params(backbone, *dropped)})
     yield Change(changed, "it was written for another backbone", "leave it out, or pass it with --set too")
 
 

@@ -19,7 +19,7 @@ from quorate.orchestrator.experiment.straggler_policy import Reason, StragglerPo
 from quorate.orchestrator.privacy.budget import Budget
 from quorate.schemas.base import Choice
 from quorate.schemas.decisions import NO_SECOND_SUM
-from quorate.schemas.experiment import Data, Experiment, Setting, Simulate
+from quorate.schemas.experiment import Data, Experiment, Setting, Simulate, with_values
 from quorate.schemas.messages import Description
 from quorate.schemas.no_effect import NoEffect
 from quorate.schemas.rounds import COUNTS
@@ -57,8 +57,8 @@ class Plan:
         if not self.members:
             return self.experiment
         rounds = self.experiment.rounds
-        counts = {key: max(getattr(rounds, key), len(self.members)) for key in COUNTS}
-        return self.experiment.model_copy(update={"rounds": rounds.model_copy(update=counts)})
+        counts = {f"rounds.{key}": max(getattr(rounds, key), len(self.members)) for key in COUNTS}
+        return with_values(self.experiment, counts)
 
     @property
     def versions(self) -> int:

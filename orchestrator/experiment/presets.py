@@ -6,10 +6,10 @@ from quorate.infra import plugins
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.adjustments import first_reason
-from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Conflict, Draft, Note, Respelling, with_unset
+from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Conflict, Draft, Note, Respelling
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
-from quorate.schemas.base import Choice
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.base import Choice, without_params
+from quorate.schemas.experiment import Experiment, with_unset, with_values
 from quorate.schemas.objective import IN_WORDS
 from quorate.schemas.presets import HIDDEN_UNITS, NARROW_PARAMS, has_narrow_preset
 
@@ -75,14 +75,12 @@ def keep_width(draft: Draft) -> Iterator[Respelling]:
     e, params = draft.experiment, draft.experiment.method.params
     tensors = starting_model.read(e.start_from).tensors if e.start_from and params.get("hidden") == "auto" else {}
     if HIDDEN_UNITS in tensors:
-        method = e.method.model_copy(update={"params": params | {"hidden": len(tensors[HIDDEN_UNITS])}})
-        yield Respelling(e.model_copy(update={"method": method}))
+        yield Respelling(with_values(e, {"method.params.hidden": len(tensors[HIDDEN_UNITS])}))
 
 
 def without_preset(experiment: Experiment) -> Experiment:
     """Return the experiment with the preset `default`."""
-    params = {name: value for name, value in experiment.method.params.items() if name not in ("preset", *NARROW_PARAMS)}
-    return experiment.model_copy(update={"method": Choice(name=experiment.method.name, params=params)})
+    return with_values(experiment, {"method": without_params(experiment.method, "preset", *NARROW_PARAMS)})
 
 
 keep_released_names(__name__)

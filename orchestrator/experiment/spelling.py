@@ -11,12 +11,12 @@ from quorate.infra import plugins, settings
 from quorate.learning.class_texts import REAL_CLIP
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.adjustments import Adjustment
-from quorate.orchestrator.experiment.draft import LEAVE_OUT, Conflict, Draft, Respelling, leaves, with_values
+from quorate.orchestrator.experiment.draft import LEAVE_OUT, Conflict, Draft, Respelling, leaves
 from quorate.orchestrator.experiment.plan import dataset_of
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError, PluginError
-from quorate.schemas.experiment import Experiment, Model
+from quorate.schemas.experiment import Experiment, Model, with_values
 from quorate.schemas.from_events.short_names import owner_id
 from quorate.schemas.input_parsing import Location
 from quorate.schemas.validation_errors import shorten

@@ -9,12 +9,12 @@ from typing import NamedTuple
 from quorate.infra import plugins
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.adjustments import Adjustment, first_reason
-from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Draft, leaves, with_unset
+from quorate.orchestrator.experiment.draft import LEAVE_OUT, Change, Draft, leaves
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.presets import is_narrow, lacking
 from quorate.orchestrator.experiment.straggler_policy import StragglerPolicy, gains_by_restart
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.experiment import Experiment, with_unset
 
 _PLAIN = Experiment.model_validate({"name": "x", "sites": ["x"], "method": {"name": "x"}, "secure_aggregation": True})
 

@@ -7,7 +7,7 @@ run would remove clients, or let them train on their test images. So these runs 
 from quorate.data.reading.part_names import part_named
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import canonical
-from quorate.schemas.experiment import Experiment, Setting
+from quorate.schemas.experiment import Experiment, Setting, with_values
 from quorate.schemas.run_records import Commit
 
 
@@ -20,8 +20,7 @@ def as_begun(experiment: Experiment, last: Commit | None) -> Experiment:
     parts = {part_named(domain) for domain in domains}
     if None in parts or not {"train"} < parts:
         return experiment
-    params = {**data.params, "domains": {domain: [domain] for domain in domains}}
-    return experiment.model_copy(update={"data": data.model_copy(update={"params": params})})
+    return with_values(experiment, {"data.params.domains": {domain: [domain] for domain in domains}})
 
 
 def migrated(last: Commit, commits: Commits, experiment: Experiment) -> Commit:
