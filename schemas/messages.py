@@ -333,18 +333,17 @@ def to_loop(message: Manifest | TaskFailure, sender: str | None = None) -> str:
         of_results["doubt"] = {"folds": True, "repeats": True, "validation": pairs, "test": pairs}
     if not releases.FLAGS.is_known_to(sender):
         of_results |= {"doubt": True, "margins": True}
-    is_before_0_3 = not releases.DEVICE.is_known_to(sender)
     if not releases.COMPARISONS.is_known_to(sender):
         of_results |= {"comparisons": True, "class_changes": True, "own_model": True}
         of_results["predictions"] = {"grouped_pairs": True, **unknown}
-    if is_before_0_3 or sender == "0.3.0":
+    if not releases.PREDICTIONS.is_known_to(sender):
         of_results |= {"predictions": True, "zero_shot_predictions": True, "baselines": True}
-    elif sender == f"0.3.0{REVISION}":
+    elif not releases.HISTOGRAMS.is_known_to(sender):
         of_results |= {"predictions": {"histograms", "grouped_pairs"}, "zero_shot_predictions": {"histograms"}}
         of_results["baselines"] = True
     if not releases.REFUSALS.is_known_to(sender):
         new |= {"refused": True, "pending": True}
-    if is_before_0_3:
+    if not releases.DEVICE.is_known_to(sender):
         new["device"] = True
     if not releases.UNREADABLE.is_known_to(sender):
         new["unreadable"] = of_results["unreadable"] = True

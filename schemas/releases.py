@@ -22,12 +22,15 @@ def is_older(version: str, other: str) -> bool:
 
 @dataclass(frozen=True)
 class Since:
-    """The first release with a feature."""
+    """The first release with a feature. lacked_by: the versions of that release that do not have it yet."""
 
     release: str
+    lacked_by: tuple[str, ...] = ()
 
     def is_known_to(self, peer: str | int | None) -> bool:
         """peer: a version, or its `release_of`. None is this version, and programs before 0.2 give an empty one."""
+        if peer in self.lacked_by:
+            return False
         if isinstance(peer, str):
             peer = (release_of(peer) or None) if peer else 0
         return peer is None or peer >= release_of(self.release)
@@ -44,6 +47,8 @@ NOTICES = Since("0.38")  # the coordinator must tell the owner; an older loop ge
 # What a worker needs of the loop. It leaves these out of its messages to an older one.
 UNREADABLE = Since("0.2")
 DEVICE = Since("0.3")
+PREDICTIONS = Since("0.3", lacked_by=("0.3.0",))
+HISTOGRAMS = Since("0.3", lacked_by=("0.3.0", "0.3.0+2"))  # and the baselines
 SPLIT_RECORD = Since("0.4")
 REFUSALS = Since("0.6")
 STACKS = Since("0.7")
