@@ -15,6 +15,7 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.exposure import Exposure
 from quorate.schemas.messages import ALL
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.names import first_names
 from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent
@@ -113,7 +114,7 @@ class StartedEvent(Facts):
         has_gate = has_narrow_preset(method.get("params", {})) and releases.CONSTANTS_ONCE.is_known_to(
             self.code_version
         )
-        is_wide = method.get("name") in ("logistic", "lora") or has_gate or model.get("standardise")
+        is_wide = profile_of(str(method.get("name"))).always_has_constants or has_gate or model.get("standardise")
         is_masked = self.experiment.get("secure_aggregation") and not self.experiment.get("privacy")
         return bool(is_wide and is_masked and rounds.get("versions"))
 

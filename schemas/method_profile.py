@@ -73,6 +73,11 @@ class MethodProfile:
         return self.settings.get("evaluate.test_share")
 
     @property
+    def always_has_constants(self) -> bool:
+        """Whether its first update has exact moments of the features, also without `model.standardise`."""
+        return self.sends_sums or self.tunes_tower
+
+    @property
     def allows_privacy_per_image(self) -> bool:
         """Whether it has a private form, or is one."""
         return bool(self.private_form or self.private_form_of)

@@ -120,7 +120,7 @@ def _had_constants(experiment: Mapping[str, Any]) -> bool:
     """For the methods of releases up to 0.37. Those that only standardise their features kept the earlier moments."""
     method = experiment["method"]
     standardises = has_narrow_preset(method.get("params", {})) or experiment.get("model", {}).get("standardise")
-    return method["name"] in ("logistic", "lora") or bool(standardises and not experiment.get("start_from"))
+    return profile_of(method["name"]).always_has_constants or bool(standardises and not experiment.get("start_from"))
 
 
 @contextmanager

@@ -35,12 +35,7 @@ class Silent(Stating):
 class Computing(FederatedLora):
     profile = MethodProfile(fewest_public_images=int("7"))
 """
-BY_NAME = {
-    "api.functions": "programs for release 0.3",
-    "orchestrator.storage.sum_members": "what earlier releases stored",
-    "schemas.events": "what earlier releases stored",
-    "workers.governance._exposure": "a policy lists names",
-}
+BY_NAME = {"api.functions": "programs for release 0.3"}
 """The modules that may compare a method's name, and why."""
 
 

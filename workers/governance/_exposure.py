@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator
 
 from quorate.schemas.disclosure import MOST_REVEALING, Disclosure, disclosures
 from quorate.schemas.experiment import SiteData
+from quorate.schemas.objective import DEFAULT_METHODS
 from quorate.schemas.policy import Policy
 
 SHOWS = "show whether an image was trained on, and its label, to anybody who has the sums and that image"
@@ -36,7 +37,7 @@ def of_policy(policy: Policy, counts: Collection[int]) -> Iterator[str]:
     yield f"the updates of the default method, logistic, are sums: they {SHOWS}"
     if policy.epsilon:
         yield f"this site's policy limits that, because it requires privacy per {policy.unit}"
-    elif policy.methods is not None and "logistic" not in policy.methods:
+    elif policy.methods is not None and DEFAULT_METHODS["single_label"] not in policy.methods:
         yield "this site's policy does not allow logistic, but no method hides its images without privacy"
     else:
         yield from of_sums(counts)
@@ -49,7 +50,8 @@ def of_captions(policy: Policy) -> Iterator[str]:
         "the updates of cca, the default method for captions, are sums: anybody who has them and an image can tell "
         "whether it was used for training or validation, and can pick its caption from a list"
     )
-    if policy.epsilon or not policy.cross_validation or "cca" not in (policy.methods or ["cca"]):
+    is_unlisted = policy.methods and DEFAULT_METHODS["captions"] not in policy.methods
+    if policy.epsilon or not policy.cross_validation or is_unlisted:
         yield "this site's policy does not allow cca, but no method hides its images and captions without privacy"
         return
     yield "in a trial, sums of up to 1,900 images gave away nearly every image and caption"
