@@ -313,6 +313,11 @@ class Experiment(Frozen):
         return bool(self.privacy or self.secure_aggregation)
 
     @property
+    def unit_privacy(self) -> Privacy | None:
+        """Its privacy, if that hides an image or a group."""
+        return self.privacy if self.privacy and self.privacy.is_per_unit else None
+
+    @property
     def may_restart(self) -> bool:
         """Whether `rounds.restart` takes effect. A second masked sum of constants would expose the late sites."""
         return self.rounds.restart and not self.secure_aggregation

@@ -82,8 +82,8 @@ def clip_each_unit(draft: Draft) -> Iterator[Respelling | Note | Conflict]:
 
 def following_unit(experiment: Experiment) -> Experiment:
     """With privacy per image or group: a method that clips each, and a budget for all versions. Raises ConfigError."""
-    privacy, method = experiment.privacy, experiment.method
-    if privacy is None or not privacy.is_per_unit:
+    privacy, method = experiment.unit_privacy, experiment.method
+    if privacy is None:
         return experiment
     if other := plugins.load(FAMILIES["method"], method).per_unit:
         if method.params.keys() - {"class_weight"}:
@@ -135,7 +135,7 @@ def keep_validation_images(draft: Draft) -> Iterator[Change]:
     reasons = {
         "use_all_labels tests by cross-validation": e.use_all_labels,
         "evaluate.all_images trains nothing": spec.all_images,
-        "privacy per image or group has its own split": e.privacy and e.privacy.is_per_unit,
+        "privacy per image or group has its own split": e.unit_privacy,
         "data.split: permutation keeps the split of FedCLIP's code": e.data and e.data.split == "permutation",
         f"method {e.method.name} chooses its penalty on validation images": e.method_profile.tunes_by_validation,
         **{f"{key} needs validation images": value for key, value in needs_val.items()},

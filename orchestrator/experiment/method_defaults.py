@@ -101,8 +101,7 @@ def _with_params(experiment: Experiment, params: Mapping[str, Any]) -> Experimen
 def _size(experiment: Experiment) -> Size:
     if experiment.data is None:
         return Size(owners=named_owners(experiment))
-    privacy = experiment.privacy
-    independent = bool(privacy and privacy.is_per_unit and experiment.switches.fits_private_rounds)
+    independent = bool(experiment.unit_privacy and experiment.switches.fits_private_rounds)
     try:
         images = read_images(experiment.data, settings.read().cache)
         owners = owners_of(images, experiment.data, seed=experiment.seed, independent=independent).clients.values()

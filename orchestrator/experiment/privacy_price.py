@@ -22,8 +22,8 @@ TRAINED = 0.8
 
 def expected_price(experiment: Experiment, owners: Owners | None = None) -> str:
     """Return a sentence, or nothing for a run without such privacy. owners: None if the data are at sites."""
-    privacy = experiment.privacy
-    if not (privacy and privacy.is_per_unit):
+    privacy = experiment.unit_privacy
+    if privacy is None:
         return ""
     count = len(owners.clients) if owners else len(experiment.sites or ())
     shares = min(count, experiment.rounds.floor) if experiment.secure_aggregation else 1
@@ -41,9 +41,9 @@ def expected_price(experiment: Experiment, owners: Owners | None = None) -> str:
 
 def private_data_warnings(experiment: Experiment, owners: Owners) -> Iterator[str]:
     """Yield a warning of rare classes."""
-    privacy, images = experiment.privacy, [owner.images for owner in owners.clients.values()]
-    if not (privacy and privacy.is_per_unit):
+    if not experiment.unit_privacy:
         return
+    images = [owner.images for owner in owners.clients.values()]
     sizes = Counter(own.classes[label] for own in images for label in own.labels)
     rare = [name for name, size in sizes.items() if size < RARE * max(sizes.values())]
     if rare and experiment.method.params.get("class_weight") != "balanced":

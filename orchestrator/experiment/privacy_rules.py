@@ -32,8 +32,8 @@ LOUD = 0.05
 def privacy_conflicts(plan: Plan) -> Iterator[str]:
     """Why the guarantees would not hold."""
     e = plan.experiment
-    if e.privacy and e.privacy.is_per_unit:
-        yield from _per_unit(plan, e.privacy.unit)
+    if e.unit_privacy:
+        yield from _per_unit(plan, e.unit_privacy.unit)
     if e.privacy:
         yield from _budget(plan)
         yield from _only_sums(plan, "privacy covers only a noisy sum of clipped updates")

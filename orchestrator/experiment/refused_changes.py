@@ -34,10 +34,8 @@ def refusal(run: str, known: Experiment, asked: Experiment, spent: PrivacySpent 
 
 def cost_of_repeating(experiment: Experiment, spent: PrivacySpent | None) -> str:
     """Say what a second run of this experiment costs; empty unless its budget forbids more versions."""
-    privacy = experiment.privacy
-    if privacy is None or not privacy.is_per_unit:
-        return ""
-    return another_run(privacy, privacy, spent, at_sites=bool(experiment.sites))
+    privacy = experiment.unit_privacy
+    return another_run(privacy, privacy, spent, at_sites=bool(experiment.sites)) if privacy else ""
 
 
 def changed_keys(known: Experiment, asked: Experiment) -> list[str]:
@@ -53,7 +51,7 @@ def changed_keys(known: Experiment, asked: Experiment) -> list[str]:
     if "sites" in keys:  # with older defaults, the counts that follow from them look as if they were written
         keys = [key for key in keys if key.removeprefix("rounds.") not in more_versions.COUNTS]
     written = [key for key, _ in leaves(asked, only_set=True)]
-    if PARTICIPATIONS in keys and asked.privacy and asked.privacy.is_per_unit:
+    if PARTICIPATIONS in keys and asked.unit_privacy:
         cause = PARTICIPATIONS if PARTICIPATIONS in written else VERSIONS
         keys = list(dict.fromkeys(cause if key in (PARTICIPATIONS, "method.params.adaptive") else key for key in keys))
     return [key for key in keys if key == VERSIONS or any(is_within(own, [key]) for own in written)] or keys

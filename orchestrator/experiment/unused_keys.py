@@ -108,7 +108,7 @@ def _for_method(draft: Draft) -> Iterator[_Unused]:
 def _for_settings(e: Experiment) -> Iterator[_Unused]:
     if e.privacy:
         yield _Unused("secure_aggregation.max_value", "privacy bounds the updates itself")
-    if not (e.sites and e.privacy and e.privacy.is_per_unit):
+    if not (e.sites and e.unit_privacy):
         yield _Unused("evaluate.noisy_scores", "only sites with privacy per image or group add noise to their scores")
     elif not e.evaluate.final:
         yield _Unused("evaluate.noisy_scores", "the last version is not evaluated")

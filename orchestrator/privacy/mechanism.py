@@ -43,7 +43,7 @@ class Mechanism:
     def __init__(self, experiment: Experiment, budget: Budget | None, run: str, key_holder: str) -> None:
         self.experiment, self.privacy, self.run = experiment, experiment.privacy, run
         self.noise_multiplier = budget.noise_multiplier if budget else 0.0
-        self.is_per_unit = bool(self.privacy and self.privacy.is_per_unit)
+        self.is_per_unit = bool(experiment.unit_privacy)
         self.client_noise = client_noise(experiment, self.noise_multiplier)
         self.server_noise = 0.0 if self.client_noise else self.noise_multiplier
         self.key_holder = key_holder_client.connect(key_holder) if experiment.secure_aggregation else None

@@ -94,12 +94,13 @@ class ClientTask(TaskInputs):
 
         Raises ConnectionTooSlow before any training if the updates could not be uploaded in time.
         """
-        if self._protects_units and (self.setting.experiment.transforms or not self.method.traits.clips):
+        experiment = self.setting.experiment
+        if self.resources.site and experiment.unit_privacy and (experiment.transforms or not self.method.traits.clips):
             raise Refused("privacy per image or group needs a method that clips each, and no transforms")
         if self.sent.uses_half:  # no refusal, so that the site still gets the early model
             message = "a second masked sum of constants would expose the late sites, so this site trains no early model"
             raise ConfigError(message, hint="upgrade the coordinator, and start a new run")
-        if self.task.portion and self.setting.experiment.privacy:  # a repeated question must get the same answer
+        if self.task.portion and experiment.privacy:  # a repeated question must get the same answer
             raise Refused("a private run keeps whole tasks")
         if self.task.stacked and self.resources.site:  # a stack would pass by the site's protections
             raise Refused("a site uploads each update by itself")
@@ -344,16 +345,10 @@ class ClientTask(TaskInputs):
     def _enrolment(self) -> Enrolment | None:
         return self.resources.site.data.key_holder if self.resources.site else None
 
-    @property
-    def _protects_units(self) -> bool:
-        """Whether this is a site, in a run with privacy per image or group."""
-        privacy = self.setting.experiment.privacy
-        return bool(self.resources.site and privacy and privacy.is_per_unit)
-
     def _answers(self, slot: ClientSlot) -> Answers | None:
-        """What a client of such a site has sent. A simulation has no such record."""
-        site, privacy = self.resources.site, self.setting.experiment.privacy
-        if not (site and privacy and privacy.is_per_unit):
+        """What a site's client has sent in a run with privacy per image or group. A simulation has no such record."""
+        site, privacy = self.resources.site, self.setting.experiment.unit_privacy
+        if not (site and privacy):
             return None
         return Answers(site.data.private, self.task.run, slot.client, privacy, training_hash(self.owner(slot)))
 

@@ -42,17 +42,16 @@ class RunData:
         if data is None:
             raise ConfigError("the experiment is for sites, but this worker belongs to none")
         self._setting, self._run, self._cache = setting, run, cache
-        privacy, self._site = setting.experiment.privacy, site.data if site else None
-        independent = bool(privacy and privacy.is_per_unit)
-        if site and independent and setting.earlier:
+        privacy, self._site = setting.experiment.unit_privacy, site.data if site else None
+        if site and privacy and setting.earlier:
             raise Refused("privacy per image or group does not cover an earlier split", hint="leave out start_from")
-        secret = int.from_bytes(site_secret(site.data.private)) if site and independent else 0
+        secret = int.from_bytes(site_secret(site.data.private)) if site and privacy else 0
         splitter = ScoringSplitter if setting.experiment.evaluate.all_images else Splitter
         agreed = as_agreed(setting.experiment, site.data) if site else setting.experiment
         self._splitter = replace(splitter.of(agreed, data, site.name if site else None), secret=secret)
         self._records = SiteRecords(site.data.private) if site else None
         self._lists = ImageListCache(cache / "listings")
-        self.key = self._key(f"{run} per {privacy.unit}" if privacy and independent else run, setting.experiment.seed)
+        self.key = self._key(f"{run} per {privacy.unit}" if privacy else run, setting.experiment.seed)
 
     @property
     def owners_key(self) -> str:

@@ -95,7 +95,7 @@ class Gate:
             self._approvals.request(task.run, asked)
             message = f"the owner has not approved experiment {sha256[:SHOWN]} yet"
             raise ApprovalPending(message, hint=f"at the site: quorate approve {sha256[:SHOWN]}")
-        if experiment.privacy and experiment.privacy.is_per_unit:
+        if experiment.unit_privacy:
             require_extra("privacy", "dp_accounting")  # before other sites are charged
         self._admitted, self._task = experiment, task
 
@@ -105,8 +105,8 @@ class Gate:
         refusals.raise_first(refusals.of_clients(self.site, training))
         if any(owner.parts.folds for owner in owners) and not as_agreed(self._experiment, self.site).use_all_labels:
             raise Refused("this site no longer allows cross-validation", hint="start a new run")
-        privacy = self._experiment.privacy  # with noise per unit, only a refusal would show that a class is small
-        is_hidden = bool(self._experiment.secure_aggregation or (privacy and privacy.is_per_unit))
+        privacy = self._experiment.unit_privacy  # with noise per unit, only a refusal would show that a class is small
+        is_hidden = bool(self._experiment.secure_aggregation or privacy)
         counts_absent = self._experiment.is_logistic_on_labels
         refusals.raise_first(
             refusals.of_counts(self.site.policy, owners, masked=is_hidden, counts_absent=counts_absent)
@@ -204,8 +204,8 @@ class Gate:
 
     def _release_in(self, update: bytes) -> dict[str, object]:
         """The noise and the id of an update with privacy per unit. A repeat has the same question and numbers."""
-        task, privacy = self._task, self._experiment.privacy
-        if not (privacy and privacy.is_per_unit and task.protection):
+        task, privacy = self._task, self._experiment.unit_privacy
+        if not (privacy and task.protection):
             return {}
         tensors = safetensors.deserialize(update)  # type: ignore[no-untyped-call, unused-ignore]
         numbers = {name: digest(t["data"]) for name, t in tensors if name != "sealed_seed"}

@@ -57,7 +57,7 @@ class Protect(Transform):
         """The tensors to send. The generator is not used, because its seed is public. Raises CodecError."""
         if not all(map(is_finite, tensors.values())):
             raise CodecError("the update is not finite", hint="lower the method's lr")
-        if self.experiment.privacy and self.experiment.privacy.is_per_unit:
+        if self.experiment.unit_privacy:
             return self._answer(tensors), {}
         if self.experiment.secure_aggregation and not self.experiment.privacy and self._protection.bits == 64:
             return self._wide(tensors, kept)
@@ -164,8 +164,7 @@ def mask_terms(experiment: Experiment, run: str, length: int, scale: Scale = Non
         return Terms(run=run, length=length // 2, threshold=experiment.rounds.floor, bits=64, scale=hashed)
     if scale:
         run = f"{run[:31]}.{digest(canonical([run, scale.model_dump()]))[:32]}"
-    noised = bool(experiment.privacy and experiment.privacy.is_per_unit)
-    return Terms(run=run, length=length, threshold=experiment.rounds.floor, noised=noised)
+    return Terms(run=run, length=length, threshold=experiment.rounds.floor, noised=bool(experiment.unit_privacy))
 
 
 def client_noise(experiment: Experiment, noise_multiplier: float) -> float:
@@ -180,7 +179,7 @@ def max_value(experiment: Experiment, noise_multiplier: float) -> float:
 
     A sum over images has no such bound. Its value only sets the rounding, and the sum may be 1,024 times as large.
     """
-    if experiment.privacy and experiment.privacy.is_per_unit:
+    if experiment.unit_privacy:
         return client_noise(experiment, noise_multiplier) * fixed_point.LEVELS / STEPS_PER_SIGMA
     if experiment.secure_aggregation and not experiment.privacy:
         return experiment.secure_aggregation.max_value

@@ -43,7 +43,7 @@ class Promise:
     @classmethod
     def of(cls, experiment: Experiment) -> Self | None:
         """Return None for a run without privacy per image or group."""
-        if not ((privacy := experiment.privacy) and privacy.is_per_unit):
+        if (privacy := experiment.unit_privacy) is None:
             return None
         return cls(privacy.epsilon, privacy.delta, privacy.unit, bool(experiment.secure_aggregation))
 
