@@ -37,7 +37,7 @@ one for [your images](first-steps.md#your-own-images). Only `name`, `method` and
 
 ```yaml
 name: images
-defaults: "0.36"
+defaults: "0.38"
 data: {name: folder, params: {root: images}, partition: {name: by_domain}}
 model: {backbone: google/siglip-base-patch16-224}
 method: {name: fedclip, params: {epochs: 5}}
@@ -52,7 +52,7 @@ rounds: {versions: 10}
 
 ## Defaults
 
-`quorate init` writes `defaults: "0.36"`, and then only what you decide: data, backbone, method and protection. Each key
+`quorate init` writes `defaults: "0.38"`, and then only what you decide: data, backbone, method and protection. Each key
 that you leave out gets the best value for the method, or else the *plain* default from the tables of keys below. So
 editing `method`, passing `--set method=fedclip` and running `init --method fedclip` give the same run.
 
