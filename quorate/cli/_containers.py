@@ -158,14 +158,13 @@ def deliver(results: Path, *, owner_of: Path, host_folder: str, record: Path | N
 def owners(images: Path, clone: Path, *, host_folder: str, options: str, compose_files: str, gpus: bool) -> None:
     """Write Compose files into CLONE that give each owner in IMAGES a site."""
     from quorate.cli.compose import owner_folders, owners_file  # noqa: PLC0415
-    from quorate.discovery.show.new_experiment import Training  # noqa: PLC0415
 
     if not host_folder:
         raise ConfigError("DATA is not set", hint="run DATA=/path/to/images docker compose run --rm owners")
     logs.setup("error")
     training, reading = proposal.split_options(options)
     with as_container_user():
-        Training(training.get("--method"), training.get("--backbone"), proposal.epsilon_in(training))  # checks them
+        proposal.training_of(training)  # checks them
         found = owner_folders.find_owners(images, host_folder)
         if not reading:
             owner_folders.refuse_other_folders(images, host_folder, found)
@@ -230,10 +229,8 @@ def prepare_sites(
         hint = "give these INIT_OPTIONS to `docker compose run --rm owners` first"
         raise ConfigError(f"the sites do not read their images with {' '.join(reading)}", hint=hint)
     if not unless:
-        training = before | now
         with proposal.proposing(experiment, Path(host_folder)):
-            backbone, method = training.get("--backbone"), training.get("--method")
-            write_experiment(experiment, backbone, method, only=owners.split(), epsilon=proposal.epsilon_in(training))
+            write_experiment(experiment, proposal.training_of(before | now), only=owners.split())
     sites.share_model(_own_file(unless) or experiment)
 
 

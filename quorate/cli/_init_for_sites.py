@@ -25,17 +25,10 @@ from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.site_terms import SiteTerms, lacking_enrolment
 
 
-def write_experiment(
-    target: Path,
-    backbone: str | None,
-    method: str | None = None,
-    only: Container[str] = (),
-    epsilon: float | None = None,
-    *,
-    public: Path | None = None,
-) -> None:
+def write_experiment(target: Path, training: Training, only: Container[str] = ()) -> None:
     """Write the experiment, and say what it does. only: the sites to choose from, if not all. Raises ConfigError."""
-    found = Training(method, backbone, epsilon, public).read_public()  # also refuses wrong names
+    method, epsilon, public = training.method, training.epsilon, training.public
+    found = training.read_public()
     environment = _coordinator_settings()
     members = KeyFolder(Path(environment.keys)).sites()
     members = {name: member for name, member in members.items() if not only or name in only}
@@ -49,7 +42,7 @@ def write_experiment(
     text, experiment = joint_experiment(
         run_name(target),
         sites,
-        backbone,
+        training.backbone,
         masks=not no_masks,
         classes=len(classes),
         method=method,

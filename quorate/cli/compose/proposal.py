@@ -8,12 +8,16 @@ import re
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from quorate.cli.compose.host_user import command_to_allow
 from quorate.infra import logs
 from quorate.schemas.errors import ConfigError, DataError
+
+if TYPE_CHECKING:
+    from quorate.discovery.show.new_experiment import Training
 
 TRAINING = ("--method", "--backbone", "--epsilon")
 """The options of `quorate init` that are the coordinator's. The others say how images are read."""
@@ -46,12 +50,15 @@ def split_options(options: str) -> tuple[dict[str, str], list[str]]:
     return training, reading
 
 
-def epsilon_in(training: dict[str, str]) -> float | None:
-    """The value of --epsilon among the options for the training. Raises ConfigError."""
+def training_of(options: dict[str, str]) -> "Training":
+    """What the options for the training say. Raises ConfigError."""
+    from quorate.discovery.show.new_experiment import Training  # noqa: PLC0415
+
     try:
-        return float(training["--epsilon"]) if "--epsilon" in training else None
+        epsilon = float(options["--epsilon"]) if "--epsilon" in options else None
     except ValueError:
         raise ConfigError("INIT_OPTIONS: --epsilon needs a number", hint="write --epsilon 3") from None
+    return Training(options.get("--method"), options.get("--backbone"), epsilon)
 
 
 def require_readable(folder: Path, on_host: str) -> None:
