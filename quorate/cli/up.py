@@ -6,7 +6,6 @@ all workers, while the servers start.
 """
 
 import re
-import secrets
 import shlex
 import signal
 import sys
@@ -26,7 +25,6 @@ from rich.console import Console
 from quorate.cli.gateway import certificate_state, gateway_options, print_warnings
 from quorate.cli.options import SiteName
 from quorate.cli.up_sites import Federation, key_holder_option
-from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.keyring import FILE as KEYRING
 from quorate.infra.access.permissions import acl_line
 from quorate.infra.access.signatures import POOL
@@ -204,14 +202,14 @@ def _start_all(
     stack: Stack, federation: Federation | None, workers: int, flower_port: int, stopped: threading.Event
 ) -> tuple[Flower, S3, dict[str, str]]:
     """Start all parts, and wait until they are ready. Returns Flower, the store and the settings of the loop."""
-    access = federation.access if federation else None
-    env = _worker_settings(stack, _start_redis(stack, access), federation)
-    key_holder = None if access and access.key_holder else _start_key_holder(stack, access, env)
+    access = federation.access if federation else SiteAccess(redis_port=0, s3_port=0, password="")
+    env = _worker_settings(_start_redis(stack, access, federation), access, federation)
+    key_holder = None if access.key_holder else _start_key_holder(stack, access, env)
     s3 = _start_s3_and_load(stack, access, loads=workers > 0)
-    loop_env = env | _loop_settings(s3, _url_of(key_holder) if key_holder else "", federation)
+    loop_env = env | _loop_settings(s3, _url_of(key_holder) if key_holder else access.key_holder, federation)
     write_environment(FOLDER / "env", loop_env)
     starting = [(_worker(stack, n + 1, env), "ready") for n in range(workers)]  # they get no storage credentials
-    flower = Flower(FOLDER, loop_env, [stack.lock], flower_port, access.flower_password if access else "")
+    flower = Flower(FOLDER, loop_env, [stack.lock], flower_port, access.flower_password)
     stack.add(flower.child)
     if federation:
         starting.append((stack.start_command("relay", "relay", env=loop_env), "relay ready"))
@@ -224,10 +222,9 @@ def _start_all(
     return flower, s3, loop_env
 
 
-def _start_redis(stack: Stack, access: SiteAccess | None) -> Redis:
-    port, password = (access.redis_port, access.password) if access else (0, "")
-    users = [acl_line(*site) for site in KeyFolder(stack.folder).sites().items()] if access else []
-    redis = start_redis(stack.folder, fds=[stack.lock], port=port, password=password, users=users)
+def _start_redis(stack: Stack, access: SiteAccess, federation: Federation | None) -> Redis:
+    users = [acl_line(*site) for site in federation.keys.sites().items()] if federation else []
+    redis = start_redis(stack.folder, fds=[stack.lock], port=access.redis_port, password=access.password, users=users)
     stack.add(redis.child)
     return redis
 
@@ -239,33 +236,32 @@ def _start_gateway(stack: Stack, federation: Federation, s3: S3) -> None:
         wait_for(partial(listens, *gateway.bound), child)
 
 
-def _worker_settings(stack: Stack, redis: Redis, federation: Federation | None) -> dict[str, str]:
-    access = federation.access if federation else None
-    url = access.redis_url if access else redis.url
+def _worker_settings(redis: Redis, access: SiteAccess, federation: Federation | None) -> dict[str, str]:
+    url = access.redis_url if federation else redis.url
     env = {"QUORATE_STATE": url, "QUORATE_BUS": url, "QUORATE_CACHE": str(read().cache.absolute())}
     if federation and federation.gateway:
         env["QUORATE_CA_FILE"] = str(federation.gateway.folder.absolute() / "ca.pem")
-    key = str(KeyFolder(stack.folder.absolute()).file_of(POOL)) if access else ""
+    key = str(federation.keys.file_of(POOL).absolute()) if federation else ""
     # Empty values replace those that a shell may have from an earlier stack.
     env |= {f"QUORATE_S3_{name}{end}": "" for name in ("SESSION_TOKEN", "CREDENTIALS") for end in ("", "_FILE")}
-    return env | {"QUORATE_REDIS_PASSWORD": access.password if access else "", "QUORATE_WORKER_KEY_FILE": key}
+    return env | {"QUORATE_REDIS_PASSWORD": access.password, "QUORATE_WORKER_KEY_FILE": key}
 
 
-def _loop_settings(s3: S3, own_key_holder: str, federation: Federation | None) -> dict[str, str]:
+def _loop_settings(s3: S3, key_holder: str, federation: Federation | None) -> dict[str, str]:
     return {
         "QUORATE_BLOBS": s3.url,
         "QUORATE_S3_ACCESS_KEY": s3.access_key,
         "QUORATE_S3_SECRET_KEY": s3.secret_key,
-        "QUORATE_KEY_HOLDER": (federation and federation.access.key_holder) or own_key_holder,
+        "QUORATE_KEY_HOLDER": key_holder,
         "QUORATE_KEYS": "",
         **(federation.loop_settings() if federation else {}),
     }
 
 
-def _start_key_holder(stack: Stack, access: SiteAccess | None, env: Mapping[str, str]) -> Child:
+def _start_key_holder(stack: Stack, access: SiteAccess, env: Mapping[str, str]) -> Child:
     """It uses its default folder, so that `quorate key-holder enrol` finds the key."""
-    port = access.key_holder_port if access else 0
-    return stack.start_command("key-holder", "key-holder", "serve", "--monitor", "--port", str(port), env=env)
+    port = str(access.key_holder_port)
+    return stack.start_command("key-holder", "key-holder", "serve", "--monitor", "--port", port, env=env)
 
 
 def _url_of(key_holder: Child) -> str:
@@ -278,20 +274,17 @@ def _url_of(key_holder: Child) -> str:
     return printed()[0].decode()
 
 
-def _start_s3_and_load(stack: Stack, access: SiteAccess | None, *, loads: bool) -> S3:
+def _start_s3_and_load(stack: Stack, access: SiteAccess, *, loads: bool) -> S3:
     """Start the S3 and, meanwhile, load here what the workers need."""
 
     def start_storage() -> S3:
-        port, secret = (access.s3_port, access.s3_secret) if access else (None, None)
-        key = access.s3_access_key if access else secrets.token_hex(10)
-        public = bool(access and access.public)
         s3 = start_s3(
             stack.folder,
             fds=[stack.lock],
-            port=port,
-            secret=secret,
-            access_key=key,
-            public=public,
+            port=access.s3_port or None,
+            secret=access.s3_secret,
+            access_key=access.s3_access_key,
+            public=bool(access.public),
             notify=print_warning,
         )
         stack.add(s3.child)
