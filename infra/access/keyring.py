@@ -48,6 +48,11 @@ class Member(Frozen):
     state: str = ""
     invited_as: Role | None = Field(default=None, exclude_if=operator.not_)
 
+    @property
+    def has_joined(self) -> bool:
+        """Whether it has other keys than those of an invitation."""
+        return not all(keys.is_invitation for keys in self.generations)
+
 
 class StreamKey(Frozen):
     """Authenticates what the loop writes into a stream. retired_ms: by Redis' clock; it covers no later entries."""

@@ -2,10 +2,12 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any
 
 import redis
 
+from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.keyring import Member
 from quorate.infra.access.permissions import inbox
 from quorate.infra.queues.bus import KEYS, queue
@@ -36,8 +38,9 @@ class SiteStatus:
     model: str = ""
 
 
-def site_statuses(settings: Settings, sites: Mapping[str, Member]) -> list[SiteStatus]:
-    """The status of these sites. One is online while a worker renews its claim."""
+def site_statuses(settings: Settings, sites: Mapping[str, Member] | None = None) -> list[SiteStatus]:
+    """The status of these sites, or of all in QUORATE_KEYS. One is online while a worker renews its claim."""
+    sites = KeyFolder(Path(settings.keys)).sites() if sites is None else sites
     known = [SiteStatus(name, site.invited_as or "site", len(site.generations)) for name, site in sites.items()]
     if settings.state.startswith("file:"):
         return known
@@ -64,12 +67,11 @@ def has_no_room(settings: Settings) -> bool:
 def _looked_up(known: SiteStatus, member: Member, state: Any, bus: Any) -> SiteStatus:
     name = known.name
     is_online = bool(state.exists(key(claim_name(name), "lease")))
-    has_joined = not all(keys.is_invitation for keys in member.generations)
     id, fields = next(iter(state.xrevrange(inbox(name, EVENTS), count=1)), ("", {}))
     event = read_event(fields)
     return replace(
         known,
-        state="online" if is_online else "offline" if has_joined else "invited",
+        state="online" if is_online else "offline" if member.has_joined else "invited",
         silent_s=max(0.0, state.time()[0] - position(id)[0] / 1000) if id else None,
         version=event.version if event else "",
         device=event.device if event else "",

@@ -109,9 +109,8 @@ def _troubles(spool: Spool) -> Iterator[tuple[str, dict[str, Trouble]]]:
 def _versions(settings: Settings) -> dict[str, str]:
     if not settings.keys:
         return {}
-    from quorate.infra.access.key_folder import KeyFolder  # noqa: PLC0415
     from quorate.infra.sites.status import site_statuses  # noqa: PLC0415
 
     with suppress(QuorateError, OSError):
-        return {site.name: site.version for site in site_statuses(settings, KeyFolder(Path(settings.keys)).sites())}
+        return {site.name: site.version for site in site_statuses(settings)}
     return {}

@@ -32,7 +32,7 @@ def write_experiment(target: Path, training: Training, only: Container[str] = ()
     environment = _coordinator_settings()
     members = KeyFolder(Path(environment.keys)).sites()
     members = {name: member for name, member in members.items() if not only or name in only}
-    joined = {name: member for name, member in members.items() if _has_joined(member)}
+    joined = {name: member for name, member in members.items() if member.has_joined}
     sites = _sites_among(joined, is_private=bool(epsilon))
     terms = announced_terms(environment, sites) if epsilon else {}
     private = PrivateRun.of_sites(epsilon, sites, terms) if epsilon else None
@@ -76,10 +76,6 @@ def _sites_among(joined: Mapping[str, Member], *, is_private: bool) -> list[str]
     if is_private and len(sites) == 1:
         raise ConfigError(f"{sites[0]} would spend its privacy budget alone", hint="wait until another site has joined")
     return sites
-
-
-def _has_joined(member: Member) -> bool:
-    return not all(keys.is_invitation for keys in member.generations)
 
 
 def _why_no_masks(environment: Settings, joined: Mapping[str, Member], sites: int) -> str:

@@ -2,11 +2,9 @@
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Self
 
 from quorate.infra import settings
-from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.runtime import connect_blobs
 from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced, announced_terms
@@ -46,8 +44,7 @@ class Forecast:
         if keyed is None:
             return cls(plan, records)
         demanding = [site for site, terms in announced_terms(keyed, sites).items() if terms.same_members]
-        statuses = site_statuses(keyed, KeyFolder(Path(keyed.keys)).sites())
-        offline = [status.name for status in statuses if status.name in sites and status.state == "offline"]
+        offline = [status.name for status in site_statuses(keyed) if status.name in sites and status.state == "offline"]
         return cls(plan, records, announced(keyed, sites), demanding, offline)
 
     def warnings(self, run: str = "") -> Iterator[str]:

@@ -1,10 +1,8 @@
 """Compares the sites of an experiment with those that the coordinator knows, for `check` and `submit`."""
 
 from collections.abc import Collection, Mapping
-from pathlib import Path
 
 from quorate.api.findings import Findings
-from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced, announced_terms
 from quorate.infra.sites.status import site_statuses
@@ -27,7 +25,7 @@ def check_sites(experiment: Experiment, findings: Findings, *, is_new_run: bool 
     """
     if not experiment.sites or (environment := keyed_settings()) is None:
         return
-    known = {s.name: s for s in site_statuses(environment, KeyFolder(Path(environment.keys)).sites())}
+    known = {s.name: s for s in site_statuses(environment)}
     sites = sorted(name for name, status in known.items() if status.role == "site")
     for name in sorted(set(experiment.sites) - set(sites)):
         hint = f"the sites are {', '.join(sites) or 'none'}; `quorate site invite {name}` adds it"
