@@ -13,9 +13,7 @@ Names of the user stay as they are: paths, what is in single quotes, and the tex
 import re
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
-from typing import IO
 
-from quorate.infra.terminal.formatting import EditedStream
 from quorate.schemas.errors import SettingsError
 
 _WORD = r"[\w.-]*\w"
@@ -67,10 +65,3 @@ class HostCommands:
 
     def _prefixes(self) -> set[str]:
         return {command.partition("quorate {}")[0] for _, command in self.rules if " quorate {}" in command}
-
-
-class HostStream(EditedStream):
-    """A stream that shows the host's commands in what is written to it."""
-
-    def __init__(self, stream: IO[str], commands: HostCommands) -> None:
-        super().__init__(stream, commands.shown)

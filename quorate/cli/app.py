@@ -14,8 +14,8 @@ import click
 
 from quorate import __version__
 from quorate.infra import cores, memory
-from quorate.infra.terminal.formatting import print_error
-from quorate.infra.terminal.host_commands import HostCommands, HostStream
+from quorate.infra.terminal.formatting import EditedStream, print_error
+from quorate.infra.terminal.host_commands import HostCommands
 from quorate.schemas.errors import Conflicts, QuorateError
 
 COMMANDS = {
@@ -180,9 +180,9 @@ def _show_host_commands() -> None:
 
     given = [*(word.split("=", 1)[-1] for word in sys.argv[1:]), os.getenv("HOST_FOLDER", "")]
     commands = HostCommands.parse(settings.host_commands(), COMMANDS, given)
-    sys.stderr = HostStream(sys.stderr, commands)
+    sys.stderr = EditedStream(sys.stderr, commands.shown)
     if "--json" not in sys.argv and sys.argv[1:2] not in (["predict"], ["search"]):
-        sys.stdout = HostStream(sys.stdout, commands)
+        sys.stdout = EditedStream(sys.stdout, commands.shown)
 
 
 if __name__ == "__main__":
