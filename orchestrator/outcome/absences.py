@@ -43,7 +43,6 @@ class _Turnout:
         self.groups, self.owing = defaultdict[str, set[str]](set), dict[str, str]()
         self.joined: set[str] = set()
         self.early = 0
-        self.takes_turns = evaluations.experiment.get("rounds", {}).get("refill") == "at_arrival"
         presence = (evaluations.experiment.get("simulate") or {}).get("presence") or {}
         self.owners_come_and_go = presence.get("name", "always") != "always"
 
@@ -52,9 +51,9 @@ class _Turnout:
         match facts:
             case kinds.AskedEvent():
                 self.groups[owner].add(facts.group)
-                if not self.takes_turns:  # asynchronous versions close without healthy owners too
+                if not self.evaluations.takes_turns:
                     self.owing[owner] = facts.group
-            case kinds.LostEvent() | kinds.RejectedEvent() if self.takes_turns:
+            case kinds.LostEvent() | kinds.RejectedEvent() if self.evaluations.takes_turns:
                 self.owing[owner] = min(self.groups[owner], default=facts.group)
             case kinds.ClosedEvent(starts_anew=True):  # the model keeps nothing of the versions before
                 self.closed, self.counted, self.missed, self.owing = Counter(), Counter(), Counter(), {}

@@ -15,10 +15,10 @@ _HARMED = "the model is clearly worse than no training for the held-out {}; for 
 
 def warnings(evaluations: Evaluations, version: int) -> Iterator[str]:
     """A warning for each kind of trouble. Several labels are judged by their AUC, and get none."""
-    if evaluations.experiment.get("objective") == "multi_label":
+    if evaluations.objective == "multi_label":
         return
     yield from _unsure_scores(evaluations, version)
-    if evaluations.experiment.get("objective") == "captions":
+    if evaluations.objective == "captions":
         yield from _lower_recalls(evaluations, version)
         return
     share = evaluations.experiment.get("model", {}).get("zero_shot_for_visitors", 0.0)

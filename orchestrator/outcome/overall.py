@@ -19,7 +19,7 @@ def overall_at(evaluations: Evaluations, version: int) -> Overall | None:
     images = {owner: int(n) for owner in accuracies if 1 <= (n := evaluations.examples.get(owner, 0)) <= 2**53}
     pairs = {owner: evaluations.grouped_pairs(version, owner) for owner in images}
     right, total = sum(round(accuracies[owner] * n) for owner, n in images.items()), sum(images.values())
-    if not total or evaluations.experiment.get("objective", "single_label") != "single_label":
+    if not total or evaluations.objective != "single_label":
         return None
     units = _units(total, sum(pairs.values())) / (FOLD_FACTOR if evaluations.cross_validated else 1)
     low, high = wilson(right / total * units, units)

@@ -52,7 +52,7 @@ class ClassIntervals:
             Decisions(THRESHOLD, c.images, self._others(c), right[place], taken[place] - right[place])
             for place, c in enumerate(self._classes)
         ]
-        self._has_labels = evaluations.experiment.get("objective") == "multi_label"
+        self._has_labels = evaluations.objective == "multi_label"
         chosen = (self._has_labels and evaluations.decisions(version)) or at_one_half
         self._decisions = [  # the counts at one half need no histograms, which policies may withhold
             plain if own.probability == THRESHOLD and not own.own + own.others else own

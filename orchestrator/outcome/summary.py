@@ -160,7 +160,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         status=finished.status,
         reason=finished.reason,
         code=finished.code,
-        objective=started.experiment.get("objective", "single_label"),
+        objective=totals.evaluations.objective,
         untrained_shared=totals.evaluations.untrained_shared,
         **scores_at(totals.evaluations, totals.version),
         missing=absences.find(events, totals.evaluations, totals.version),

@@ -54,7 +54,7 @@ class Answers:
         self.evaluations, self.version, self.by_auc = evaluations, version, by_auc
         self.experiment, self.spec = evaluations.experiment, evaluations.spec
         self.is_balanced = evaluations.score != "accuracy"
-        self.has_captions = self.experiment.get("objective") == "captions"
+        self.has_captions = evaluations.objective == "captions"
         self.without_recalls = evaluations.without_recalls(version)
         baselines = {} if self.without_recalls else self._reported("baselines")
         self.baselines = {owner: Baselines.model_validate(b) for owner, b in baselines.items()}

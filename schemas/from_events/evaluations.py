@@ -12,6 +12,7 @@ from quorate.schemas.from_events.visitors import VisitorsChoice
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.names import reading
+from quorate.schemas.objective import Objective
 from quorate.schemas.privacy import keeps_scores
 from quorate.schemas.report import Accuracies, HeldOut, ScoredWith
 from quorate.schemas.run_records import Event
@@ -288,6 +289,17 @@ class Evaluations:
         return tuple(name for name, split in splits if split.get("cross_validated") and not split.get("test"))
 
     @property
+    def objective(self) -> Objective:
+        """That of the experiment."""
+        objective: Objective = self.experiment.get("objective", "single_label")
+        return objective
+
+    @property
+    def takes_turns(self) -> bool:
+        """Whether each arrival starts a new task, so that versions close without healthy owners too."""
+        return bool(self.experiment.get("rounds", {}).get("refill") == "at_arrival")
+
+    @property
     def score(self) -> str:
         """What picks the best version."""
         return str(self.spec.get("score", "accuracy"))
@@ -296,7 +308,7 @@ class Evaluations:
         """That score on the validation images."""
         if self.score == "accuracy":
             return self.validation(version)
-        return named_score(self.score, self._predictions(version, "validation_predictions"))
+        return named_score(self.score, self._of_validation(version))
 
     def benefit(self, version: int) -> Benefit | None:
         """The federation against each owner alone; None if nobody has compared them at this version."""
@@ -313,7 +325,7 @@ class Evaluations:
 
     def without_recalls(self, version: int) -> list[str]:
         """In a run on captions, the training clients that have reported only an accuracy."""
-        scored = self.reported(version, "accuracy") if self.experiment.get("objective") == "captions" else {}
+        scored = self.reported(version, "accuracy") if self.objective == "captions" else {}
         return sorted(scored.keys() - self.reported(version, "recalls").keys())
 
     def has_recalls(self, version: int) -> bool:
@@ -321,8 +333,8 @@ class Evaluations:
         recalls = self.reported(version, "recalls")
         return bool(recalls) and recalls.keys() == self.reported(version, "accuracy").keys()
 
-    def _predictions(self, version: int, fact: str) -> list[Predictions]:
-        return [Predictions.model_validate(p) for p in self.reported(version, fact).values()]
+    def _of_validation(self, version: int) -> list[Predictions]:
+        return [Predictions.model_validate(p) for p in self.reported(version, "validation_predictions").values()]
 
     def class_scores(self, version: int) -> tuple[ClassScores, ...]:
         """The scores of each class over the test images of all training clients; none where they are unknown."""
@@ -344,7 +356,7 @@ class Evaluations:
             return decisions(score, len(self.classes), self._threshold_tests(version), earlier)
         if not (mode or (earlier and self.spec.get("all_images"))):
             return []
-        validation, test = self._predictions(version, "validation_predictions"), self._of_clients(version)
+        validation, test = self._of_validation(version), self._of_clients(version)
         tests = [ThresholdTest.model_construct(validation=_pooled(validation), test=_pooled(test))]
         return decisions(self.score, len(self.classes), tests, {} if mode else earlier)
 

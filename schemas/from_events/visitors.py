@@ -107,8 +107,7 @@ class VisitorsChoice:
 
     @property
     def _may_choose(self) -> bool:
-        known = self.evaluations
-        return known.experiment.get("objective", "single_label") == "single_label" and not known.spec.get("all_images")
+        return self.evaluations.objective == "single_label" and not self.evaluations.spec.get("all_images")
 
     @property
     def _is_private(self) -> bool:
