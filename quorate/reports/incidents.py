@@ -9,10 +9,13 @@ from quorate.infra.terminal.formatting import duration, one_line
 from quorate.orchestrator.outcome import pace
 from quorate.schemas import events as kinds
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.names import joined
 from quorate.schemas.report import Pace
 from quorate.schemas.run_records import Event
 
 MOST_RANGES = 3
+_ROUTINE = ("too stale", "moved", "the run is on hold", "started anew")
+"""Reasons for a lost task that say nothing about its site."""
 _STORES = {"redis": "Redis", "objects": "The object store", kinds.KEY_HOLDER: "The key holder"}
 
 
@@ -29,6 +32,26 @@ class _Site:
     is_offline: bool = False
     back: int | None = None
     counted: int = 0
+
+    def go_offline(self, version: int) -> None:
+        self.offline.add(version)
+        self.is_offline = True
+        self.back = None
+
+    def lose_task(self, version: int, reason: str) -> None:
+        if not self.is_offline:
+            self.lost.setdefault(version, reason)
+            self.back = None
+
+    def miss(self, version: int) -> None:
+        self.missed.add(version)
+        self.back = None
+
+    def count_in(self, version: int) -> None:
+        self.missed.discard(version)
+        self.counted = version
+        if not (self.back or self.is_offline):
+            self.back = version
 
 
 class Incidents:
@@ -49,12 +72,12 @@ class Incidents:
         """Take in the next event."""
         match facts:
             case kinds.AskedEvent() if site := self.evaluations.site_of(str(event.client)):
-                self.owing[str(event.client)], self.tasks[facts.task] = facts.group, site
+                self.owing[str(event.client)] = facts.group
+                self.tasks[facts.task] = site
             case kinds.LostEvent() | kinds.ResentEvent() if facts.task in self.tasks:
-                self._lose(self.sites[self.tasks[facts.task]], event, facts)
+                self._lose(str(event.client), facts)
             case kinds.OfflineEvent():
-                self.sites[facts.site].offline.add(self.version + 1)
-                self.sites[facts.site].is_offline, self.sites[facts.site].back = True, None
+                self.sites[facts.site].go_offline(self.version + 1)
             case kinds.OnlineEvent():
                 self.sites[facts.site].is_offline = False
             case kinds.DeferredEvent():
@@ -89,30 +112,28 @@ class Incidents:
                 which = f" ({versions(held.held_up)})" if 2 * len(held.held_up) <= held.rounds else ""
                 yield f"{name} {pace.holdup(held)}{which}{pace.explanation(held, paces)}"
 
-    def _lose(self, site: _Site, event: Event, facts: kinds.Problem) -> None:
-        is_routine = facts.reason in ("too stale", "moved", "the run is on hold", "started anew")
-        if not (site.is_offline or is_routine):
-            site.lost.setdefault(self.version + 1, facts.reason)
-            site.back = None
-        if isinstance(facts, kinds.LostEvent) and self.owing.pop(str(event.client), "") and not is_routine:
-            site.missed.add(self.version + 1)
+    def _lose(self, owner: str, facts: kinds.Problem) -> None:
+        is_given_up = isinstance(facts, kinds.LostEvent) and self.owing.pop(owner, "")
+        if facts.reason in _ROUTINE:
+            return
+        site = self.sites[self.tasks[facts.task]]
+        site.lose_task(self.version + 1, facts.reason)
+        if is_given_up:
+            site.miss(self.version + 1)
 
     def _close(self, version: int, facts: kinds.ClosedEvent) -> None:
         self.version = version
         for owner, _ in facts.updates:
             self.owing.pop(owner, None)
             if name := self.evaluations.site_of(owner):
-                site = self.sites[name]
-                site.missed.discard(version)
-                site.back, site.counted = None if site.is_offline else site.back or version, version
-        takes_turns = self.evaluations.experiment.get("rounds", {}).get("refill") == "at_arrival"
-        for owner in (owner for owner, group in self.owing.items() if group == facts.group and not takes_turns):
+                self.sites[name].count_in(version)
+        for owner, group in self.owing.items():
             site = self.sites[self.evaluations.site_of(owner)]
-            if site.counted < version:
-                site.missed.add(version)
-                site.back = None
+            if group == facts.group and site.counted < version and not self.evaluations.takes_turns:
+                site.miss(version)
         for site in self.sites.values():
-            site.offline.update([version] if site.is_offline else [])
+            if site.is_offline:
+                site.offline.add(version)
 
     def _story(self, site: _Site) -> str:
         """Events after the last version are told with that version."""
@@ -124,8 +145,7 @@ class Incidents:
         if missed and missed != offline:
             is_slow = not clauses and site.counted > min(missed)  # otherwise it may be dead
             clauses.append(f"{'was too slow for' if is_slow else 'missed'} {versions(missed)}")
-        said = " and ".join(filter(None, (", ".join(clauses[:-1]), *clauses[-1:])))
-        return f"{said}; {_since(site)}" if said else ""
+        return f"{joined(clauses)}; {_since(site)}" if clauses else ""
 
 
 def _since(site: _Site) -> str:
