@@ -17,6 +17,10 @@ Row = tuple[str, ...]
 
 COLUMNS = {"joint": "joint", "personal": "personal", "variants": "variant"}
 """The heading of the run's scores, by `Report.scored_with`."""
+ROUND_COUNTS = ("asked", "counted", "late", "without", "rejected", "lost")
+"""The fields of a `TimelineRound` that the tables of versions count."""
+UPDATE_COUNTS = ("asked", "accepted", "late", "rejected", "lost")
+"""The fields of a `LedgerEntry` that the tables of owners show."""
 WITHIN_OWNERS = "These AUCs compare images within each owner, so they differ from the result."
 _FIGURES = {
     "accuracy": "For the second question, alone is fitted with each class counting the same. For the third, validation "

@@ -26,7 +26,7 @@ from quorate.old_paths import keep_released_names
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.orchestrator.storage.journal import read_ends
 from quorate.reports import _sections, next_steps, short_report
-from quorate.reports._tables import percents
+from quorate.reports._tables import ROUND_COUNTS, UPDATE_COUNTS, percents
 from quorate.reports.screen import Step, step_lines
 from quorate.reports.verdict import verdicts
 from quorate.schemas.events import StartedEvent, first
@@ -281,9 +281,9 @@ def open_round_status(timeline: RunTimeline) -> str:
 
 def round_numbers(round_: TimelineRound) -> str:
     """The numbers of a version, below the headings."""
-    counts = (round_.asked, round_.counted, round_.late, round_.without, round_.rejected, round_.lost)
+    counts = (len(getattr(round_, name)) for name in ROUND_COUNTS)
     waits = (_seconds(round_.quorum_s), _seconds(round_.grace_s))
-    cells = (round_.version, _seconds(round_.at), *map(len, counts), *waits, percent(round_.score, unit=""))
+    cells = (round_.version, _seconds(round_.at), *counts, *waits, percent(round_.score, unit=""))
     return _columns(cells).rstrip(" –")
 
 
@@ -364,15 +364,15 @@ def _client_table(report: Report) -> Table:
     rows: list[tuple[str, ...]] = []
     for client, final in accuracy.final.items():
         entry = report.ledger.get(client, LedgerEntry())
-        counts = (entry.asked, entry.accepted, entry.late, entry.rejected, entry.lost)
-        rows.append((client, *percents(accuracy.zero_shot[client], final), *map(str, counts),
-                     *percents(weights.get(client, 0.0) / weight if weight else None),
-                     *([report.adapters.get(client, "")] if report.adapters else [])))  # fmt: skip
+        counts = (str(getattr(entry, name)) for name in UPDATE_COUNTS)
+        part = weights.get(client, 0.0) / weight if weight else None
+        adapter = [report.adapters.get(client, "")] if report.adapters else []
+        rows.append((client, *percents(accuracy.zero_shot[client], final), *counts, *percents(part), *adapter))
     rows += [(), ("mean", *percents(*accuracy.change())), ("worst", *percents(*accuracy.change(min)))]
     rows += [("rare classes", *percents(accuracy.zero_shot_tail, accuracy.tail))] if accuracy.tail is not None else []
     rows += [()]
     rows += [(f"{domain} *", *percents(held.zero_shot, held.final)) for domain, held in accuracy.held_out.items()]
-    head = ["owner", "zero-shot", "final", "asked", "accepted", "late", "rejected", "lost", "weight"]
+    head = ["owner", "zero-shot", "final", *UPDATE_COUNTS, "weight"]
     head += ["adapter"] if report.adapters else []
     share = "share of the weight since the new start" if report.weights_anew else "share of the weight"
     return table(head, rows, title=f"run {report.run}: {measure_of(report)} in %, updates, {share} in %")

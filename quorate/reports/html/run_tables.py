@@ -3,11 +3,12 @@
 from quorate.infra.terminal.formatting import listed, percent, share
 from quorate.orchestrator.outcome.confidence_intervals import _grouped_wilson
 from quorate.orchestrator.outcome.untested import marked
-from quorate.reports._tables import Table
+from quorate.reports._tables import ROUND_COUNTS, UPDATE_COUNTS, Table
 from quorate.reports.html.confusion import taken_for
 from quorate.reports.html.data import Client, PageData
 from quorate.reports.html.drawing import is_informative
 from quorate.reports.plain_text import round_notes
+from quorate.schemas.from_events.timeline import TimelineRound
 from quorate.schemas.scores.class_scores import ClassScores, weakest_first
 
 _NAMED = 20
@@ -41,14 +42,23 @@ def ledger(data: PageData, most: int) -> Table:
         kinds["group"] = "adapter" if data.described.get("adapters") else "variant"
 
     def row(c: Client) -> list[str]:
-        counts = (c.share.asked, c.share.accepted, c.share.late, c.share.rejected, c.share.lost, c.without)
+        counts = (*(getattr(c.share, name) for name in UPDATE_COUNTS), c.without)
         names = [c.name, *(getattr(c, field) for field in kinds)]
         shares = [f"{c.images:,}", share(c.data), share(c.weight)]
         return [*names, *shares, *map(str, counts), percent(c.zero_shot), percent(c.final)]
 
     shown = sorted(data.clients, key=lambda c: (-abs((c.weight or 0) - (c.data or 0)), c.name))[:most]
-    head = ["owner", *kinds.values(), "images", "of data", "of weight", "asked", "accepted", "late", "rejected"]
-    head += ["lost", "without", "zero-shot", data.measure]
+    head = [
+        "owner",
+        *kinds.values(),
+        "images",
+        "of data",
+        "of weight",
+        *UPDATE_COUNTS,
+        "without",
+        "zero-shot",
+        data.measure,
+    ]
     return Table(head, [row(c) for c in shown], range(1, 1 + len(kinds)))
 
 
@@ -60,18 +70,15 @@ def causes(data: PageData, most: int) -> Table:
 
 def versions(data: PageData, most: int, note_length: int) -> Table:
     """The last versions. note_length: longer lists of names become a count."""
-    rows = [
-        [
-            str(r.version), seconds(r.at),
-            *(str(len(owners)) for owners in (r.asked, r.counted, r.late, r.without, r.rejected, r.lost)),
-            seconds(r.quorum_s), seconds(r.grace_s), percent(r.score),
-            " · ".join(round_notes(r.model_copy(update={"counted": ()}), note_length)),
-        ]
-        for r in data.timeline.rounds[-most:]
-    ]  # fmt: skip
-    head = ["version", "at", "asked", "counted", "late", "without", "rejected", "lost", "quorum", "grace"]
-    head.append("AUC" if data.ranking else "mean")
-    return Table([*head, "notes"], rows, [len(head)])
+
+    def row(r: TimelineRound) -> list[str]:
+        counts = (str(len(getattr(r, name))) for name in ROUND_COUNTS)
+        waits = seconds(r.quorum_s), seconds(r.grace_s)
+        notes = round_notes(r.model_copy(update={"counted": ()}), note_length)
+        return [str(r.version), seconds(r.at), *counts, *waits, percent(r.score), " · ".join(notes)]
+
+    head = ["version", "at", *ROUND_COUNTS, "quorum", "grace", "AUC" if data.ranking else "mean"]
+    return Table([*head, "notes"], [row(r) for r in data.timeline.rounds[-most:]], [len(head)])
 
 
 def seconds(value: float | None) -> str:
