@@ -24,8 +24,11 @@ from quorate.reports import _doubt, _labels, _tables, retrieval, visitors
 from quorate.reports._tables import Rows
 from quorate.schemas.from_events.measure import measure_of
 from quorate.schemas.report import Report
+from quorate.schemas.scores._doubt import Reliability
 from quorate.schemas.scores._trust import Trust
 from quorate.schemas.scores.ranking import Ranking
+from quorate.schemas.scores.retrieval import RetrievalScores
+from quorate.schemas.scores.visitors import Visitors
 
 
 @dataclass(frozen=True)
@@ -87,15 +90,15 @@ def sections(report: Report, room: Room = TERMINAL) -> list[Section]:
         Section("long", "Long captions", too_long, note="Shorten such captions, or split each into several."),
         _private(report, room),
         labels(report.ranking, room, report.unlearned),
-        _retrieval(report, room),
+        _retrieval(report.retrieval, _tables.COLUMNS[report.scored_with], room) if report.retrieval else None,
         _joining(report, room),
         _earlier(report, room),
         Section("tuning", "Did tuning the tower pay?", list(tuning.sentences(report)), note=tuning.MEANING),
-        _visitors(report, room),
-        _reliability(report, room),
+        _visitors(report.visitors, room) if report.visitors else None,
+        _reliability(report.reliability, room) if report.reliability else None,
         _pace(report, room),
     )
-    return [section for section in made if section.sentences or section.table or section.details]
+    return [section for section in made if section and (section.sentences or section.table or section.details)]
 
 
 def labels(ranking: Ranking | None, room: Room, unlearned: Collection[str] = ()) -> Section:
@@ -172,35 +175,28 @@ def _private(report: Report, room: Room) -> Section:
     return Section(key, title, sentences, table, note=private_scores.MEANING)
 
 
-def _retrieval(report: Report, room: Room) -> Section:
-    key, title, model = "retrieval", "Retrieval", _tables.COLUMNS[report.scored_with]
-    if (found := report.retrieval) is None:
-        return Section(key, title)
+def _retrieval(found: RetrievalScores, model: str, room: Room) -> Section:
     table = retrieval.table(found.main, retrieval.among(found), model)
-    return Section(key, title, (), table, list(retrieval.details(found, model, room.rows)), retrieval.MEANING)
+    details = list(retrieval.details(found, model, room.rows))
+    return Section("retrieval", "Retrieval", (), table, details, retrieval.MEANING)
 
 
-def _visitors(report: Report, room: Room) -> Section:
-    key, title = "visitors", "The model for visitors"
-    if (found := report.visitors) is None:
-        return Section(key, title)
-    details = list(visitors.details(found, room.rows))
-    return Section(key, title, [*visitors.sentences(found)], details=details, note=visitors.MEANING if details else "")
+def _visitors(found: Visitors, room: Room) -> Section:
+    sentences, details = list(visitors.sentences(found)), list(visitors.details(found, room.rows))
+    note = visitors.MEANING if details else ""
+    return Section("visitors", "The model for visitors", sentences, details=details, note=note)
 
 
-def _reliability(report: Report, room: Room) -> Section:
-    key, title = "reliability", "How sure is the model?"
-    if (found := report.reliability) is None:
-        return Section(key, title)
-    details = list(_doubt.details(found, room.rows))
-    return Section(key, title, list(_doubt.sentences(found)), details=details, note=_doubt.MEANING)
+def _reliability(found: Reliability, room: Room) -> Section:
+    sentences, details = list(_doubt.sentences(found)), list(_doubt.details(found, room.rows))
+    return Section("reliability", "How sure is the model?", sentences, details=details, note=_doubt.MEANING)
 
 
 def _joining(report: Report, room: Room) -> Section:
     key, title, sentences = "joining", "Did joining help?", list(_sentences.joining(report))
     if report.benefit is None:
         return Section(key, title, sentences)
-    owners = list(_tables.details(report, room.rows, with_commonest=room.is_wide))
+    owners = list(_tables.details(report, report.benefit, room.rows, with_commonest=room.is_wide))
     return Section(key, title, sentences, _tables.questions(report), owners, _tables.meaning(report))
 
 

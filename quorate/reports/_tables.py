@@ -6,12 +6,12 @@ from typing import NamedTuple, Self
 
 from quorate.infra.terminal.formatting import percent
 from quorate.orchestrator.outcome._sentences import points
-from quorate.orchestrator.outcome._topics import earlier, first_key, topics
+from quorate.orchestrator.outcome._topics import Topic, earlier, first_key, topics
 from quorate.orchestrator.outcome.untested import legend, marked
 from quorate.schemas.from_events.measure import measure_of
 from quorate.schemas.report import Report
 from quorate.schemas.scores._paired import Difference
-from quorate.schemas.scores.benefit import Gain, Question
+from quorate.schemas.scores.benefit import Benefit, Gain, Question
 
 Row = tuple[str, ...]
 
@@ -93,12 +93,8 @@ def questions(report: Report) -> Rows | None:
     return Rows(title, ("did joining help?", "alone", _column(report), "gain"), rows) if rows else None
 
 
-def owners(report: Report, most: int, *, with_commonest: bool = False) -> Rows | None:
+def _all_models(report: Report, benefit: Benefit, topic: Topic, most: int, *, with_commonest: bool) -> Rows:
     """All models of the owners that gain least from the joint model, for the question that the run has optimised."""
-    benefit = report.benefit
-    if benefit is None:
-        return None
-    topic = next(topic for topic in topics(report) if topic.key == first_key(benefit))
 
     def row(name: str, gain: Gain, owner: str | None) -> Row:
         cells = [name, *percents(*([gain.commonest] if with_commonest else []), gain.zero_shot, gain.alone)]
@@ -114,11 +110,11 @@ def owners(report: Report, most: int, *, with_commonest: bool = False) -> Rows |
     return Rows(f"accuracy in % {topic.words}", tuple(head), rows, row("all", benefit.mean, None))
 
 
-def details(report: Report, most: int, *, with_commonest: bool = False) -> Iterator[Rows]:
+def details(report: Report, benefit: Benefit, most: int, *, with_commonest: bool) -> Iterator[Rows]:
     """The owners for each of the three questions that was asked."""
     for topic in topics(report):
-        if report.benefit and measure_of(report) == "accuracy" and topic.key == first_key(report.benefit):
-            yield from filter(None, [owners(report, most, with_commonest=with_commonest)])
+        if measure_of(report) == "accuracy" and topic.key == first_key(benefit):
+            yield _all_models(report, benefit, topic, most, with_commonest=with_commonest)
             continue
         title = f"{measure_of(report)} in % {topic.words}"
         names = ("images of", "the others, alone") if topic.key == "other_owners" else ("owner", "alone")
