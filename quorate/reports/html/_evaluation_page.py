@@ -9,8 +9,8 @@ from matplotlib.axes import Axes
 from quorate.reports import _evaluation_text as text
 from quorate.reports.html.confusion import matrix
 from quorate.reports.html.drawing import GREY, HALF, PALETTE, is_informative, svg
-from quorate.reports.html.page import template
 from quorate.reports.html.pictures import _thumbnail_or_none
+from quorate.reports.html.templates import template
 from quorate.schemas.scores._scored import Evaluation
 from quorate.schemas.scores.class_scores import ClassScores
 

@@ -14,9 +14,9 @@ from pathlib import Path
 from markupsafe import Markup
 
 from quorate.infra.formats.safe_csv import csv_line
-from quorate.infra.terminal.formatting import path_text, plain
-from quorate.reports.html.page import template
+from quorate.infra.terminal.formatting import plain
 from quorate.reports.html.pictures import _thumbnail_or_none
+from quorate.reports.html.templates import template
 from quorate.schemas._suspect import Suspect
 
 PAIRS = 8
@@ -57,7 +57,6 @@ def render(name: str, suspects: Sequence[Suspect], shown: int, form: Form, notes
         has_unknown=any(suspect.unknown for suspect in asked),
         pairs=Counter((suspect.labels, suspect.suggested) for suspect in doubted).most_common(PAIRS),
         pictures=[(suspect, _thumbnail_or_none(suspect.path, side)) for suspect in asked],
-        path_text=path_text,
         data=_data(asked, form),
         script=Markup(script),  # safe: our own file
         digest=Markup(base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()),

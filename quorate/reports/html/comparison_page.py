@@ -11,7 +11,7 @@ from matplotlib.axes import Axes
 from quorate.infra.terminal.formatting import percent
 from quorate.reports import comparison_text
 from quorate.reports.html.drawing import HALF, PALETTE, annotate, label_ends, short, svg, whole_numbers
-from quorate.reports.html.page import template
+from quorate.reports.html.templates import template
 from quorate.schemas.from_events.comparison import Comparison
 from quorate.schemas.from_events.evaluations import Evaluations, mean
 from quorate.schemas.from_events.measure import Measure, measured

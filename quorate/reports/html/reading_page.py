@@ -7,17 +7,14 @@ and owner gets its first picture before any gets a second.
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cache
 from itertools import chain, zip_longest
 from pathlib import Path
 from random import Random
 
-from jinja2 import Template
-
 from quorate.data.images import Images
 from quorate.data.path_list import PathList
 from quorate.data.splitting.owners import Owner, Owners
-from quorate.infra.terminal.formatting import counted, path_text
+from quorate.infra.terminal.formatting import path_text
 from quorate.pixels.image_files import is_image
 from quorate.pixels.previews import Previews
 from quorate.reports.html.field_pictures import FieldPictures
@@ -71,8 +68,7 @@ def question_page(
     unused: Sequence[FieldPictures],
 ) -> str:
     """The page for images that have no reading yet. The arguments are those of `reading_page`."""
-    page = template("preview.html")
-    return page.render(name=name, asked=asked, lines=lines, fields=fields, unused=unused, counted=counted)
+    return template("preview.html").render(name=name, asked=asked, lines=lines, fields=fields, unused=unused)
 
 
 def reading_page(
@@ -96,7 +92,7 @@ def reading_page(
     rows["left_out"] = [Row(why, len(own), [*filter(is_image, own[:EXAMPLES])]) for why, own in omitted.items()]
     rows = _with_fewer_examples(rows)
     jpegs = _jpegs(pairs, rows.values())
-    return _template().render(
+    return template("reading.html").render(
         name=name,
         images=images,
         lines=lines,
@@ -112,13 +108,7 @@ def reading_page(
         pairs=pairs,
         unused=unused,
         asked=asked,
-        counted=counted,
     )
-
-
-@cache
-def _template() -> Template:
-    return template("reading.html")
 
 
 class _Files:

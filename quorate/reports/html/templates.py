@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterable, Sequence
+from functools import cache
 from pathlib import Path
 
 from jinja2 import Environment, PackageLoader, StrictUndefined, Template
@@ -10,9 +11,10 @@ from quorate.infra.disk.files import os_errors, write_whole
 from quorate.infra.terminal import formatting
 from quorate.schemas.errors import ConfigError
 
-_FORMATS = ("counted", "percent", "plain", "share", "size")
+_FORMATS = ("counted", "path_text", "percent", "plain", "share", "size")
 
 
+@cache
 def template(name: str, **filters: Callable[..., str]) -> Template:
     """A template that escapes all text. filters: those that it needs beside the usual ones."""
     environment = Environment(
@@ -21,11 +23,8 @@ def template(name: str, **filters: Callable[..., str]) -> Template:
     )  # fmt: skip
     environment.filters |= {name: getattr(formatting, name) for name in _FORMATS}
     environment.filters |= {"capital": _capital, "sentence": _sentence, "unbroken": _unbroken}
-    environment.filters |= {
-        "with_interval": _with_interval,
-        "columns_with_intervals": _columns_with_intervals,
-        **filters,
-    }
+    environment.filters |= {"with_interval": _with_interval, "columns_with_intervals": _columns_with_intervals}
+    environment.filters |= filters
     return environment.get_template(name)
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.data.encoding.backbone_input import read_input
-from quorate.infra.terminal.formatting import counted, path_text, print_note
+from quorate.infra.terminal.formatting import counted, print_note
 from quorate.learning.inference._answer import Answer
 from quorate.learning.inference.classifier import Classifier
 from quorate.learning.inference.heat_maps import Mapper, median_of
@@ -80,7 +80,7 @@ class _Page:
         most = max(1, min(PER_CLASS, IN_ALL // max(1, len(self._samples))))
         samples = {name: self._samples[name][:most] for name in self._model.facts.classes if name in self._samples}
         print_note(f"drawing {counted(sum(map(len, samples.values())), 'map')} (at most {most} per class) into {file}")
-        text = template("maps.html", path_text=path_text).render(
+        text = template("maps.html").render(
             facts=self._model.facts,
             images=self._images,
             without_label=self._without_label,
