@@ -8,6 +8,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.table import Table
 
+from quorate.data.multimaps import lists_by_key
 from quorate.infra import settings
 from quorate.infra.disk.file_status import is_dir, is_file
 from quorate.infra.terminal.formatting import (
@@ -316,10 +317,7 @@ def round_notes(round_: TimelineRound, width: int, *, is_open: bool = False) -> 
 
 
 def _by_reason(word: str, items: Iterable[tuple[str, str]], width: int) -> Iterator[str]:
-    names: dict[str, list[str]] = {}
-    for name, reason in items:
-        names.setdefault(reason, []).append(name)
-    for reason, affected in names.items():
+    for reason, affected in lists_by_key((reason, name) for name, reason in items).items():
         short = reason if len(reason) <= LONGEST_REASON else f"{reason[: LONGEST_REASON - 3].rsplit(' ', 1)[0]}..."
         text = f"{word} {', '.join(affected)} ({short})"
         yield text if len(text) <= width else f"{word} {len(affected)} ({short})"

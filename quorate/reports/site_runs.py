@@ -1,13 +1,13 @@
 """The runs that a site works for, or that wait for its owner, as its ledger shows them. Never imports torch."""
 
 import time
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from rich.console import Console
 
+from quorate.data.multimaps import lists_by_key
 from quorate.infra.disk.file_status import exists
 from quorate.infra.terminal.formatting import ago, table
 from quorate.schemas.experiment import WEEK_S
@@ -35,10 +35,8 @@ class OpenRun:
 
 def open_runs(private: Path) -> Iterator[OpenRun]:
     """Those that have sent a task within the last week, which is how long a run may pause. Raises LedgerError."""
-    sent, since = defaultdict[str, list[SentRecord]](list), time.time() - WEEK_S
-    for record in Ledger(private).records(lambda _: None):
-        if record.kind and record.time.timestamp() > since:
-            sent[record.run].append(record)
+    kept, since = Ledger(private).records(lambda _: None), time.time() - WEEK_S
+    sent = lists_by_key((record.run, record) for record in kept if record.kind and record.time.timestamp() > since)
     for run, records in sorted(sent.items()):
         if state := _state(private, run, records):
             if ending := ending_of(private, run):

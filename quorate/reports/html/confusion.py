@@ -1,9 +1,10 @@
 """The confusion matrix as the page draws it: square cells, coloured by their share of the row."""
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from quorate.data.multimaps import lists_by_key
 from quorate.infra.terminal.formatting import counted, percent, plain
 from quorate.schemas.scores.class_scores import Cell, ClassScores
 
@@ -80,10 +81,7 @@ def matrix(classes: Sequence[ClassScores], cells: Sequence[Cell]) -> Matrix | No
 
 def taken_for(classes: Sequence[ClassScores], cells: Sequence[Cell]) -> dict[str, str]:
     """For the name of each class, the others that its images are most often taken for, with shares of its images."""
-    wrong: dict[int, list[tuple[int, int]]] = defaultdict(list)
-    for true, predicted, count in cells:
-        if true != predicted:
-            wrong[true].append((count, predicted))
+    wrong = lists_by_key((true, (count, predicted)) for true, predicted, count in cells if true != predicted)
     return {
         classes[t].name: ", ".join(
             f"{plain(classes[p].name)} {percent(n / classes[t].images)}"

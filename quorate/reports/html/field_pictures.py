@@ -1,12 +1,12 @@
 """Pictures for the values of some fields. They show whether a field holds classes, patients or nothing of use."""
 
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
 from random import Random
 
+from quorate.data.multimaps import lists_by_key
 from quorate.pixels.previews import Previews
 from quorate.reports.html.pictures import as_jpeg
 
@@ -51,9 +51,7 @@ def field_pictures(root: Path, paths: Sequence[str], fields: Mapping[str, Sequen
 
 
 def _without_pictures(name: str, paths: Sequence[str], values: Sequence[str]) -> FieldPictures:
-    members = defaultdict(list)
-    for path, value in zip(paths, values, strict=True):
-        members[value].append(path)
+    members = lists_by_key(zip(values, paths, strict=True))
     by_size = sorted(filter(None, members), key=lambda value: -len(members[value]))
     shared = [value for value in by_size if len(members[value]) > 1]
     shown = by_size if len(by_size) <= ALL_VALUES else shared[:: max(1, len(shared) // SOME_VALUES)][:SOME_VALUES]

@@ -4,7 +4,7 @@ The page names every class and owner. Its pictures are bounded in number and in 
 and owner gets its first picture before any gets a second.
 """
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, zip_longest
@@ -12,6 +12,7 @@ from pathlib import Path
 from random import Random
 
 from quorate.data.images import Images
+from quorate.data.multimaps import lists_by_key
 from quorate.data.path_list import PathList
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.infra.terminal.formatting import path_text
@@ -168,11 +169,7 @@ def _drawn(members: Sequence[int]) -> list[int]:
 
 def _members(names: Iterable[Iterable[str]]) -> dict[str, list[int]]:
     """The images of each name. names: those of each image."""
-    members = defaultdict(list)
-    for i, own in enumerate(names):
-        for name in own:
-            members[name].append(i)
-    return members
+    return lists_by_key((name, i) for i, own in enumerate(names) for name in own)
 
 
 def _labels(images: Images, i: int) -> Sequence[str]:

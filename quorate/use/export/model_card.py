@@ -9,6 +9,7 @@ from importlib.metadata import version
 from typing import Any
 
 from quorate import __version__
+from quorate.data.multimaps import lists_by_key
 from quorate.infra.plugins import plugin_class
 from quorate.infra.terminal.formatting import percent, size
 from quorate.orchestrator.outcome import reviews, summary, untested
@@ -289,9 +290,7 @@ def _accuracy(card: CardData, evaluations: Evaluations, report: Report, scores: 
         return ["## Accuracy", SCORES_KEPT if evaluations.keeps_scores else why]
     if report.retrieval:  # it has a section of its own
         return ["## Test", _tested(card, evaluations, report)]
-    domains: dict[str, list[Score]] = {}
-    for name, score in scores.items():
-        domains.setdefault(_domain(evaluations, name), []).append(score)
+    domains = lists_by_key((_domain(evaluations, name), score) for name, score in scores.items())
     owners = {
         f"{name} (held out)" if name in evaluations.held_out else name: score for name, score in sorted(scores.items())
     }

@@ -1,6 +1,5 @@
 """Ranks images by how much the other images contradict their labels."""
 
-from collections import defaultdict
 from collections.abc import Iterator
 from itertools import compress
 from pathlib import Path
@@ -11,6 +10,7 @@ import yaml
 from quorate.data.encoding._statistics import image_features
 from quorate.data.encoding.features import Features
 from quorate.data.label_matrix import label_matrix
+from quorate.data.multimaps import lists_by_key
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.train_test_split import all_for_testing
 from quorate.discovery.check.image_shapes import choose_fit
@@ -160,11 +160,9 @@ def warnings(labelled: Labelled) -> Iterator[str]:
     """Which classes are too rare to be judged, and what the table loses."""
     if (_label_matrix(labelled) == UNKNOWN).any():
         yield "the review's table cannot show unknown labels, so use it in data.corrections, and not as a data set"
-    units = defaultdict(set)
-    for labels, unit in zip(labelled.labels, labelled.units.tolist(), strict=True):
-        for name in labels:
-            units[name].add(unit)
-    if rare := sorted(name for name, own in units.items() if len(own) < FEWEST_UNITS):
+    images = zip(labelled.labels, labelled.units.tolist(), strict=True)
+    units = lists_by_key((name, unit) for labels, unit in images for name in labels)
+    if rare := sorted(name for name, own in units.items() if len(set(own)) < FEWEST_UNITS):
         yield (
             f"fewer than {FEWEST_UNITS} patients, groups or single images have the label {listed(rare)}, so it may "
             "look suspicious even where it is right"
