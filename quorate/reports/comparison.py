@@ -122,7 +122,7 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
     measure, shown = measured(totals.evaluations)
     notes = [absences.footnote(name)] if totals.evaluations.left_out(totals.version) else []
     notes += [f"{name}: {said}" for said in _remarks(events, totals, measure, line.mean)]
-    images = ImageSet.of(experiment, events)
+    images = ImageSet.of(experiment, totals)
     return _Run(line, experiment, settings, images, notes, measure, shown.report(totals.version))
 
 

@@ -8,10 +8,9 @@ from dataclasses import dataclass
 from typing import Self
 
 from quorate.schemas.base import digest
-from quorate.schemas.events import DescribedEvent, JoinedEvent, facts_of
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.messages import Split
-from quorate.schemas.run_records import Event
 from quorate.schemas.splits import KEY_LENGTH, SplitRecord
 
 DEAL_OUT_ALL = ("by_domain", "dirichlet", "iid", "quantity", "shards")
@@ -47,23 +46,17 @@ class ImageSet:
     test_digest: str
 
     @classmethod
-    def of(cls, experiment: Experiment, events: Iterable[Event]) -> Self:
-        """Sites that joined late count too. Raises ConfigError if the events are damaged."""
-        described, clients = DescribedEvent(), dict[str, dict[str, int]]()
-        for facts in (facts_of(event) for event in events if event.event in ("described", "joined")):
-            if isinstance(facts, DescribedEvent):
-                described = facts
-            if isinstance(facts, DescribedEvent | JoinedEvent):
-                clients |= facts.clients
-        splits = [Split.model_validate(parts) for parts in clients.values()]
+    def of(cls, experiment: Experiment, totals: Totals) -> Self:
+        """Sites that joined late count too."""
+        splits = [Split.model_validate(parts) for parts in totals.evaluations.clients.values()]
         partition = experiment.data.partition if experiment.data else None
         return cls(
             seed=experiment.seed,
             count=sum(split.images for split in splits),
             test_count=sum(split.tested for split in splits),
             count_depends_on_seed=partition is not None and partition.name not in DEAL_OUT_ALL,
-            digest=described.images,
-            test_digest=described.test_images,
+            digest=totals.described.images,
+            test_digest=totals.described.test_images,
         )
 
     def has_other_data(self, other: Self) -> bool:
