@@ -295,3 +295,88 @@ def test_captions_have_one_source(other: str) -> None:
     draw(".")
     with pytest.raises(ConfigError, match="role caption"):
         found("data", "--role", "caption=title", "--role", other)
+
+
+@pytest.mark.parametrize("name", ["captions_{}2017.json", "{}.json"])
+@pytest.mark.parametrize("length", [0, 60], ids=["empty", "cut"])
+def test_json_that_ends_before_its_first_caption_is_named(name: str, length: int) -> None:
+    draw("train2017", "val2017")
+    broken = f"annotations/{name.format('train')}"
+    write(broken, json.dumps(coco(NAMES[::2]))[:length])
+    write(f"annotations/{name.format('val')}", coco(NAMES[1::2]))
+    for given in ("data", f"data/{broken}"):
+        with pytest.raises(DataError, match=f"{broken}: .*line 1"):
+            found(given)
+
+
+@pytest.mark.parametrize("name", ["notes.json", "train.json", "captions.json", "metadata.jsonl"])
+def test_broken_json_leaves_class_folders_readable(name: str, monkeypatch) -> None:
+    monkeypatch.setattr(huggingface, "find_spec", lambda _: None)
+    draw("cat", "dog")
+    write(name, '{"images": [')
+    assert found("data").images.classes == ("cat", "dog")
+
+
+def test_a_huge_caption_is_named_by_its_entry() -> None:
+    draw("images")
+    annotated, listed = coco(), karpathy()
+    annotated["annotations"][7]["caption"] = listed["images"][7]["sentences"][0]["raw"] = "long word " * 200_000
+    for content in (annotated, listed):
+        write("d.json", content)
+        with pytest.raises(DataError, match=r"d.json: entry 8\b"):
+            found("data")
+
+
+@pytest.mark.parametrize(
+    "report",
+    [
+        "FINAL REPORT\nEXAMINATION: CHEST\n\nFINDINGS:\n{}.\n____\nIMPRESSION:\nNormal.\n",
+        "Findings: {}\nImpression: nothing new",
+        "The heart is of normal size, and the lungs are clear. There is\n{}.\nNo change.",
+    ],
+    ids=["headings", "run-in", "wrapped"],
+)
+def test_a_report_is_one_caption(report: str) -> None:
+    for path in draw("images"):
+        path.with_suffix(".txt").write_text(report.format(ONE[path.name][0]), "utf-8")
+    result = found("data")
+    assert captions(result) == {name: [" ".join(report.format(*own).split())] for name, own in ONE.items()}
+    assert "reports" in result.kinds and "lines" not in result.kinds
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "A man rides a horse.\nA rider on a beach .",
+        "a man rides a horse\na rider is on a beach",
+        "A man on a horse\na rider gallops along the beach in the evening.",
+        "A MAN RIDES A HORSE\nA clock shows 10:30 at night.",
+    ],
+)
+def test_captions_on_lines_of_their_own_are_no_report(text: str) -> None:
+    beside("images")
+    write("images/100.txt", text)
+    result = found("data")
+    assert captions(result)["100.png"] == text.splitlines()
+    assert "lines" in result.kinds and "reports" not in result.kinds
+
+
+def test_text_files_that_are_not_read_are_named_with_the_cure() -> None:
+    draw("images")
+    for name in NAMES:
+        write(f"captions/{name[:3]}.txt", "boat")
+    for options in ([], ["--role", "caption=*.txt"]):
+        with pytest.raises(DataError, match=r"captions/100.txt.* move"):
+            found("data", *options)
+    for file in list(Path("data/captions").iterdir()):
+        file.rename(f"data/images/{file.name}")
+    with pytest.raises(DataError, match=r"--role 'caption=\*.txt'"):
+        found("data")
+
+
+def test_an_empty_column_of_captions_is_named() -> None:
+    draw("images")
+    write("shop.csv", rows("image,description", "images/{},"))
+    for given in ("data", "data/shop.csv"):
+        with pytest.raises(DataError, match=r"'description' .* captions"):
+            found(given)

@@ -377,7 +377,7 @@ def test_what_is_no_folder_of_images_is_named(source: str, other: str | None, sa
 @pytest.mark.parametrize(("file", "says"), [("annotations.xml", "CVAT"), ("project-1.json", "Label Studio")])
 def test_annotations_are_named(file: str, says: str) -> None:
     photos("data/images/{i}.jpg")
-    texts(f"data/{file}")
+    texts(f"data/{file}", "[]")
     for source in ("data", f"data/{file}"):
         with pytest.raises(DataError, match=rf"{file} may hold annotations .*{says}.*export the labels as a table"):
             found(source)

@@ -4,12 +4,13 @@ import json
 import math
 import os
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 from quorate.data._opened_once import remembered
-from quorate.data.reading.cells import parse_caption
+from quorate.data.reading.cells import MAX_CAPTION, parse_caption
 from quorate.infra.disk.files import os_errors, read_whole
 from quorate.infra.formats import json_tables
 from quorate.infra.formats.tables import LARGEST, LONGEST, Table
@@ -28,9 +29,16 @@ _CAPTION_KEY = re.compile(r'"(captions?|sentences)"\s*:')
 _WORD = re.compile(r"[\u0e00-\u0e7f\u3040-\u9fff]{1,2}|[^\s,;|]+")
 """Thai, Japanese and Chinese have no spaces, so two characters count as a word."""
 
+_HEADING = re.compile(r".*[:\uff1a]$|[^\W\d]+( [^\W\d]+){0,2}(: |\uff1a)|[A-Z]+( [A-Z]+)?$")
+_SENTENCE_END = re.compile(r"[.!?][\"')]?$")
 
-class BadCaptions(DataError):
-    """A JSON file has captions, but is broken."""
+
+class BrokenJson(DataError):
+    """A JSON file cannot be read, so it may or may not have captions."""
+
+
+class BadCaptions(BrokenJson):
+    """A JSON file has captions, according to its keys or its name, but is broken."""
 
 
 def are_phrases(texts: Collection[str], fewest: int = 2) -> bool:
@@ -50,6 +58,24 @@ def names_beside(image: str, suffix: str) -> tuple[str, str]:
 
 
 def captions_beside(image: Path, suffix: str) -> list[str]:
+    """Return the captions in the file beside an image: its lines, or a whole report. Raises DataError."""
+    lines = lines_beside(image, suffix)
+    return [parse_caption(" ".join(lines), f"the text file of {image}: ")] if is_report(lines) else lines
+
+
+def is_report(lines: Sequence[str]) -> bool:
+    """Whether several lines are one text: they have a heading, or sentences go on from a full line to the next."""
+    if len(lines) < 2:
+        return False
+    if any(map(_HEADING.match, lines[:-1])):
+        return True
+    breaks = [(line, after.split()[0]) for line, after in pairwise(lines) if not _SENTENCE_END.search(line)]
+    full = 0.9 * max(map(len, lines))
+    are_full = all(len(line + word) >= full for line, word in breaks)
+    return are_full and any(word.islower() for _, word in breaks) and bool(_SENTENCE_END.search(lines[-1]))
+
+
+def lines_beside(image: Path, suffix: str) -> list[str]:
     """Return the lines of the file beside an image; none if it is missing or empty. Raises DataError."""
     if not (file := next(filter(os.path.lexists, names_beside(str(image), suffix)), None)):
         return []
@@ -82,7 +108,12 @@ def caption_table(file: Path) -> Table | None:
     if b'"bbox"' in data and not is_meant:  # COCO's instances are large
         return None
     try:
-        entries = _entries(json_tables.parse(data))
+        value = json_tables.parse(data)
+    except (ValueError, RecursionError) as e:
+        error = BadCaptions if is_meant or "caption" in file.name.lower() else BrokenJson
+        raise error(f"{file}: not valid JSON: {e}", hint="correct this file, or move it away") from None
+    try:
+        entries = _entries(value)
         if not any(map(_may_have_caption, _dicts(entries))):
             return None
         rows = [_row(entry, f"entry {number}") for number, entry in enumerate(entries, start=1)]
@@ -90,6 +121,10 @@ def caption_table(file: Path) -> Table | None:
         if is_meant:
             raise BadCaptions(f"{file}: {e}", hint="correct this JSON file") from None
         return None
+    for number, row in enumerate(rows, start=1):
+        if (size := sum(map(len, row.values()))) > LONGEST // 2:  # the table doubles quotation marks
+            error = BadCaptions if is_meant else BrokenJson
+            raise error(f"{file}: entry {number} has {size:,} characters", hint="shorten it")
     header = list(dict.fromkeys(name for row in rows for name in row))[: json_tables.MOST_COLUMNS]
     return Table(file, json_tables.write_records(header, rows))
 
@@ -133,7 +168,10 @@ def _with_annotations(images: list[Any], notes: list[Any]) -> list[dict[str, Any
         at = f"entry {number} of `annotations` (id {shorten(str(fields.get('id')))}, image_id {shorten(image_id)})"
         if image_id not in by_id:
             raise ValueError(f"{at} names none of the `images`")
-        by_id[image_id]["caption"] += _captions(fields.get("caption"), at)
+        captions = _captions(fields.get("caption"), at)
+        if any(len(text) > MAX_CAPTION for text in captions):
+            raise ValueError(f"{at}: the caption has more than {MAX_CAPTION:,} characters")
+        by_id[image_id]["caption"] += captions
     return list(by_id.values())
 
 

@@ -14,7 +14,7 @@ from quorate.discovery.check.leak_checks import identical_files, shared_groups
 from quorate.discovery.check.role_advice import role_advice
 from quorate.discovery.check.trial import Trial
 from quorate.discovery.check.unused_tables import table_findings
-from quorate.discovery.propose.captions import unused_captions
+from quorate.discovery.propose.captions import lines_or_reports, unused_captions
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.table_rows import images_of
 from quorate.infra.terminal.formatting import listed
@@ -32,6 +32,7 @@ def all_findings(trial: Trial, files: Files, pairs: Sequence[Pair]) -> list[Find
         *_unused_meanings(recipe, files),
         *_without_a_row(recipe, files),
         *table_findings(recipe, files),
+        *lines_or_reports(recipe, files),
         *unused_captions(recipe, files),
         *data_findings(images, trial.tested_owners),
         *trial.doubts,

@@ -2,9 +2,10 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import PurePosixPath
 
-from quorate.data.findings import Finding
-from quorate.data.reading.caption_files import are_phrases, captions_beside, names_beside
+from quorate.data.findings import Finding, note
+from quorate.data.reading.caption_files import are_phrases, captions_beside, is_report, lines_beside, names_beside
 from quorate.data.reading.fields import Beside
 from quorate.data.reading.file_tree import FileTree
 from quorate.data.reading.recipe import Recipe
@@ -32,9 +33,36 @@ def readings_beside(files: Files) -> list[Reading]:
     paths = sorted({path for suffix in suffixes for path in _having(tree, suffix)})
     if not chosen and len(paths) <= min(FEW_NAMESAKES, len(tree.images) // 2):
         return []
+    if not paths and (hint := text_files_hint(tree)):
+        raise DataError(f"no image in {tree.root} has a file {listed(choices.roles['caption'])} beside it", hint=hint)
     layout = choices.layout or (_layout(tree, paths) if paths else ANY_DEPTH,)
     recipe = Recipe(root=tree.root, layout=layout).with_role("caption", *map(Beside, suffixes))
     return [Reading(recipe, len(paths), score=LAST_RESORT)]
+
+
+def text_files_hint(tree: FileTree) -> str:
+    """Say how to read the text files that have the names of images as captions; empty if there are none."""
+    names = {PurePosixPath(name).name for path in tree.images for name in names_beside(path, "")}
+    for file in map(PurePosixPath, tree.others):
+        if file.suffix in SUFFIXES and file.stem in names:
+            option = Option(roles={"caption": (f"*{file.suffix}",)})
+            cure = f"add {option}" if _having(tree, file.suffix) else "move each into the folder of its image"
+            return f"if files such as {file} have captions, {cure}"
+    return ""
+
+
+def lines_or_reports(recipe: Recipe, files: Files) -> list[Finding]:
+    """Say how text files with several lines are read."""
+    tree = files.tree
+    suffixes = [own.suffix for own in recipe.roles.get("caption", ()) if isinstance(own, Beside)]
+    examples = dict[bool, str]()
+    for suffix in suffixes:
+        for path in sample(_having(tree, suffix)):
+            with suppress(DataError):  # of an image that is left out
+                if len(lines := lines_beside(tree.root / path, suffix)) > 1:
+                    examples.setdefault(is_report(lines), path)
+    rules = {True: "a text file with headings or wrapped lines is one caption", False: "each line is one caption"}
+    return [note("reports" if kind else "lines", f"{rules[kind]}, as for {path}") for kind, path in examples.items()]
 
 
 def classes_or_captions(readings: Sequence[Reading], files: Files) -> list[Reading]:

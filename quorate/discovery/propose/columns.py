@@ -212,10 +212,20 @@ class Columns:
             (Option(columns={"labels" if self._has_several_labels(i) else "label": sheet.header[i]}), sheet.examples(i))
             for i in self.candidates
         ]
+        if not answers and (error := self.too_few_captions()):
+            return error
         if not answers:
             hint = "it needs two different labels, as text and not as colours; or add --role caption=COLUMN"
             return DataError(message, hint=hint)
         return Question(message, answers[:MOST_OPTIONS])
+
+    def too_few_captions(self) -> DataError | None:
+        """The error for a column whose title promises captions, but which is empty or always says the same."""
+        titles = likely_captions([self.sheet.header[i] for i in self._free if self._distinct(i) < 2])
+        if not titles:
+            return None
+        message = f"{self.sheet.file}: the column {titles[0]!r} has no captions that tell the images apart"
+        return DataError(message, hint="write a text for each image")
 
     @property
     def _free(self) -> list[int]:

@@ -30,10 +30,9 @@ def is_huggingface(tree: FileTree) -> bool:
     if not tree.images:
         return any(map(PACKED.fullmatch, tree.others))
     files = [tree.root / path for path in tree.others if METADATA.fullmatch(path)]
-    is_readable = find_spec("datasets") is not None or not all(
-        file.suffix == ".csv" or caption_table(file) for file in files
-    )
-    return bool(files) and is_readable and all(file.suffix == ".parquet" or _has_file_names(file) for file in files)
+    if not (files and all(file.suffix == ".parquet" or _has_file_names(file) for file in files)):
+        return False
+    return find_spec("datasets") is not None or not all(file.suffix == ".csv" or caption_table(file) for file in files)
 
 
 def huggingface_reading(tree: FileTree, choices: Choices, cache: Path) -> Reading:

@@ -7,7 +7,6 @@ from itertools import filterfalse
 from pathlib import Path
 
 from quorate.data.findings import Finding, left_out, note
-from quorate.data.reading.caption_files import BadCaptions
 from quorate.data.reading.file_tree import FileTree
 from quorate.data.reading.layouts import refuse_without_images
 from quorate.data.reading.other_sources import other_source
@@ -15,7 +14,7 @@ from quorate.data.reading.part_names import part_named, parts_of
 from quorate.data.reading.path_fields import FILE_NAME, Place
 from quorate.data.reading.path_patterns import PathPattern, literal, placeholders_in
 from quorate.discovery.options import Answer, Option, Question
-from quorate.discovery.propose.captions import classes_or_captions, readings_beside
+from quorate.discovery.propose.captions import classes_or_captions, readings_beside, text_files_hint
 from quorate.discovery.propose.class_answers import class_answers
 from quorate.discovery.propose.fields import DIGIT, ColumnField, Field, PathField, class_candidates
 from quorate.discovery.propose.files import Files
@@ -176,9 +175,8 @@ def _in_folder(files: Files) -> list[Reading]:
         raise _without_classes(files)
     best, *others = _ranked(found)
     best = _at_all_depths(best, tree) if best.is_folder and len(best.dropped) > best.images else best
-    broken = [problem for problem in tables.problems if isinstance(problem, BadCaptions)]
-    if broken and JSON_NAME.fullmatch(str(best.recipe.file)):
-        raise broken[0]  # it may be the other part of the split
+    if tables.broken_json and JSON_NAME.fullmatch(str(best.recipe.file)):
+        raise tables.broken_json[0]  # it may be the other part of the split
     notes = [note("broken table", f"a table is not used: {problem}") for problem in tables.problems[:MOST_OTHERS]]
     best = best.with_findings(*notes)
     return [best, *(r for r in others if r.recipe.file or r.score >= best.score - NEAR or _is_usual(r, tree))]
@@ -227,8 +225,11 @@ def _without_classes(files: Files) -> DataError:
     if len(folders) == 1 and tree.root not in folders:
         message = f"{tree.root} has a single class, {folders.pop().name!r}: a classifier needs two"
     if tables := [path for path in tables_among(tree) if not path.lower().endswith(".txt")]:
+        families = filter(None, (files.tables.side_table(tree.root / path) for path in tables))
+        if error := next(filter(None, (family.members[0][0].too_few_captions() for family in families)), None):
+            return error
         message += f"; tables that were seen but not used: {listed(tables, 4)}"
-    return DataError(message, hint=LAYOUT_HINT)
+    return DataError(message, hint="; or ".join(filter(None, (text_files_hint(tree), LAYOUT_HINT))))
 
 
 def _names_groups(field: Field, tree: FileTree) -> bool:

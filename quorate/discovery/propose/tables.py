@@ -10,7 +10,7 @@ from pathlib import Path
 from posixpath import basename, splitext
 from typing import NamedTuple
 
-from quorate.data.reading.caption_files import IMAGE, BadCaptions, caption_table
+from quorate.data.reading.caption_files import IMAGE, BadCaptions, BrokenJson, caption_table
 from quorate.data.reading.fields import MAIN, Column, Flags
 from quorate.data.reading.file_tree import FileTree
 from quorate.data.reading.image_index import ImageIndex
@@ -113,11 +113,15 @@ class Family(NamedTuple):
 
 
 class TableSearch:
-    """Finds the tables that name the images of a tree. problems: why files could not be read as tables."""
+    """Finds the tables that name the images of a tree. problems: why files could not be read as tables.
+
+    broken_json: the same for the JSON files that may have captions. They matter if another one has.
+    """
 
     def __init__(self, tree: FileTree, choices: Choices, index: ImageIndex) -> None:
         self.tree, self.choices, self.all_images = tree, choices, index
         self.problems: list[DataError] = []
+        self.broken_json: list[DataError] = []
         self._opened: dict[Path, Columns | None] = {}
 
     @cached_property
@@ -209,6 +213,7 @@ class TableSearch:
                 yield from [path] if caption_table(self.tree.root / path) else ()
             except DataError as e:
                 self.problems += [e] if isinstance(e, BadCaptions) else []
+                self.broken_json += [e] if isinstance(e, BrokenJson) or "caption" in Path(path).name else []
 
     def _may_have_labels(self, columns: Columns) -> bool:
         if IMAGE in columns.sheet.header:
