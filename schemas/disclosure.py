@@ -396,9 +396,9 @@ def disclosures(experiment: ExperimentJson, policy: Policy | None = None) -> lis
     return [item for item in DISCLOSURES if item.is_sent(experiment) and (policy is None or item.is_allowed(policy))]
 
 
-def in_words(experiment: ExperimentJson) -> list[str]:
-    """What may leave any site in such a run, in the terms of its objective."""
-    rows = disclosures(experiment)
+def in_words(experiment: ExperimentJson, policy: Policy | None = None) -> list[str]:
+    """The same in the terms of the run's objective."""
+    rows = disclosures(experiment, policy)
     if experiment.get("objective") == "captions":
         rows = [replace(row, what=row.with_captions or row.what) for row in rows if row.with_captions != ""]
     return list(map(str, rows))

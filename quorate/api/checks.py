@@ -249,7 +249,7 @@ def _what_leaves(site: SiteData, owners: Owners) -> Iterator[str]:
         what = "its classes, and whether an image can have several" if owners.classes else "that it has captions"
         yield f"before any run, this site tells the coordinator {what}"
     yield "what leaves this site in a run:"
-    yield from (f"- {item}" for item in _exposure.may_leave(site))
+    yield from (f"- {item}" for item in _exposure.may_leave(site, has_captions=not owners.classes))
     yield from (f"- the images themselves, to {url} (if the experiment names it)" for url in site.endpoints)
 
 

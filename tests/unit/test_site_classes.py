@@ -98,6 +98,15 @@ def test_a_site_is_told_of_the_announcement_before_it_joins(policy, tmp_path):
     assert any("before any run" in line for line in said) == (not policy)
 
 
+def test_a_site_with_captions_is_told_nothing_about_classes(tmp_path):
+    site = site_in(tmp_path, per_class=1).data
+    classes, captions = (
+        "\n".join(_what_leaves(site, SimpleNamespace(clients={}, held_out={}, classes=own))) for own in (["red"], [])
+    )
+    assert all(word in classes and word not in captions for word in ("confusion", "AUC", "rare classes"))
+    assert all(word in captions for word in ("recalls", "sums of the training", "updates", "digests", "noisy counts"))
+
+
 @pytest.mark.parametrize("text", ['["cat", "do', "7", '["' + "x" * 300_000 + '"]'], ids=["truncated", "wrong", "huge"])
 def test_an_announcement_that_cannot_be_read_counts_as_none(text):
     state = SimpleNamespace(xrevrange=lambda *_, count: [("1-0", {"names": text})])

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator
 
-from quorate.schemas.disclosure import MOST_REVEALING, Disclosure, disclosures
+from quorate.schemas.disclosure import MOST_REVEALING, in_words
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.objective import DEFAULT_METHODS
 from quorate.schemas.policy import Policy
@@ -22,14 +22,16 @@ LABELS_READ_FROM_FOLDS = 85
 """The same for 5,000 images with cross-validation. docs/privacy.md has it too."""
 
 
-def may_leave(site: SiteData) -> list[Disclosure]:
+def may_leave(site: SiteData, *, has_captions: bool) -> list[str]:
     """What leaves in the most revealing run that the site works for, without what it withholds there."""
     policy = site.policy
     required = {
         "privacy": {"unit": policy.unit} if policy.epsilon else None,
         "secure_aggregation": policy.needs_masks or site.key_holder,
     }
-    return disclosures({**MOST_REVEALING, **required}, policy)
+    # Such a site refuses other objectives, and this one allows no thresholds and no other score.
+    captions = {"objective": "captions", "evaluate": {"noisy_scores": True}} if has_captions else {}
+    return in_words({**MOST_REVEALING, **required, **captions}, policy)
 
 
 def of_policy(policy: Policy, counts: Collection[int]) -> Iterator[str]:
