@@ -54,6 +54,8 @@ class Archive:
 
     def search(self, text: str, *, top: int = 10) -> list[Match]:
         """The images that match a text best. A score is the dot product of the two vectors. Raises ConfigError."""
+        if not text.strip():
+            raise ConfigError("the text to search for is empty")
         return self._best(self.vectors @ self._embedder.texts([text])[0], top)
 
     def like(self, image: Images, *, top: int = 10) -> list[Match]:

@@ -127,6 +127,9 @@ def test_an_archive_needs_its_files_only_once(linear, tmp_path):
     assert archive.like(FILES[3], top=1) == [(archive.paths[3], pytest.approx(1))]
     with pytest.raises(quorate.ConfigError, match="top is -1"):
         archive.search("a boat", top=-1)
+    for text in ("", " \n"):
+        with pytest.raises(quorate.ConfigError, match="empty"):
+            archive.search(text)
     with pytest.raises(quorate.DataError, match="one example, not 20"):
         archive.like(FILES)
 
