@@ -102,6 +102,9 @@ def test_several_labels_and_captions_are_shown(six):
     captioned = replace(six, objective="captions", texts=texts, classes=(), labels=np.full(6, NO_CLASS), names=names)
     page = page_of(captioned, pairs=closest_pairs(captioned))
     assert rows(page, "Captions") == {f"view {n}": [f"original-{n}.jpg"] for n in range(6)}
+    long = replace(captioned, texts=tuple((f"view {n} " + "of a boat " * 99 * n, "second") for n in range(6)))
+    shown = rows(page_of(long), "Captions")
+    assert len(shown) == 6 and all(len(text) <= 80 and "second" not in text for text in shown)
 
 
 def test_files_that_were_left_out_are_named_also_if_they_cannot_be_read(six, tmp_path):

@@ -22,6 +22,7 @@ from quorate.reports.html.field_pictures import FieldPictures
 from quorate.reports.html.pictures import as_jpeg
 from quorate.reports.html.templates import template
 from quorate.schemas.alike_images import Pair
+from quorate.schemas.validation_errors import shorten
 
 IN_ROW, USUAL, MOST = 6, 240, 1000
 """Pictures of one class or owner; of a page; and of a page with so many rows that each has only one."""
@@ -143,7 +144,7 @@ def _rows(images: Images, owners: Owners) -> dict[str, list[Row]]:
     domains = _members(zip(images.domains)) if any(len(owner.domains) > 1 for owner in everyone) else {}
     return {
         "classes": [_row(name, images, own) for name, own in classes.items()],
-        "captions": [_row(" / ".join(images.texts[i]), images, [i]) for i in captioned],
+        "captions": [_row(shorten(images.texts[i][0], 80), images, [i]) for i in captioned],
         "owners": [_row(x.name, x.images, range(len(x.images)), _note(x, owners)) for x in everyone],
         "domains": [_row(name, images, own) for name, own in domains.items()],
         "parts": [_row(name, images, parts[name]) for name in PARTS.values() if name in parts],
