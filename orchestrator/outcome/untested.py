@@ -9,11 +9,12 @@ from quorate.schemas.scores.untested import Cause, Untested
 
 _MOST_NAMED = 4
 _MORE_GROUPS = "add images of other patients or groups"
+_ALL_LABELS = " set use_all_labels: true with logistic,"
 
 CAUSES: dict[Cause, tuple[str, str]] = {
     "few": (
         "there are too few images or groups to set one aside",
-        f"{_MORE_GROUPS}, set use_all_labels: true with logistic, or in a simulation use fewer owners",
+        f"{_MORE_GROUPS},{_ALL_LABELS} or in a simulation use fewer owners",
     ),
     "given": ("the split that the data give has none", "mark some images as test, or give no split"),
     "privacy": ("with privacy, chance decides the part of each image or group, and drew none", _MORE_GROUPS),
@@ -67,7 +68,7 @@ def sentences(report: Report) -> Iterator[str]:
     """Yield those of a report, without the classes that its other sections name for the same reason."""
     if (untested := report.untested) is None:
         return
-    yield from of_owners(untested)
+    yield from of_owners(untested, has_captions=report.objective == "captions")
     if not has_no_test(report):
         named = {c.name for c in report.ranking.labels if not c.images} if report.ranking else set()
         named |= set(report.change.untested) if report.change and not report.ranking else set()
@@ -86,10 +87,11 @@ def legend(names: Iterable[str], unlearned: Collection[str]) -> str:
     return " (* cannot be tested)" if any(name in unlearned for name in names) else ""
 
 
-def of_owners(untested: Untested, *, for_site: bool = False) -> Iterator[str]:
+def of_owners(untested: Untested, *, for_site: bool = False, has_captions: bool = False) -> Iterator[str]:
     """Yield a sentence for each cause. for_site: the reader can change the images, but not the experiment."""
     for cause, (reason, usual_cure) in CAUSES.items():
         cure = _MORE_GROUPS if for_site and cause == "few" else usual_cure
+        cure = cure.replace(_ALL_LABELS, "") if has_captions else cure
         if names := [name for name, own in untested.owners.items() if own == cause]:
             yield f"no test image, and so no score, at {listed(names, _MOST_NAMED)}: {reason} ({cure})"
 

@@ -23,7 +23,7 @@ def of_experiment(experiment: Experiment, owners: Owners) -> Iterator[str]:
     """Yield the warnings on a simulation whose owners have the split of its run."""
     if gaps := site_test(owners, experiment).gaps:
         found = _untested(gaps, owners.classes)
-        yield from untested.of_owners(found)
+        yield from untested.of_owners(found, has_captions=owners.objective == "captions")
         if not owners.clients.keys() <= gaps.owners.keys():
             yield from untested.of_classes(found, _noun(owners))
 

@@ -18,12 +18,13 @@ from quorate.infra.terminal.formatting import percent, stdout
 from quorate.learning.retrieval import recalls
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.outcome import retrieval, summary
+from quorate.orchestrator.outcome import retrieval, summary, untested
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports import short_report, site_results
 from quorate.schemas import disclosure
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
+from quorate.schemas.scores.untested import Untested
 from quorate.workers.governance.kept_results import KeptResults
 from quorate.workers.scoring import recalls as scoring
 from tests.support.embedded import ignore
@@ -64,6 +65,17 @@ def test_a_simulation_searches_the_test_images_of_all_owners(result, experiment)
     assert 0 < found.pooled.alone["mean"] < found.within_owners.alone["mean"]
     assert result.details.benefit.own_images.mean.before == pytest.approx(found.within_owners.alone["mean"])
     assert result.details.benefit.other_owners.models == 2
+
+
+def test_owners_without_a_test_get_no_advice_for_classes(result):
+    report = result.details.model_copy(update={"untested": Untested(owners={"north": "few"})})
+    (said,) = untested.sentences(report)
+    assert "fewer owners" in said and "logistic" not in said
+
+
+def test_the_page_does_not_call_a_model_best_on_images_that_it_was_fitted_to(experiment):
+    result = quorate.run(experiment | {"method": {"name": "cca"}, "evaluate": {"every": 1}})
+    assert "best by validation" not in result.report().read_text(encoding="utf-8")
 
 
 def test_a_large_test_is_pooled_as_a_sample(experiment, monkeypatch):

@@ -28,6 +28,7 @@ from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import StartedEvent
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.timeline import RunTimeline
+from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.privacy import unit_word
 from quorate.schemas.scores.class_scores import ranking_scores
@@ -66,6 +67,7 @@ def render(data: PageData, pictures: Sequence[Picture] = ()) -> str:
         protection=data.timeline.protection or StartedEvent(experiment=experiment).protection,
         scores=[(name, before, after) for name, before, after in _scores(data) if (before, after) != (None, None)],
         meaning=_meaning(data, experiment),
+        is_fitted_to_validation=profile_of(experiment.get("method", {}).get("name", "")).sums_validation_images,
         noisy=private_scores.headline(report.noisy_scores) if report and report.noisy_scores else "",
         worries=[*_trouble(data.timeline, data.early), *(s for s in sections if _is_worry(s))],
         answers=[s for s in sections if not _is_worry(s) and s not in background],
