@@ -40,6 +40,9 @@ ONCE = SOLVER + "once."
 """How the names of those tensors of version 0 begin that collect the owners' constants under masks, such as moments.
 They enter only the first sum, with 64 bits per number. `merge` must then drop them from the model."""
 
+TRIAL = SOLVER + "trial."
+"""How the names of those tensors begin that only the owners of a run may see. No adapter file has them."""
+
 INNER = "inner_blocks."
 """How the names of those tensors begin, perhaps after SOLVER, that need the statistics of inner blocks. The others
 are a whole model on the embedding, which serves sites that took no part."""

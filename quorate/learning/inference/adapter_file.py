@@ -14,6 +14,7 @@ from pydantic import ValidationError
 from quorate.compute.tensors import Tensors, below, fingerprint, is_finite, metadata, omit, pack, unpack
 from quorate.infra.disk import files
 from quorate.learning.linear.model_tensors import ModelTensors
+from quorate.learning.method import TRIAL
 from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.adapter import PERSONAL, PRIVATE, AdapterFacts
 from quorate.schemas.base import Choice
@@ -153,7 +154,7 @@ def serialise(facts: AdapterFacts, tensors: Tensors) -> bytes:
 
 
 def flatten_groups(tensors: Mapping[str, Tensors]) -> Tensors:
-    """The tensors of all groups in one mapping, by `<group>/<name>`; of a single group by their plain names."""
+    """The tensors of an adapter file, by `<group>/<name>`; those of a single group by their plain names."""
     if len(tensors) == 1:
-        return dict(next(iter(tensors.values())))
-    return {f"{group}/{name}": t for group, inner in tensors.items() for name, t in inner.items()}
+        return omit(next(iter(tensors.values())), TRIAL)
+    return {f"{group}/{name}": t for group, inner in tensors.items() for name, t in omit(inner, TRIAL).items()}

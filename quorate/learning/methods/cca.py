@@ -8,9 +8,9 @@ import torch
 from pydantic import Field
 from torch import nn
 
-from quorate.compute.tensors import Tensors, below, prefixed
+from quorate.compute.tensors import Tensors, below, omit, prefixed
 from quorate.learning.linear import cca
-from quorate.learning.method import SOLVER, Client, Method, State, Traits, Update, added
+from quorate.learning.method import TRIAL, Client, Method, State, Traits, Update, added
 from quorate.learning.methods._moments import MAX_IMAGES
 from quorate.learning.setting import Setting
 from quorate.schemas.base import Frozen
@@ -77,7 +77,7 @@ class Cca(Method):
 
     def restore(self, setting: Setting, group: str, tensors: Tensors) -> nn.Module:
         """The model, without the candidates."""
-        return super().restore(setting, group, {name: t for name, t in tensors.items() if not name.startswith(SOLVER)})
+        return super().restore(setting, group, omit(tensors, TRIAL))
 
     def form(self, model: Tensors) -> Tensors:
         """The sums."""
@@ -90,7 +90,7 @@ class Cca(Method):
         model = self.build(client.setting, client.group, torch.Generator())
         train, val = cca.with_validation(client.train, client.val)
         if client.private:
-            candidates = [below(f"{SOLVER}{number}.", client.incoming) for number in range(len(self.params.shrinkages))]
+            candidates = [below(f"{TRIAL}{number}.", client.incoming) for number in range(len(self.params.shrinkages))]
             gains = cca.gains(model, candidates, val)
             sent = {GAINS: gains - client.private[GAINS].cpu()}
         else:
@@ -114,7 +114,7 @@ class Cca(Method):
         dim, shrinkages, share = len(model["text_side.mean"]), self.params.shrinkages, self.params.share
         if TRAIN in folded[ALL]:
             for number, candidate in enumerate(cca.fit(sums[TRAIN], dim, shrinkages, share)):
-                model |= prefixed(f"{SOLVER}{number}.", candidate)
+                model |= prefixed(f"{TRIAL}{number}.", candidate)
         model |= cca.best_model(sums[TRAIN] + sums[VAL], sums[GAINS], dim, shrinkages, share)
         return replace(state, tensors={ALL: model}, server=sums)
 
