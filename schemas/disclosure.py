@@ -339,7 +339,7 @@ DISCLOSURES = (
     ),
     Disclosure(
         "digests of its images, labels and split under a secret key, which show whether these differ in two runs",
-        {"Description": "digests", "Digests": "key_id images training"},
+        {"Description": "digests", "Digests": "key_id images training validation"},
         when="unless the run has `privacy`",
         is_sent=lambda experiment: not experiment.get("privacy"),
     ),

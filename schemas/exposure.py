@@ -79,11 +79,13 @@ class Digests(Frozen):
     """Digests of a site's images with their labels, under its secret. Only those of the same `key_id` can be compared.
 
     images: of all, whatever their split, file names and owners are. training: of those that it trains on.
+    validation: of those that it validates with, if the method sums them too.
     """
 
     key_id: str = Field(max_length=64)
     images: str = Field(max_length=64)
     training: str = Field(max_length=64)
+    validation: str = Field(default="", max_length=64, exclude_if=operator.not_)
 
 
 class Notice(Frozen):

@@ -147,7 +147,8 @@ def _change(ours: Sequence[Member], theirs: Sequence[Member]) -> Literal["images
         return "images" if len(counts - {0}) > 1 else None
     if now.images != before.images:
         return "images"
-    return "split" if now.training != before.training else None
+    validations = {now.validation, before.validation} - {""}
+    return "split" if now.training != before.training or len(validations) > 1 else None
 
 
 def _latest_members(group: Sites, runs: Sequence[RunSums]) -> list[Member]:

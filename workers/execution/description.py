@@ -6,8 +6,9 @@ from collections.abc import Iterable
 from quorate import __version__
 from quorate.data.images import Images
 from quorate.data.label_matrix import present_classes
-from quorate.data.splitting.owners import Owners
+from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.splitting.split_gaps import site_test
+from quorate.learning.linear.cca import SET_ASIDE
 from quorate.schemas import releases
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.exposure import Digests
@@ -49,7 +50,7 @@ def describe(
         review=test.review if test else None,
         gaps=test.gaps if test else None,
         same_members=bool(site and site.data.policy.same_members and releases.NOTICES.is_known_to(sender)),
-        digests=_digests(owners, site) if site and releases.NOTICES.is_known_to(sender) else None,
+        digests=_digests(owners, site, experiment) if site and releases.NOTICES.is_known_to(sender) else None,
     )
 
 
@@ -65,13 +66,20 @@ def _classes_by_client(owners: Owners) -> dict[str, tuple[str, ...]]:
     return {name: present_classes(owner.images.take(owner.parts.train)) for name, owner in owners.clients.items()}
 
 
-def _digests(owners: Owners, site: Site) -> Digests:
+def _digests(owners: Owners, site: Site, experiment: Experiment) -> Digests:
     secret, clients = site_secret(site.data.private), owners.clients.values()
+    sums_validation = experiment.method_profile.sums_validation_images
     return Digests(
         key_id=_digest(secret, ()),
         images=_digest(secret, (owner.images for owner in clients)),
         training=_digest(secret, (owner.images.take(owner.parts.train) for owner in clients)),
+        validation=_digest(secret, map(_validation_images, clients)) if sums_validation else "",
     )
+
+
+def _validation_images(owner: Owner) -> Images:
+    """As in `cca.with_validation`."""
+    return owner.images.take(owner.parts.val if len(owner.parts.val) else owner.parts.train[::SET_ASIDE])
 
 
 def _digest(secret: bytes, parts: Iterable[Images]) -> str:

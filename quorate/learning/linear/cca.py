@@ -33,6 +33,9 @@ STANDARD_ERRORS = 1.5
 FEWEST_SCORED = 8
 """With fewer validation images in all, the standard error means nothing, and zero-shot stays."""
 
+SET_ASIDE = 5
+"""An owner without validation images takes every fifth training image in their place."""
+
 CHUNK = 1000
 """Images that are summed at a time, and the most among which a validation image is searched."""
 
@@ -187,14 +190,14 @@ def own_model(train: Examples, val: Examples, scale: float, statistics: Sequence
 
 
 def with_validation(train: Examples, val: Examples) -> tuple[Examples, Examples]:
-    """Return an owner's two parts. If it has no validation images, it sets a fifth of the others aside.
+    """Return an owner's two parts. If it has no validation images, it sets some of the others aside.
 
     Otherwise the masked sum of the validation images could be that of a single owner.
     """
     if len(val):
         return train, val
     numbers = torch.arange(len(train))
-    return train.select(numbers[numbers % 5 > 0]), train.select(numbers[::5])
+    return train.select(numbers[numbers % SET_ASIDE > 0]), train.select(numbers[::SET_ASIDE])
 
 
 def _chunks(model: Projections, examples: Examples) -> Iterator[tuple[torch.Tensor, ...]]:
