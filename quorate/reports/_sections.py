@@ -154,9 +154,9 @@ def _folds(report: Report) -> Section:
 def _distrust(report: Report) -> Section:
     trust = report.trust or Trust()
     note = _trust.NEAR_COPIES if trust.near_copies and trust.near_copies.is_inflated else ""
-    return Section(
-        "trust", "Reasons to distrust the scores", list(_trust.sentences(trust, measure_of(report))), note=note
-    )
+    sentences = list(_trust.sentences(trust, measure_of(report)))
+    sentences += retrieval.too_few(report.retrieval) if report.retrieval else ()
+    return Section("trust", "Reasons to distrust the scores", sentences, note=note)
 
 
 def _failures(report: Report) -> Section:

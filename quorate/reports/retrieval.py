@@ -1,8 +1,10 @@
 """The recalls of a run on captions, as words and tables."""
 
 from collections.abc import Iterator
+from statistics import fmean
 
-from quorate.infra.terminal.formatting import counted, percent
+from quorate.infra.terminal.formatting import counted, listed, percent
+from quorate.orchestrator.outcome._sentences import MOST_NAMED
 from quorate.orchestrator.outcome.confidence_intervals import with_span
 from quorate.reports._tables import Rows, first_rows
 from quorate.schemas.scores.retrieval import RANKS, RECALLS, Recalls, RetrievalScores
@@ -33,6 +35,16 @@ def within(scores: RetrievalScores) -> str:
 def headline(scores: RetrievalScores) -> str:
     """Return the mean recall with its interval and its images."""
     return f"a mean recall of {with_span(scores.main.final['mean'], ' %')} {among(scores)}"
+
+
+def too_few(scores: RetrievalScores) -> Iterator[str]:
+    """Yield a warning if some owners have so few test images that they inflate the mean of all owners."""
+    few = [name for name, own in scores.owners.items() if own.images <= max(RANKS)]
+    others = [own.final["mean"].value for name, own in scores.owners.items() if name not in few]
+    if few and (others or not scores.pooled):
+        cause = f"at {listed(few, MOST_NAMED)}, a query searches at most {max(RANKS)} test images"
+        rest = f"; the other owners have {percent(fmean(others))}" if others else ""
+        yield f"the recall within owners is too high: {cause}, so the first {max(RANKS)} always hold its image{rest}"
 
 
 def too_long(captions: int) -> str:

@@ -1,18 +1,23 @@
 """`cca` at sites, in virtual time: slow and dead sites, masks, policies, and what `init` chooses for captions."""
 
+import shutil
 from math import inf
+from pathlib import Path
 from statistics import fmean
 
 import pytest
 import torch
+from safetensors.torch import load_file
 
 import quorate
 from quorate.api.functions import read
 from quorate.discovery.show.joint_experiment import joint_experiment
+from quorate.infra.terminal.formatting import percent
 from quorate.learning.linear import cca
 from quorate.learning.methods.cca import GAINS, TRAIN, VAL, Cca
 from quorate.orchestrator.engine.registration import refusal
 from quorate.orchestrator.experiment.loader import plan
+from quorate.reports import short_report
 from quorate.schemas.decisions import SETTLED
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Setting
@@ -127,6 +132,45 @@ def test_the_result_says_if_zero_shot_has_stayed(table, tmp_path, monkeypatch, c
     monkeypatch.setattr(cca, "choose", lambda _: chosen)
     command("init", str(table.with_stem("west")), "--backbone", "tiny", "--to", "e.yaml")
     assert ("scores of zero-shot" in " ".join(command("run", "e.yaml").split())) == (chosen is None)
+
+
+@slow
+def test_no_file_of_a_model_that_stays_zero_shot_has_learned_anything(table, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(cca, "choose", lambda _: None)
+    result = quorate.run(quorate.init(table.with_stem("west"), backbone="tiny", defaults="0.38"), verbose=False)
+    result.export("exported")
+    files = [*Path("runs").glob("*/*.safetensors"), Path("exported/adapter.safetensors")]
+    assert len(files) > 1 and not any(tensor.any() for file in files for tensor in load_file(file).values())
+
+
+@slow
+@pytest.mark.parametrize("has_validation", [True, False])
+def test_another_validation_image_in_the_masked_sum_of_a_second_run_is_named(sites, table, has_validation):
+    """Without validation images, the order of the files says which training images take their place."""
+    own, rows = table.with_stem(f"north {has_validation}"), table.with_stem("north").read_text()
+    rows = rows if has_validation else rows.replace(",val", ",train")
+    sites.settings["north"]["data"]["params"]["file"] = str(own)
+    own.write_text(rows)
+    for name in ("first", "same"):
+        assert not sites.run(joint(secure_aggregation=True), name=name).report.exposures
+    shutil.copy(table.with_name("80.png"), table.with_name("renamed.png"))
+    own.write_text(rows.replace(",test", ",val", 1) if has_validation else rows.replace("\n80.png", "\nrenamed.png"))
+    second = sites.run(joint(secure_aggregation=True), name="second").report
+    assert [(found.case, found.sites) for found in second.exposures] == [("images", ("north",))]
+
+
+@slow
+def test_a_site_with_very_few_test_images_is_named_beside_the_recall_of_the_others(sites, table):
+    title, *rows = table.with_stem("east").read_text().splitlines()
+    few = table.with_stem("few")
+    few.write_text("\n".join([title, *rows[:12]]))
+    assert not [said for said in short_report.worries(sites.run(joint(), name="all").report) if "east" in said]
+    sites.settings["east"]["data"]["params"]["file"] = str(few)
+    report = sites.run(joint()).report
+    others = fmean(own.final["mean"].value for name, own in report.retrieval.owners.items() if name != "east")
+    (said,) = (said for said in short_report.worries(report) if "east" in said)
+    assert "too high" in said and percent(others) in said
 
 
 def test_an_older_site_is_told_what_it_lacks():
