@@ -10,6 +10,7 @@ sends nothing, and the round closes with the updates that it would have had anyw
 from collections.abc import Mapping
 from math import inf
 
+from quorate.orchestrator.engine import site_status
 from quorate.orchestrator.engine.awaited_clients import pause_reason
 from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.lost_tasks import NOT_BEGUN
@@ -18,17 +19,13 @@ from quorate.orchestrator.engine.registration import LONGEST_PAUSE_S
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.scheduler import lacking_member
 from quorate.orchestrator.engine.site_monitor import SiteMonitor, silence_s
-from quorate.orchestrator.engine.stragglers import given_up_at, joining_sites, joining_tasks, needs_sites
+from quorate.orchestrator.engine.stragglers import joining_sites, joining_tasks, needs_sites
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.base import digest
 from quorate.schemas.decisions import ON_REQUEST, Invited, Offline, Paused
 from quorate.schemas.errors import QuorumError
 from quorate.schemas.messages import STARTING, Manifest
 from quorate.schemas.run_records import OpenTask
-
-RETURN_S, RETURN_SHARE = 15.0, 1 / 4
-"""How long a run expects a site that has joined and died: so many seconds, in which a worker can be restarted, or this
-share of the time that the rounds had taken, but a deadline at most. A site that returns later gets the model."""
 
 
 class Attendance:
@@ -83,46 +80,15 @@ class Attendance:
                 state.signs[site].silent_since = now
             offline = frozenset()
         self._set_offline(offline)
-        state.derive_statuses(now, {site: self._kept_until(site, now) for site in self.sites}, offline)
+        for site in self.sites:
+            if (task := state.invitation_of(site)) and (site not in offline or task.attempt > 1):
+                state.signs[site].has_shown_up |= now < site_status.joins_by(state, site)
+            state.statuses[site] = site_status.in_rounds(state, site, self.plan.experiment, self.monitor, now)
         self.pause_if_needed(now, {})
         if state.has_last_version() and not (state.awaited_sites(now) and needs_sites(state, offline)):
             for task in state.unanswered():
                 if task.kind == "evaluate" and task.site in offline - state.sites_that_are("silent"):
                     self.decisions.give_up(task, "the site is offline")
-
-    def _kept_until(self, site: str, now: float) -> float:
-        """Until when the run would wait for a site that is offline or has not joined."""
-        state, signs = self.state, self.state.signs[site]
-        if state.stopped == ON_REQUEST or state.awaits_second_sum:
-            return -inf
-        if any(found.site == site for found in state.commit.descriptions):
-            until = self._returns_by(signs.silent_since) if site in state.offline else -inf
-        else:
-            until = self._joins_by(site, now)
-        settles_members = state.joint_start and state.is_first_round and not state.has_last_version()
-        if settles_members and site in state.offline and site not in state.commit.offline:
-            return max(until, state.pause.until if state.pause else now + self.plan.experiment.pause_s)
-        return until
-
-    def _returns_by(self, silent_since: float) -> float:
-        """For a site that has joined. With older defaults it has a whole deadline."""
-        wait_s = self.monitor.limit_s
-        if self.plan.experiment.switches.notices_dead_sites_early:
-            wait_s = min(wait_s, max(RETURN_S, RETURN_SHARE * (silent_since - self.state.commit.began)))
-        return silent_since + wait_s if self.monitor.is_quick else -inf
-
-    def _joins_by(self, site: str, now: float) -> float:
-        """For a site that has missed the start. If it is offline, it must have shown up before."""
-        state, signs = self.state, self.state.signs[site]
-        task = next((task for task in state.open.values() if (task.site, task.kind) == (site, "describe")), None)
-        if task is None or state.joint_start or not self.spec.waits_for_slow_sites:
-            return -inf
-        until = given_up_at(state, task)
-        signs.has_shown_up |= now < until and (site not in state.offline or task.attempt > 1)
-        if site not in state.offline:
-            return until
-        is_expected = signs.has_shown_up and self.monitor.is_quick
-        return min(until, signs.silent_since + self.monitor.limit_s) if is_expected else -inf
 
     def needed_until(self, now: float) -> float | None:
         """When the run gives up absent sites that it cannot do without, after its pause and its retries; else None.

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from math import inf
 
 from quorate.infra.state_store.state import StateStore, claim_name
-from quorate.orchestrator.engine.site_status import Signs
+from quorate.orchestrator.engine.site_signs import Signs
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.schemas.experiment import START_S, WEEK_S, Experiment
 from quorate.workers.execution.site import CLAIM_S, RENEW_S

@@ -266,7 +266,7 @@ class Startup:
         """Whether the run must wait for absent sites even after `start_s`."""
         present = self._present(descriptions, absent)
         lacking = self.plan.experiment.rounds.floor - self._active_clients(present)
-        would_be_lost = needs_all_sites(self.plan) and not self.tasks.are_off(absent)
+        would_be_lost = needs_all_sites(self.plan) and not all(map(self.tasks.seems_off, absent))
         is_needed = lacking > 0 or would_be_lost or self._demands_all(descriptions)
         return is_needed and not self._is_doomed(descriptions, absent)
 

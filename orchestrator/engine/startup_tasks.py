@@ -7,14 +7,14 @@ from math import inf
 
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.stream import Entry
-from quorate.orchestrator.engine import awaited_clients
+from quorate.orchestrator.engine import awaited_clients, site_status
 from quorate.orchestrator.engine.events import record_postponed
 from quorate.orchestrator.engine.listener import ALL_ATTEMPTS, Listener
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.next_step import Outlook, may_pause, next_start_step
 from quorate.orchestrator.engine.publisher import OUTPUTS, Publisher
 from quorate.orchestrator.engine.registration import dispensable_needs, is_refusal, refusal, why_refused
-from quorate.orchestrator.engine.site_monitor import GONE_S, POLL_S, SiteMonitor, gives_up_offline_sites, silence_s
+from quorate.orchestrator.engine.site_monitor import SiteMonitor, gives_up_offline_sites, silence_s
 from quorate.orchestrator.engine.task_state import ATTEMPTS, Pause, TaskState
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import needs_all_sites
@@ -27,7 +27,6 @@ from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import START_S
 from quorate.schemas.messages import BlobRef, Manifest, TaskFailure
 from quorate.schemas.privacy import Protection
-from quorate.schemas.rounds import stretched
 from quorate.schemas.run_records import Event, OpenTask
 
 ABSENT_S = 30.0
@@ -65,10 +64,6 @@ class StartupTasks(TaskState, Listener):
             self.journal.record("offline", self.clock.now(), 0, site=site)
         return offline
 
-    def are_off(self, sites: Collection[str]) -> bool:
-        """Whether none of these sites shows a sign of life, or waits for its owner."""
-        return self.offline.union(self._without_worker() - self.troubles.keys()).issuperset(sites)
-
     def _without_worker(self) -> set[str]:
         return {site for site, signs in self.signs.items() if site and signs.lacks_worker}
 
@@ -104,24 +99,10 @@ class StartupTasks(TaskState, Listener):
         """Return when the wait or the pause ends unless a site stirs."""
         is_idle = all(task.started_at is None for task in self.open.values())
         end = min(self.end, self.began + self.outlook.idle_s) if is_idle else self.end
-        limits: dict[str | None, float] = {}
-        for task in self.open.values():
-            limits[task.site] = max(limits.get(task.site, now), self._given_up_at(task, now, end))
-        quiet = (site for site in limits if site and now >= self.signs[site].silent_since + GONE_S)
-        idle = {task.site for task in self.open.values() if task.kind == "describe" and task.started_at is None}
-        self.derive_statuses(now, limits, [site for site in quiet if self.are_off([site])], idle)
-        return max(limits.values(), default=now)
-
-    def _given_up_at(self, task: OpenTask, now: float, end: float) -> float:
-        """A site that works has `start_s` from its last advance, but ten times that at most. end: for the others."""
-        if self.pause and self.pause.sites:
-            return self.pause.until if task.site in self.pause.sites else now
-        if task.site and task.started_at is not None:
-            return max(end, min(self.advanced_at(task) + self.start_s, task.started_at + stretched(self.start_s)))
-        if self.outlook.awaits_offline:
-            return end
-        offline_at = max(now + POLL_S, self.monitor.offline_at(self.signs[task.site]))
-        return now if task.site in self.offline else min(end, offline_at)
+        wait = site_status.StartWait(self.start_s, end, self.outlook.awaits_offline)
+        owing = {task.site for task in self.open.values()}
+        self.statuses = {site: site_status.at_start(self, site, wait, self.monitor, now) for site in owing}
+        return max([now, *(status.until for status in self.statuses.values())])
 
     def _pause_s(self, at: float, offline: Collection[str]) -> float:
         """How long the run would pause for the absent sites, if its wait ended then and these were offline."""

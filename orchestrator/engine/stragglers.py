@@ -16,11 +16,9 @@ from statistics import median_low
 
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.task_state import WORKER_GONE
 from quorate.orchestrator.experiment.straggler_policy import Reason
-from quorate.schemas.experiment import START_S
 from quorate.schemas.messages import STILL_ENCODING
-from quorate.schemas.rounds import LONGEST_TASK_S, contraction
+from quorate.schemas.rounds import contraction
 from quorate.schemas.run_records import OpenTask
 
 MAX_ENCODING_ATTEMPTS = 200
@@ -217,23 +215,6 @@ def joining_tasks(state: RunState) -> list[OpenTask]:
 def _awaited_in_rounds(state: RunState) -> list[OpenTask]:
     """The joining tasks, if the run cannot hold for them."""
     return [] if state.policy.goes_on_at_once else joining_tasks(state)
-
-
-def given_up_at(state: RunState, task: OpenTask) -> float:
-    """Until when the run waits for the answer to an invitation: not at all if its site fails or awaits an approval."""
-    if _is_stuck(state, task):
-        return -inf
-    began = max(task.started_at or task.asked_at, state.resumed_at)
-    since = min(max(began, state.advanced_at(task)), began + LONGEST_TASK_S)
-    return since + max(state.spec.unattended_s, START_S)
-
-
-def _is_stuck(state: RunState, task: OpenTask) -> bool:
-    """Whether a late site cannot do its task. One whose worker is gone counts as offline instead."""
-    excuse = state.excuses.get(task.task_id, WORKER_GONE)
-    if excuse.startswith(STILL_ENCODING):
-        return not may_keep_encoding(state, task, excuse)
-    return excuse != WORKER_GONE and state.spare_attempts.get(task.task_id, 0) <= 0
 
 
 def _live_tasks(state: RunState, now: float) -> list[OpenTask]:

@@ -16,7 +16,7 @@ from quorate.infra.clock import TimerQueue
 from quorate.infra.state_store.stream import START
 from quorate.orchestrator.engine import groups
 from quorate.orchestrator.engine.round_rule import share
-from quorate.orchestrator.engine.site_status import Signs, Status, status
+from quorate.orchestrator.engine.site_signs import Signs, Status
 from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.activity import Activity
 from quorate.schemas.decisions import Postponed, Resent
@@ -27,7 +27,6 @@ from quorate.schemas.messages import (
     DISK_FULL,
     KEY_EXPIRED,
     QUOTA_USED,
-    STARTING,
     STILL_ENCODING,
     VISITORS,
     Manifest,
@@ -252,22 +251,17 @@ class TaskState:
 
     # --- sites that are away or refuse
 
-    def derive_statuses(
-        self, now: float, limits: Mapping[str | None, float], off: Collection[str], idle: Collection[str | None] = ()
-    ) -> None:
-        """Give each site its status. limits: until when the run would wait. idle: have not begun to list their data."""
-        unready = {task.site for task in self.open.values() if task.kind in STARTING}
-        self.statuses = {}
-        for site, until in limits.items():
-            is_ready = site not in unready
-            has_refused = is_ready and site in self.refused  # otherwise it has been asked again
-            self.statuses[site] = status(
-                now, until, has_refused=has_refused, is_off=site in off, is_ready=is_ready, has_begun=site not in idle
-            )
-
     def sites_that_are(self, *names: str) -> frozenset[str]:
         """The sites with one of these statuses."""
         return frozenset(site for site, found in self.statuses.items() if site and found.name in names)
+
+    def seems_off(self, site: str) -> bool:
+        """Whether a site shows no sign of life, and does not wait for its owner. It need not be offline yet."""
+        return site in self.offline or (self.signs[site].lacks_worker and not self.signs[site].trouble)
+
+    def invitation_of(self, site: str) -> OpenTask | None:
+        """The open task that asks a site what it holds."""
+        return next((task for task in self.open.values() if (task.site, task.kind) == (site, "describe")), None)
 
     @property
     def troubles(self) -> dict[str, Trouble]:

@@ -5,8 +5,8 @@ from math import inf
 import pytest
 
 from quorate.infra.state_store.state import FileState
-from quorate.orchestrator.engine.attendance import RETURN_S, RETURN_SHARE
 from quorate.orchestrator.engine.site_monitor import GONE_S, SiteMonitor
+from quorate.orchestrator.engine.site_status import RETURN_S, RETURN_SHARE
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.schemas.decisions import ON_HOLD, ON_REQUEST, SETTLED
 from quorate.schemas.rounds import Rounds

@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 from quorate.api.functions import read
 from quorate.infra import activity
 from quorate.infra.state_store.state import FileState
-from quorate.orchestrator.engine import awaited_clients, stragglers
+from quorate.orchestrator.engine import awaited_clients, site_status
 from quorate.orchestrator.engine.liveness import LivenessMonitor
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.engine.startup_tasks import StartupTasks
@@ -145,7 +145,7 @@ def test_the_rounds_wait_for_a_late_site_while_it_advances():
     state.open[task.task_id] = task
     for now in (1000, 2000):
         state.note_activities({"late": Activity(work="hashing files", percent=7)}, now)
-    assert stragglers.given_up_at(state, task) == 1000 + state.spec.task_ttl_s
+    assert site_status.joins_by(state, "south") == 1000 + state.spec.task_ttl_s
     assert awaited_clients._names(state, [task], now) == ["south (hashing files, 7 %)"]
 
 

@@ -18,7 +18,7 @@ from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine import awaited_clients, encoding
 from quorate.orchestrator.engine.groups import Roster
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.site_status import Status
+from quorate.orchestrator.engine.site_signs import Status
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.progress_display import SITES_EVERY_S, ProgressDisplay

@@ -5,6 +5,7 @@ import pytest
 from quorate.orchestrator.engine import awaited_clients
 from quorate.orchestrator.engine.groups import Roster
 from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.site_signs import Status
 from quorate.orchestrator.engine.stragglers import required_owners
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.straggler_policy import Reason, about_slow_sites
@@ -99,7 +100,7 @@ def test_an_owner_is_required_once_the_others_have_converged_unless_it_is_offlin
 def test_a_joining_site_is_required_only_in_a_run_that_cannot_hold_for_it(changes, reasons):
     state = round_without_west(changes)
     state.invite("late", 0.0)
-    state.derive_statuses(0.0, {"late": 600.0}, ())
+    state.statuses = {"late": Status("encoding", 600.0)}
     assert required(state) == reasons
 
 
