@@ -85,10 +85,14 @@ class Paused(DecisionHeader):
 
 
 class Offline(DecisionHeader):
-    """These sites, and no others, are offline now. They are still asked, but not waited for unless they are needed."""
+    """These sites, and no others, are offline now. They are still asked, but not waited for unless they are needed.
+
+    assumed: those that are still silent, but get new time because the outage may be over for them too.
+    """
 
     kind: Literal["offline"] = "offline"
     sites: tuple[Name, ...]
+    assumed: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
 
 
 class Invited(DecisionHeader):

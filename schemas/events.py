@@ -387,9 +387,10 @@ class OfflineEvent(Facts):
 
 
 class OnlineEvent(Facts):
-    """A site that was offline is waited for again."""
+    """A site that was offline is waited for again. is_assumed: only because another one is back."""
 
     site: str = ""
+    is_assumed: bool = False
 
 
 class StoppedEvent(Facts):
@@ -567,8 +568,9 @@ def held_versions(events: Iterable[Event], sites: Iterable[str]) -> dict[str, in
     return dict(sorted((task[2], int(task[1])) for task in tasks if task and task[2]))
 
 
-def way_out(run: str, version: int) -> str:
-    """How to end a run that has paused at this version."""
-    if not version:
-        return f"`quorate cancel {run}` ends the run, which has no model yet"
-    return f"`quorate finish {run}` ends the run with version {version} and its scores"
+def way_out(run: str, version: int, first_version: int = 0) -> str:
+    """How to end a run that waits at this version. first_version: the untrained one from which it has started."""
+    if version > first_version:
+        return f"`quorate finish {run}` ends the run with version {version} and its scores"
+    model = f"whose early model is {run}@{version - 1}" if version > 1 else "which has no model yet"
+    return f"`quorate cancel {run}` ends the run, {model}"

@@ -74,12 +74,12 @@ class Attendance:
         if not self.sites:
             self._check_pool(now)
             return
-        state, offline = self.state, self.monitor.check(self.state, now)
+        state, offline, assumed = self.state, self.monitor.check(self.state, now), frozenset[str]()
         if state.awaited_sites(now) and state.offline - offline:  # the outage may be over for the others too
             for site in offline:
                 state.signs[site].silent_since = now
-            offline = frozenset()
-        self._set_offline(offline)
+            offline, assumed = frozenset(), offline
+        self._set_offline(offline, assumed)
         for site in self.sites:
             if (task := state.invitation_of(site)) and (site not in offline or task.attempt > 1):
                 state.signs[site].has_shown_up |= now < site_status.joins_by(state, site)
@@ -118,9 +118,10 @@ class Attendance:
                 if task.kind == "evaluate" and now >= since + self.spec.unattended_s:
                     self.decisions.give_up(task, NOT_BEGUN)
 
-    def _set_offline(self, sites: frozenset[str]) -> None:
+    def _set_offline(self, sites: frozenset[str], assumed: frozenset[str] = frozenset()) -> None:
         if sites != self.state.offline:
-            self.decisions.decide(Offline(version=self.state.version, sites=tuple(sorted(sites))))
+            decision = Offline(version=self.state.version, sites=tuple(sorted(sites)), assumed=tuple(sorted(assumed)))
+            self.decisions.decide(decision)
 
     def pause_if_needed(self, now: float, unready: Mapping[str, str]) -> None:
         """Pause for the absent sites, if the run needs them. unready: why sites that are there cannot work."""

@@ -14,7 +14,7 @@ from quorate.infra.terminal.formatting import duration
 from quorate.orchestrator.engine import stragglers
 from quorate.orchestrator.engine.round_rule import deadline_at
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.site_monitor import BUSY_S
+from quorate.orchestrator.engine.site_monitor import BUSY_S, GONE_S
 from quorate.orchestrator.engine.task_state import TaskState
 from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.orchestrator.privacy.key_holder_client import waits_announced_to
@@ -165,7 +165,8 @@ def busy_sites(tasks: TaskState, now: float) -> set[str]:
     """The sites that are online, but let a task of this run wait and work on no other one of it."""
     working = {task.site for task in (*tasks.open.values(), *tasks.expired.values()) if task.started_at is not None}
     waiting = {task.site for task in tasks.open.values() if task.sent and now >= task.asked_at + BUSY_S}
-    return {site for site in waiting - working if site and tasks.signs[site].is_claimed}
+    claimed = {site for site in waiting - working if site and tasks.signs[site].is_claimed}
+    return {site for site in claimed if now < tasks.signs[site].silent_since + GONE_S}  # a claim outlasts its worker
 
 
 def _why_idle(tasks: TaskState, now: float) -> dict[str, str]:
@@ -233,16 +234,21 @@ def in_pause(tasks: TaskState, now: float, until: float | None = None) -> Event 
 
 
 def with_troubles(waiting: Event | None, tasks: TaskState, run: str = "NAME") -> Event | None:
-    """The event with all sites that cannot work until a person acts, and how to end a wait for them."""
+    """The event with all sites that cannot work until a person acts, and how to end a wait for them.
+
+    A wait without a limit names that command too, once it has outlasted a deadline.
+    """
     if waiting is None:
         return None
     started = ((task.site, task.started_at) for task in tasks.open.values())
     working = {site for site, at in started if at is not None and waiting.at - at >= WORKING_S}
     found = {site: trouble for site, trouble in tasks.troubles.items() if site not in working}
-    facts, command, awaited = waiting.facts, way_out(run, tasks.version), set(waiting.facts.get("sites", ()))
+    facts, command = waiting.facts, way_out(run, tasks.version, tasks.first_version)
+    awaited, since = set(facts.get("sites", ())), max(current.since for current in tasks.rounds.values())
+    is_endless = awaited and not facts.get("has_limit", True) and waiting.at >= since + tasks.spec.deadline_s
     needed = tasks.sites_that_are("silent", "gone") & awaited | tasks.offline & tasks.awaited_sites(waiting.at)
     found |= {site: Trouble(kind="absence", reason=command) for site in needed}
-    if facts.get("paused") or facts.get("on_hold") or awaited & {*found, *tasks.offline}:
+    if facts.get("paused") or facts.get("on_hold") or is_endless or awaited & {*found, *tasks.offline}:
         facts = facts | {"way_out": command}
     found |= {site: Trouble(kind="refusal", reason=reason) for site, reason in tasks.refused.items()}
     troubles = {site: trouble.model_dump() for site, trouble in found.items()}

@@ -149,7 +149,7 @@ class DecisionLog:
                     state.invite(site, at)
                 state.journal.record("invited", at, state.version, sites=list(decision.sites))
             case Offline():
-                state.set_offline(decision.sites, at)
+                state.set_offline(decision.sites, at, decision.assumed)
             case Paused():
                 state.begin_pause(decision.sites, at, self.pause_s(decision.sites), decision.reason)
             case Postponed():

@@ -441,10 +441,11 @@ class RunState(TaskState):
             name = f"v{self.version}-invite-{site}"
             self.open[name] = OpenTask(task_id=name, kind="describe", base=0, clients=(), site=site, asked_at=at)
 
-    def set_offline(self, sites: Collection[str], at: float) -> None:
+    def set_offline(self, sites: Collection[str], at: float, assumed: Collection[str] = ()) -> None:
         """Note and record which sites are offline. A site that is back is not blamed for the tasks that it has lost."""
         for site in sorted(self.offline.symmetric_difference(sites)):
-            self.journal.record("offline" if site in sites else "online", at, self.version, site=site)
+            doubt = {"is_assumed": True} if site in assumed else {}
+            self.journal.record("offline" if site in sites else "online", at, self.version, site=site, **doubt)
         back = self.offline.difference(sites)
         self.ledger.failures = {c: n for c, n in self.ledger.failures.items() if self.roster.sites.get(c) not in back}
         self.offline = frozenset(sites)

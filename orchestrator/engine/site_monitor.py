@@ -19,11 +19,11 @@ from quorate.workers.execution.site import CLAIM_S, RENEW_S
 POLL_S = 1.0
 """Seconds between two looks at the claims."""
 
-BUSY_S = 5.0
-"""A site that is online and has not begun a task after so many seconds is doing something else."""
-
 GONE_S = RENEW_S + 2
 """A worker that has not renewed its claim for so many seconds is probably dead."""
+
+BUSY_S = GONE_S + POLL_S
+"""A site that renews its claim, and has not begun a task after so many seconds, is doing something else."""
 
 OFFLINE_S = 60.0
 """How long an offline site may hold up a run that only scores a model, however long the deadline of its tasks is."""

@@ -25,9 +25,9 @@ from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
 from quorate.schemas.decisions import Expired, Postponed, Resent
 from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import START_S
-from quorate.schemas.messages import BlobRef, Manifest, TaskFailure
+from quorate.schemas.messages import ALL, BlobRef, Manifest, TaskFailure
 from quorate.schemas.privacy import Protection
-from quorate.schemas.run_records import Event, OpenTask
+from quorate.schemas.run_records import Event, OpenTask, Round
 
 ABSENT_S = 30.0
 """How long a run that can do without a site waits for it to take its task. A worker needs about as long to start."""
@@ -44,7 +44,7 @@ class StartupTasks(TaskState, Listener):
     """
 
     def __init__(self, plan: Plan, runtime: Runtime, lease: Lease, liveness: LivenessMonitor, journal: Journal) -> None:
-        super().__init__(plan.experiment.rounds)
+        super().__init__(plan.experiment.rounds, rounds={ALL: Round(since=runtime.bus.clock.now())})
         self.plan, self.runtime, self.lease, self.liveness, self.journal = plan, runtime, lease, liveness, journal
         self.run, self.clock, self.start_s = lease.run, runtime.bus.clock, plan.experiment.start_s
         self.publisher = Publisher(self.run, plan.experiment, runtime.blobs, runtime.bus)

@@ -101,6 +101,11 @@ class TaskState:
     def __post_init__(self) -> None:
         self.open, self.held = TimerQueue(self.expires_at), TimerQueue(self.admissible_at)
 
+    @property
+    def first_version(self) -> int:
+        """The version from which the training has started."""
+        return 0
+
     # --- groups and slots
 
     def training_tasks(self) -> list[OpenTask]:

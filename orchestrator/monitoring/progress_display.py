@@ -210,7 +210,8 @@ class ProgressDisplay(LiveDisplay):
                 self._paused(event, facts)
             case events.OfflineEvent() | events.OnlineEvent():
                 (self.offline.add if event.event == "offline" else self.offline.discard)(facts.site)
-                self._tell(f"{version} {facts.site} is {event.event}")
+                said = "gets more time, because another site is back" if event.facts.get("is_assumed") else ""
+                self._tell(f"{version} {facts.site} {said or f'is {event.event}'}")
             case events.ResumedEvent():
                 self._tell(f"{version} going on after a pause of {duration(facts.seconds)}")
 
@@ -219,7 +220,7 @@ class ProgressDisplay(LiveDisplay):
         self._tell(f"{self._open_version(event) if has_begun else self._label(event.version)} paused: {facts.reason}")
         if why := why_all_wait(self.experiment.model_dump(), self.totals.evaluations):
             self._print_once("paused", why, why)
-        self._tell(events.way_out(self.run, event.version))
+        self._tell(events.way_out(self.run, event.version, self.totals.evaluations.early_start.first_version))
 
     def _waiting(self, facts: events.WaitingEvent) -> None:
         for site, trouble in facts.troubles.items():  # the journal records a failure at the start only after the wait

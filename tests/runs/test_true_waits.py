@@ -294,3 +294,26 @@ def test_a_stopped_coordinator_asks_nobody_to_start_a_site(ticking):
     with pytest.raises(Killed):
         watched(ticking, experiment(**LOGISTIC), 30, stop)
     assert "start the site" not in printed("runs")
+
+
+def test_a_new_start_without_a_version_names_cancel_and_its_early_model(ticking):
+    ticking.troubles = [Work("south", "encode", seconds=60), *(Trouble(site, "train", 5) for site in ("east", "west"))]
+    found = watched(ticking, experiment(method=NARROW), 100)
+    assert events(found.events, "closed")[-1].facts["starts_anew"]
+    assert all(
+        "quorate cancel r" in shown and "r@4" in shown and "quorate finish" not in shown for shown in found.shown
+    )
+
+
+@pytest.mark.parametrize(("kind", "base", "command"), [("encode", 0, "cancel"), ("train", 1, "finish")])
+def test_a_long_wait_without_a_limit_names_its_command(ticking, kind, base, command):
+    ticking.troubles = [Work("south", kind, base, seconds=60)]
+    found = watched(ticking, experiment(**LOGISTIC), 30)
+    assert all("south" in shown and f"quorate {command} r" in shown for shown in found.shown)
+    assert not any(e.facts.get("way_out") for e in events(found.events, "waiting") if e.at < ROUNDS["deadline_s"])
+
+
+def test_a_dead_site_is_not_called_online_when_another_returns(ticking):
+    ticking.troubles = [Trouble("south", "train", 1), Trouble("west", "train", 1, seconds=50)]
+    found = watched(ticking, experiment(**LOGISTIC), 70)
+    assert "west is online" in found.watched and "south is online" not in found.watched

@@ -216,6 +216,8 @@ def test_the_progress_names_a_site_that_is_online_and_lets_its_task_wait(tmp_pat
         tasks.open[site] = OpenTask(task_id=site, kind="describe", base=0, clients=(), site=site, asked_at=0, sent=True)
     monitor = SiteMonitor(store, OFFLINE_S)
     monitor.check(tasks, 0)
+    assert not awaited_clients.busy_sites(tasks, BUSY_S), "its worker may have died since it has renewed the claim"
+    monitor.check(tasks, BUSY_S - 1)
     assert not awaited_clients.busy_sites(tasks, BUSY_S - 1)
     event = awaited_clients.at_start(tasks.open.values(), BUSY_S, 600, busy=awaited_clients.busy_sites(tasks, BUSY_S))
     assert event.facts["who"] == [
