@@ -32,7 +32,7 @@ from quorate.learning.methods._moments import symmetric
 from quorate.learning.retrieval import recalls
 from quorate.models._inner_blocks import inner_blocks
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
-from quorate.schemas.scores.retrieval import Recalls
+from quorate.schemas.scores.retrieval import Recalls, RetrievalScores
 from quorate.workers.execution.targets import encode_captions, mean_rows
 
 RUNS: dict[str, dict[str, Any]] = {
@@ -44,6 +44,8 @@ RUNS: dict[str, dict[str, Any]] = {
 QUICK = {"every": 0, "alone": False}
 FEW, DRAWS = (50, 100, 400), 5
 RATES = (1e-4, 3e-4, 1e-3, 3e-3, 1e-2)
+SHRINKAGES, SHARES = (0.01, *cca.SHRINKAGES, 3.0), (0.2, cca.SHARE, 0.9)
+FOLDS, NEIGHBOURS = 9, 10
 SUMMED, PROBES, RIDGE = (100, 400, 800, 1900), 200, 1e-6
 
 
@@ -69,13 +71,26 @@ class Pairs:
         values["model"]["backbone"].setdefault("params", {}).update(self.params)
         return values
 
-    def recalls(self, train: list[str], test: list[str], changes: Mapping[str, Any]) -> Recalls:
-        """Run it, and return the recalls among all test images."""
+    def scores(self, train: list[str], test: list[str], changes: Mapping[str, Any]) -> RetrievalScores:
+        """Run it, and return its recalls. The main ones are among all test images."""
         changes = {"evaluate": QUICK, **changes}
         with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
             scores = quorate.run(self.experiment(train, test), verbose=False, **changes).details.retrieval
         assert scores and scores.pooled
-        return scores.pooled
+        return scores
+
+    def encoded(self, paths: list[str]) -> tuple[Examples, dict[str, cca.Projections]]:
+        """Return the features of these images and their captions, and a model with and one without inner blocks."""
+        with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
+            experiment = read(self.experiment(self.images("train"), self.images("test")), None, {})
+        backbone = load("quorate.models", experiment.model.backbone)
+        features, statistics = Features(backbone, settings.read().cache), inner_blocks(backbone).statistics
+        raw = image_features(features, with_statistics=True).images(list(map(Path, paths))).features
+        texts = [[row["caption"] for row in self.rows if row["path"] == path] for path in paths]
+        captions = encode_captions(texts, features)
+        examples = Examples(UnitParts((backbone.dim, *statistics))(raw), mean_rows(texts, captions), captions)
+        forms = {"inner blocks": statistics, "embedding only": ()}
+        return examples, {name: cca.Projections(backbone.dim, 1.0, parts) for name, parts in forms.items()}
 
 
 @click.group(help=__doc__, chain=True)
@@ -95,10 +110,13 @@ def main(context: click.Context, table: Path, backbone: str | None, params: str)
 def methods(pairs: Pairs) -> None:
     """Print the mean recall of each run."""
     for name, changes in RUNS.items():
-        found = pairs.recalls(pairs.images("train"), pairs.images("test"), changes)
-        mean, alone = found.final["mean"], f"; alone {found.alone['mean']:.1%}" if found.alone else ""
-        interval = f"{mean.low:.1%} to {mean.high:.1%}"
-        click.echo(f"{name}: {mean.value:.1%} ({interval}); zero-shot {found.zero_shot['mean']:.1%}{alone}")
+        found = pairs.scores(pairs.images("train"), pairs.images("test"), changes)
+        click.echo(f"{name}: {in_words(found.main)}\n  within each owner: {in_words(found.within_owners)}")
+
+
+def in_words(found: Recalls) -> str:
+    mean, alone = found.final["mean"], f"; alone {found.alone['mean']:.1%}" if found.alone else ""
+    return f"{mean.value:.1%} ({mean.low:.1%} to {mean.high:.1%}); zero-shot {found.zero_shot['mean']:.1%}{alone}"
 
 
 @main.command()
@@ -107,7 +125,7 @@ def few(pairs: Pairs) -> None:
     """Print the gain of `cca` over zero-shot with few training images, for several draws."""
     for count in FEW:
         draws = (Random(seed).sample(pairs.images("train"), count) for seed in range(DRAWS))
-        found = (pairs.recalls(train, pairs.images("test"), {}) for train in draws)
+        found = (pairs.scores(train, pairs.images("test"), {}).main for train in draws)
         gains = sorted(one.final["mean"].value - one.zero_shot["mean"] for one in found)
         click.echo(f"{count} images: {' '.join(f'{gain:+.1%}' for gain in gains)}")
 
@@ -139,25 +157,43 @@ def rates(pairs: Pairs) -> None:
     images = pairs.images("train")
     Random(0).shuffle(images)
     for lr in RATES:
-        found = pairs.recalls(images[PROBES:], images[:PROBES], {"method": {"name": "fedavg", "params": {"lr": lr}}})
+        method = {"name": "fedavg", "params": {"lr": lr}}
+        found = pairs.scores(images[PROBES:], images[:PROBES], {"method": method}).main
         click.echo(f"lr {lr:g}: {found.final['mean'].value:.1%}; zero-shot {found.zero_shot['mean']:.1%}")
+
+
+@main.command()
+@click.pass_obj
+def candidates(pairs: Pairs) -> None:
+    """Print the gain of `cca` over zero-shot for other settings, by cross-validation. It uses no test image.
+
+    A fold has runs of neighbouring rows, as the published test has. Neighbours often have the same captions.
+    """
+    examples, forms = pairs.encoded(pairs.images("train"))
+    numbers = torch.arange(len(examples))
+    folds = [numbers // NEIGHBOURS % FOLDS == fold for fold in range(FOLDS)]
+    for name, model in forms.items():
+        whole, gains = cca.second_moments(model, examples), torch.zeros(len(SHARES), len(SHRINKAGES), 3)
+        for held in (examples.select(numbers[fold]) for fold in folds):
+            moments = whole - cca.second_moments(model, held)
+            for row, share in enumerate(SHARES):
+                gains[row] += cca.gains(model, list(cca.fit(moments, model.dim, SHRINKAGES, share)), held)
+        for share, own in zip(SHARES, gains, strict=True):
+            means = (
+                f"{shrinkage:g}: {total / count:+.1%}"
+                for shrinkage, (count, total, _) in zip(SHRINKAGES, own, strict=True)
+            )
+            click.echo(f"{name}, share {share:g}, by shrinkage: {', '.join(means)}")
 
 
 @main.command()
 @click.pass_obj
 def leak(pairs: Pairs) -> None:
     """Print what a sum shows to somebody who has an image, with and without inner blocks."""
-    train, test = pairs.images("train"), pairs.images("test")
-    with TemporaryDirectory(prefix="quorate-bench-") as folder, chdir(folder):
-        backbone = load("quorate.models", read(pairs.experiment(train, test), None, {}).model.backbone)
-    features, statistics = Features(backbone, settings.read().cache), inner_blocks(backbone).statistics
-    raw = image_features(features, with_statistics=True).images(list(map(Path, train + test))).features
-    texts = [[row["caption"] for row in pairs.rows if row["path"] == path] for path in train + test]
-    captions = encode_captions(texts, features)
-    examples = Examples(UnitParts((backbone.dim, *statistics))(raw), mean_rows(texts, captions), captions)
-    for name, parts in (("inner blocks", statistics), ("embedding only", ())):
+    examples, forms = pairs.encoded(pairs.images("train") + pairs.images("test"))
+    for name, model in forms.items():
         for count in (count for count in SUMMED if count + PROBES <= len(examples)):
-            auc, read_out, guessed = attack(cca.Projections(backbone.dim, 1.0, parts), examples, count)
+            auc, read_out, guessed = attack(model, examples, count)
             click.echo(f"{name}, {count} images: AUC {auc:.2f}; captions {read_out:.0%}, of others {guessed:.0%}")
 
 

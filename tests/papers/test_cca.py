@@ -101,13 +101,13 @@ def test_the_model_is_zero_shot_until_enough_images_have_scored_it(rounds, valid
 
 
 def test_few_images_do_not_spoil_a_backbone_that_is_right_already(monkeypatch):
-    def worst():
+    def worst(share=0.65):  # the default share is too small to show what the prior prevents
         draws = (divided(pairs(24, seed, 1), pairs(16, 50 + seed, 1), 2) for seed in range(20))
-        return min(gain(trained(owners, share=0.65)[0], pairs(300, 99, 1)) for owners in draws)
+        return min(gain(trained(owners, share=share)[0], pairs(300, 99, 1)) for owners in draws)
 
-    assert worst() > -0.02
+    assert min(worst(), worst(cca.SHARE)) > -0.02
     monkeypatch.setattr(cca, "choose", lambda _: 0)  # as if chance had favoured the boldest candidate
-    assert worst() > -0.02
+    assert min(worst(), worst(cca.SHARE)) > -0.02
     monkeypatch.setattr(cca, "PRIOR_IMAGES", 0)
     assert worst() < -0.02
 
