@@ -287,7 +287,8 @@ def _mismatch(adapter: Adapter, agreed: Setting, method: Method) -> str:
         cause = " (its model.fit is {}, and this run's is {})".format(*fits) if fits[0] != fits[1] else ""
         return f"belongs to another backbone: {facts.backbone.name} {there}, but this run has {here}{cause}"
     if profile_of(facts.method.name).tunes_tower != agreed.experiment.method_profile.tunes_tower:
-        return f"has method {facts.method.name}, and lora shares no model with other methods; leave out start_from"
+        tuning = facts.method.name if profile_of(facts.method.name).tunes_tower else agreed.experiment.method.name
+        return f"has method {facts.method.name}, and {tuning} shares no model with other methods; leave out start_from"
     if facts.objective != agreed.experiment.objective:
         return f"has the objective {facts.objective}, but this run has {agreed.experiment.objective}"
     names, earlier = list(map(reading, classes)), list(map(reading, facts.classes))
