@@ -23,7 +23,7 @@ from quorate.orchestrator.engine import awaited_clients, lost_tasks
 from quorate.orchestrator.engine.final_model import send_to_absent_sites
 from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.engine.notices import send_last_notices
-from quorate.orchestrator.engine.protected_rounds import require_key_holder
+from quorate.orchestrator.engine.protected_rounds import keeping_lease, require_key_holder
 from quorate.orchestrator.engine.registration import sites_joined_later
 from quorate.orchestrator.engine.startup import Startup
 from quorate.orchestrator.engine.unwanted_tasks import withdraw_at_end
@@ -50,6 +50,7 @@ from quorate.schemas.errors import (
     Cancelled,
     ConfigError,
     KeyHolderUnavailable,
+    QuorateError,
     RunFailed,
     SettingsError,
     StoreError,
@@ -77,6 +78,7 @@ def execute(
     wait_s: float = 0.0,
     patience_s: float = 0.0,
     reopen: bool = False,
+    is_submitted: bool = False,
 ) -> Outcome:
     """Start or continue a run, and return its outcome when it has ended. Raises LeaseLost.
 
@@ -85,22 +87,23 @@ def execute(
 
     wait_s: how long to wait until another loop gives the run up. patience_s: how long a store may be away.
     reopen: go on although the run has failed for lack of sites, and ask those again that have refused.
+    is_submitted: the key holder may be away for any time, because the service would only start the loop again.
     """
     lease = Lease(run, f"{socket.gethostname()}-{os.getpid()}-{os.urandom(4).hex()}", runtime.state)
-    backoff, broadcast = Backoff(lease, patience_s), Broadcast(watch, partial(save_waiting, runtime.state, run))
-    stream = runtime.stream if isinstance(runtime.bus, LocalBus) else CopiedStream(runtime.stream)
-    stream = CheckedStore(stream, lease.touch, "append", "trim", "delete")
-    owned = replace(runtime, blobs=LeasedBlobs(runtime.blobs, lease), stream=stream)
+    backoff = Backoff(lease, patience_s, outlasts_key_holder=is_submitted)
+    broadcast = Broadcast(watch, partial(save_waiting, runtime.state, run))
+    owned = _under_lease(runtime, lease)
     outages = OutageLog(time.time())
     try:
         while True:
             try:
                 lease.acquire(wait_s=wait_s)
                 wait_s = 0.0
-                return _run(plan, owned, lease, broadcast, outages, reopen=reopen)
+                with keeping_lease(lease):
+                    return _run(plan, owned, lease, broadcast, outages, reopen=reopen)
             except TRANSIENT as e:
                 outages.note(e)
-                _show_outage(broadcast, e.message, outages.away, backoff, runtime.bus.clock.now())
+                _show_outage(broadcast, e, outages.away, backoff, runtime.bus.clock.now())
                 backoff.wait(e)
                 runtime.bus.clock.restart()
     finally:
@@ -108,11 +111,17 @@ def execute(
             lease.release()
 
 
-def _show_outage(broadcast: Broadcast, reason: str, store: str, backoff: Backoff, now: float) -> None:
-    version, facts = broadcast.version or backoff.lease.version, {"reason": reason, "store": store}
+def _under_lease(runtime: Runtime, lease: Lease) -> Runtime:
+    stream = runtime.stream if isinstance(runtime.bus, LocalBus) else CopiedStream(runtime.stream)
+    stream = CheckedStore(stream, lease.touch, "append", "trim", "delete")
+    return replace(runtime, blobs=LeasedBlobs(runtime.blobs, lease), stream=stream)
+
+
+def _show_outage(broadcast: Broadcast, error: QuorateError, store: str, backoff: Backoff, now: float) -> None:
+    version, facts = broadcast.version or backoff.lease.version, {"reason": error.message, "store": store}
     broadcast.watch(Event(event="away", at=now, wall=time.time(), version=version, facts=facts))
     if store == KEY_HOLDER:
-        broadcast.watch(awaited_clients.for_key_holder(backoff.lease.run, now, version, backoff.limit_s))
+        broadcast.watch(awaited_clients.for_key_holder(backoff.lease.run, now, version, backoff.left_s(error)))
 
 
 def _run(
@@ -283,7 +292,7 @@ def _run_to_end(
         loop.load(extended, invite_again=last is not None and (reopened or extended is not commit))
         if extended is not commit:
             journal.record("extended", commit.at, commit.version, **_grown(plan.experiment))
-        outages.record(journal, commit)
+        outages.record(journal, commit.at, commit.version)
         loop.run_to_end()
         loop.refinement.warn_of_failures(commits, runtime.bus.clock.now())
         reason = loop.state.stopped
@@ -294,17 +303,22 @@ def _run_to_end(
     if loop:
         loop.delivery.record_unanswered(at)
         loop.versions.sums.note((), at)
+    else:
+        outages.record(journal, at, number)
     best = loop.state.judged().best if loop and not (last and last.has_folds) else None
     chosen = {"best": {"version": best.version, "validation": best.accuracy(best.sites)}} if best else {}
     coded = {"code": code} if code else {}
     journal.record("finished", at, number, status=status, reason=reason, **coded, **chosen, **_kept_at_sites(last))
     stored = commits.put_journal(number, journal.events)
     final = Final(run=commits.run, status=status, reason=reason, code=code, version=number, journal=stored, best=best)
-    setting = (loop.versions.last_setting or loop.state.commit.setting) if loop else None
-    if not (last and setting == last.setting):  # the sweep then keeps it for absent sites
-        final = final.model_copy(update={"setting": setting})
-    commits.finish(final)
+    commits.finish(_with_setting(final, loop, last))
     lost_tasks.report_at_end(runtime, commits.run, loop.state if loop else start.tasks)
+
+
+def _with_setting(final: Final, loop: Loop | None, last: Commit | None) -> Final:
+    """Name the last setting unless the commit does. The sweep then keeps it for absent sites."""
+    setting = (loop.versions.last_setting or loop.state.commit.setting) if loop else None
+    return final if last and setting == last.setting else final.model_copy(update={"setting": setting})
 
 
 def _ending(error: Exception, experiment: Experiment, lease: Lease) -> tuple[Literal["failed", "cancelled"], str, str]:

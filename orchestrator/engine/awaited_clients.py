@@ -215,12 +215,12 @@ def showing_key_holder(state: RunState, clock: Clock, run: str) -> AbstractConte
     return waits_announced_to(announce)
 
 
-def for_key_holder(run: str, now: float, version: int, patience_s: float) -> Event:
-    """The wait for a key holder that does not answer. The service starts a loop again that has lost its patience."""
-    command = f"`quorate cancel {run}` ends the run; unless it was submitted, it stops after {patience_s:g} s in all"
+def for_key_holder(run: str, now: float, version: int, left_s: float) -> Event:
+    """The wait for a key holder that does not answer."""
+    command = f"`quorate cancel {run}` ends the run"
     troubles = {KEY_HOLDER: Trouble(kind="absence", reason=command).model_dump()}
     who = [_doing(KEY_HOLDER, "no answer")]
-    return _waiting(who, (), now, version, inf, blocked=True, troubles=troubles, way_out=command)
+    return _waiting(who, (), now, version, now + left_s, blocked=True, troubles=troubles, way_out=command)
 
 
 def in_pause(tasks: TaskState, now: float, until: float | None = None) -> Event | None:

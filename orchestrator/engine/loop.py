@@ -5,7 +5,7 @@ and one loop at a time holds the lease of a run (storage.lease).
 """
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from math import inf
@@ -39,7 +39,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.decisions import MEMBER_GONE, NO_SECOND_SUM, ON_HOLD, ON_REQUEST, SETTLED, Closed, Retried, Stopped
-from quorate.schemas.errors import AggregationError, BlobExists, BlobMissing
+from quorate.schemas.errors import AggregationError, BlobExists, BlobMissing, Cancelled
 from quorate.schemas.messages import Manifest
 from quorate.schemas.run_records import Commit, Event
 
@@ -140,7 +140,9 @@ class Loop:
             self.clock.catch_up(entry.at)
             self.dispatcher.dispatch(entry, replaying=True)
             if self.lease.renewal_due():
-                self.liveness.renew(self.state, self.lease)
+                with suppress(Cancelled):  # until the journal has all that happened since the commit
+                    self.liveness.renew(self.state, self.lease)
+        self.liveness.renew(self.state, self.lease)
         self.state.resumed_at = self.clock.now()
         self.dispatcher.settle(self.clock.now())
         self.dispatcher.decide_replayed()

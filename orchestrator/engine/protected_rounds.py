@@ -5,6 +5,7 @@ The commits say how often each client has taken part, so the spent budget surviv
 
 import json
 from collections.abc import Callable, Collection, Iterable
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from functools import cached_property
 from math import sqrt
@@ -45,20 +46,30 @@ MAX_ROUNDING = 0.1
 """The rounding error, as a share of the step, above which a run warns."""
 
 
+def keeping_lease(lease: Lease) -> AbstractContextManager[None]:
+    """In this block, the loop keeps its lease while it waits for an answer of the key holder."""
+    return key_holder_client.calls_within(lease.keep_alive)
+
+
 def require_key_holder(runtime: Runtime, lease: Lease) -> None:
     """Raise KeyHolderUnavailable until it answers, so that no site is asked in vain. A cancelled run is let through."""
-    lease.touch()
     if not runtime.state.flagged(lease.run, "cancel"):
         key_holder_client.connect(runtime.key_holder).public_key()
 
 
 class ProtectedRounds:
-    """Connects the mechanism and the budget with the state of a run."""
+    """Connects the mechanism and the budget with the state of a run.
+
+    only_replays: a masked run that is cancelled reads the stream only for its journal, without the key holder.
+    """
 
     def __init__(self, plan: Plan, state: RunState, runtime: Runtime, lease: Lease) -> None:
         self.plan, self.state, self.lease, self.clock = plan, state, lease, runtime.bus.clock
         self.budget, masked = plan.privacy_budget, plan.experiment.secure_aggregation
         self.mechanism = Mechanism(plan.sealed_experiment, self.budget, lease.run, runtime.key_holder)
+        self.only_replays = bool(masked) and runtime.state.flagged(lease.run, "cancel")
+        if masked:
+            require_key_holder(runtime, lease)
         self.codec: Codec = MaskedCodec() if masked else plan.codec
         self.dtype = torch.int32 if masked else torch.float32
         self.blobs, self.skipped = runtime.blobs, 0
@@ -89,7 +100,7 @@ class ProtectedRounds:
         scale = self._wide_scale or packing
         form = self.mechanism.sent_form(self._stamped(form) if scale else self.widened(form), scale)
         sent = admit(result, task, self.lease.run, form=form, blobs=self.blobs, codec=self.codec, dtype=self.dtype)
-        if isinstance(sent, Rejected):
+        if isinstance(sent, Rejected) or self.only_replays:
             return sent
         return self.mechanism.rejection(client, task.task_id, sent, scale) or sent
 

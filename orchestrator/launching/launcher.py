@@ -36,7 +36,15 @@ from quorate.orchestrator.storage import outages, run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.orchestrator.storage.migration import as_begun
-from quorate.schemas.errors import BlobCorrupt, BlobError, BlobMissing, ConfigError, StoreError, WorkerFault
+from quorate.schemas.errors import (
+    BlobCorrupt,
+    BlobError,
+    BlobMissing,
+    ConfigError,
+    KeyHolderUnavailable,
+    StoreError,
+    WorkerFault,
+)
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
@@ -69,12 +77,14 @@ def launch(
     verbose: bool = False,
     callback: Callable[[Progress], object] | None = None,
     observer: Callable[[Plan], Watcher] | None = None,
+    is_submitted: bool = False,
 ) -> tuple[Report, Path]:
     """Run an experiment to its end; the report and the folder of the result.
 
     resume: the run to continue, with the experiment if there is one. If that is also the `name`, it may be a new run.
     standby: wait for its lease as long as it takes. verbose: print every version and problem. callback: see `Reporter`.
-    observer: makes one more watcher. Raises Interrupted after a signal, and what the callback raises.
+    observer: makes one more watcher. is_submitted: the run waits for its key holder, from the start and without limit.
+    Raises Interrupted after a signal, and what the callback raises.
     """
     resolved = Resolved(experiment) if isinstance(experiment, Experiment) else experiment
     environment, interrupts, console = settings.read(), Interrupts(), _console(quiet=quiet)
@@ -82,10 +92,10 @@ def launch(
     with ExitStack() as stack:
         choose = partial(_choose, runtime, resolved.experiment if resolved else None, name, resume, stack, quiet=quiet)
         experiment, name, reopen = outages.with_retries(choose, environment.patience_s)  # the stores have answered
-        plan = _checked_plan(experiment, name, runtime, environment, console)
-        if resolved and (resolved.adjustments or resolved.notes) and _can_take(runtime, name, experiment):
-            resolved.announce()
+        plan = _checked_plan(experiment, name, runtime, environment, console, is_submitted=is_submitted)
+        _announce(resolved, runtime, name, experiment)
         wait_s = float("inf") if standby else RESUME_WAIT_S if resume else 0.0
+        execute = partial(runs.execute, wait_s=wait_s, patience_s=environment.patience_s, is_submitted=is_submitted)
         stack.enter_context(_explained(name))
         stack.enter_context(interrupts)
         display = progress_display.ProgressDisplay(experiment, name, console, plan.versions, verbose=verbose)
@@ -95,9 +105,7 @@ def launch(
         stack.enter_context(encoding_progress.reporting_to(_call_each(display.encoded, reporter.encoded)))
         observers: list[Watcher] = [observer(plan)] if observer else []
         watch = _call_each(lambda _: interrupts.check(), display.watch, *exporters, *observers, reporter.watch)
-        outcome = runs.execute(
-            plan, runtime, name, watch, wait_s=wait_s, patience_s=environment.patience_s, reopen=reopen
-        )
+        outcome = execute(plan, runtime, name, watch, reopen=reopen)
     return outcome.report, run_folder.save(outcome, experiment)
 
 
@@ -113,18 +121,34 @@ def _connect(environment: Settings, interrupts: Interrupts, *, is_stored: bool) 
     return replace(runtime, stream=interrupts.guard(runtime.stream))
 
 
+def _announce(resolved: Resolved | None, runtime: Runtime, name: str, experiment: Experiment) -> None:
+    if resolved and (resolved.adjustments or resolved.notes) and _can_take(runtime, name, experiment):
+        resolved.announce()
+
+
 def _can_take(runtime: Runtime, name: str, experiment: Experiment) -> bool:
     """Whether the run is new, or can go on with this experiment."""
     return not runs.exists(runtime, name) or runs.continues(runs.stored_experiment(runtime, name), experiment)
 
 
-def _checked_plan(experiment: Experiment, name: str, runtime: Runtime, environment: Settings, console: Console) -> Plan:
+def _checked_plan(
+    experiment: Experiment, name: str, runtime: Runtime, environment: Settings, console: Console, *, is_submitted: bool
+) -> Plan:
     """The plan, after all checks that can refuse the run here."""
     plan = preflight.checked_plan(experiment, environment)
     _check_locally(plan, name, runtime, environment, console)
     if experiment.secure_aggregation and not runs.exists(runtime, name):
-        key_holder_client.connect(runtime.key_holder).public_key()  # a wrong address ends a new run at once
+        _check_key_holder(runtime.key_holder, may_be_away=is_submitted)
     return plan
+
+
+def _check_key_holder(url: str, *, may_be_away: bool) -> None:
+    """End a new run at once if the address is wrong. A key holder that is away looks the same."""
+    try:
+        key_holder_client.connect(url).public_key()
+    except KeyHolderUnavailable:
+        if not may_be_away:
+            raise
 
 
 def _check_locally(plan: Plan, name: str, runtime: Runtime, environment: Settings, console: Console) -> None:

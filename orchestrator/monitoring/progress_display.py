@@ -278,7 +278,7 @@ class ProgressDisplay(LiveDisplay):
 
     def _loaded(self) -> None:
         if self.version > 0 or self.totals.counts["loaded"] > 1:  # a new run has nothing to resume
-            back = {"": "", "a store": "the stores are back: "}.get(self.away, f"{self.away} is back: ")
+            back = {"": "", "a store": "the stores are back: "}.get(self.away, f"the wait for {self.away} is over: ")
             self._print(f"{self._label(self.version)} {back}resuming from this version", always=bool(self.away))
         self.away, self.time_left, self.waiting = "", TimeLeft(), events.WaitingEvent()
 

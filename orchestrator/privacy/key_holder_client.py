@@ -1,7 +1,7 @@
 """How the orchestrator reaches the key holder."""
 
 from collections.abc import Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 from http import HTTPStatus
 from math import ceil
@@ -22,6 +22,7 @@ WIDTH_QUESTION = canonical(MaskRequest(terms=Terms(run="any", length=0, threshol
 """A check of no seeds, which a key holder before release 0.38 cannot read."""
 
 _LISTENER: ContextVar[Callable[[bool], None]] = ContextVar("listener", default=lambda _: None)
+_CONTEXT: ContextVar[Callable[[], AbstractContextManager[None]]] = ContextVar("context", default=nullcontext)
 
 
 def waits_announced_to(listener: Callable[[bool], None]) -> AbstractContextManager[None]:
@@ -30,6 +31,11 @@ def waits_announced_to(listener: Callable[[bool], None]) -> AbstractContextManag
     A sum of masks may take minutes. A key holder that does not answer begins a wait too, which has no end here.
     """
     return set_to(_LISTENER, listener)
+
+
+def calls_within(context: Callable[[], AbstractContextManager[None]]) -> AbstractContextManager[None]:
+    """In this block and this thread, wait for each answer of a remote key holder within such a context."""
+    return set_to(_CONTEXT, context)
 
 
 class RemoteKeyHolder:
@@ -44,7 +50,8 @@ class RemoteKeyHolder:
 
     def adds_64_bits(self) -> bool:
         """As KeyHolder."""
-        status, data = self._request("check", WIDTH_QUESTION, 0)
+        with _CONTEXT.get()():
+            status, data = self._request("check", WIDTH_QUESTION, 0)
         if status == HTTPStatus.BAD_REQUEST:
             return False
         self._check_answer(status, data, 0)
@@ -67,7 +74,8 @@ class RemoteKeyHolder:
 
     def _call(self, path: str, body: bytes | None, *, size: int) -> bytes:
         """The answer, which must have `size` bytes."""
-        status, data = self._request(path, body, size)
+        with _CONTEXT.get()():
+            status, data = self._request(path, body, size)
         if body and status == HTTPStatus.BAD_REQUEST:
             raise SettingsError(f"the key holder at {self.url} cannot read this run's requests", hint="upgrade it")
         self._check_answer(status, data, size)

@@ -7,6 +7,7 @@ With privacy per owner, updates without a mask are clipped again here.
 """
 
 from collections.abc import Iterable
+from functools import cached_property
 from math import sqrt
 
 import torch
@@ -36,7 +37,7 @@ HEADROOM = 2**10
 class Mechanism:
     """Differential privacy, secure aggregation, or both, for one run.
 
-    key_holder: its URL. Raises SettingsError and StoreError if it is needed and cannot be reached.
+    key_holder: its URL. Raises SettingsError if it is needed and not set.
     received: the bytes of the sums of masks that it has sent, since the caller last set this to 0.
     """
 
@@ -47,8 +48,12 @@ class Mechanism:
         self.client_noise = client_noise(experiment, self.noise_multiplier)
         self.server_noise = 0.0 if self.client_noise else self.noise_multiplier
         self.key_holder = key_holder_client.connect(key_holder) if experiment.secure_aggregation else None
-        self.public_key = self.key_holder.public_key() if self.key_holder else ""
         self._url, self.received = key_holder, 0
+
+    @cached_property
+    def public_key(self) -> str:
+        """That of the key holder; empty without masks. Raises SettingsError, StoreError."""
+        return self.key_holder.public_key() if self.key_holder else ""
 
     def protection(self, server: Tensors) -> Protection:
         """What training tasks tell their clients. server: the server tensors of the current version."""

@@ -103,8 +103,9 @@ def _launch(job: Job, submission: Submission) -> None:
     experiment = None if submission.experiment is None else parse(Experiment, submission.experiment, job.name)
     with job.events.open("ab", buffering=0) as file:
         launcher.launch(
-            experiment, name=job.name, resume=job.name, standby=True, observer=lambda plan: Feed(job, file, plan).watch
-        )
+            experiment, name=job.name, resume=job.name, standby=True, is_submitted=True,
+            observer=lambda plan: Feed(job, file, plan).watch,
+        )  # fmt: skip
 
 
 def _end_with_service() -> None:

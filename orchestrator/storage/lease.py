@@ -1,8 +1,8 @@
 """The lease on a run: it makes sure that only one loop works on the run.
 
 The loop renews the lease regularly, and extends it before each access to a store. So a loop that hung while another
-one took over learns of that before it writes. A large object can take minutes on a slow connection: meanwhile a thread
-extends the lease.
+one took over learns of that before it writes. A large object can take minutes on a slow connection, and so can an
+answer of the key holder: meanwhile a thread extends the lease.
 """
 
 import threading
@@ -72,8 +72,11 @@ class Lease:
             self._extend()
 
     @contextmanager
-    def keep_alive(self, size: int) -> Iterator[None]:
-        """Keep the lease while `size` bytes are transferred, however long it takes. Raises LeaseLost, StoreError."""
+    def keep_alive(self, size: int = LARGE_BYTES) -> Iterator[None]:
+        """Keep the lease in this block, however long it takes. Raises LeaseLost, StoreError.
+
+        size: the bytes that it transfers, if its time depends on them.
+        """
         self.touch()
         if size < LARGE_BYTES:
             yield

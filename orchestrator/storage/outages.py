@@ -4,6 +4,7 @@ import functools
 import time
 from collections import defaultdict
 from collections.abc import Callable
+from math import inf
 from typing import TypeVar
 
 import click
@@ -16,7 +17,6 @@ from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.errors import BlobUnavailable, BusError, KeyHolderUnavailable, QuorateError, StoreUnavailable
 from quorate.schemas.events import KEY_HOLDER
 from quorate.schemas.messages import TaskFailure
-from quorate.schemas.run_records import Commit
 
 TRANSIENT = (BlobUnavailable, StoreUnavailable, BusError)
 """Errors after which a loop may go on, because a server does not answer. Any other error of a store ends the loop."""
@@ -88,40 +88,44 @@ class OutageLog:
             self.away = KEY_HOLDER
         self.since = now
 
-    def record(self, journal: Journal, commit: Commit) -> None:
-        """Record the outages in the journal of a loop that has just loaded a commit."""
+    def record(self, journal: Journal, at: float, version: int) -> None:
+        """Record the outages in the journal of a loop that has just loaded this version, or ends without one."""
         self.note(None)
-        if commit.version != self.version:
-            self.version = commit.version
+        if version != self.version:
+            self.version = version
             self.unsaved.clear()
         for store in list(self.waited):
             self.unsaved[store] += self.waited.pop(store)
         for store, seconds in self.unsaved.items():
-            journal.record("recovered", commit.at, commit.version, store=store, seconds=round(seconds, 1))
+            journal.record("recovered", at, version, store=store, seconds=round(seconds, 1))
             if store == KEY_HOLDER and seconds >= NOTABLE_S:
                 reason = f"the run waited {seconds:.0f} s for {store}"
-                journal.record("warned", commit.at, commit.version, reason=reason)
+                journal.record("warned", at, version, reason=reason)
 
 
 class Backoff:
     """Waits between the retries of one run, and measures how long its stores have been away.
 
     Measures with the monotonic clock, so that a change of the wall clock does no harm.
+    outlasts_key_holder: the limit does not apply while that is away.
     """
 
-    def __init__(self, lease: Lease, limit_s: float) -> None:
-        self.lease, self.limit_s = lease, limit_s
+    def __init__(self, lease: Lease, limit_s: float, *, outlasts_key_holder: bool = False) -> None:
+        self.lease, self.limit_s, self.outlasts_key_holder = lease, limit_s, outlasts_key_holder
         self.resumed = time.monotonic()
         self.since: float | None = None
         self.version, self.wait_s = 0, FIRST_S
 
+    def left_s(self, error: QuorateError) -> float:
+        """How much longer the run waits if this error persists."""
+        if self.outlasts_key_holder and isinstance(error, KeyHolderUnavailable):
+            return inf
+        return self.limit_s - self._away_s()
+
     def wait(self, error: QuorateError) -> None:
         """Wait before the next retry. After `limit_s` seconds without the stores, raise the error and how to go on."""
-        now = time.monotonic()
-        if self.since is None or self._recovered():
-            self.since, self.wait_s = now, FIRST_S
-        away = now - self.since
-        if away >= self.limit_s:
+        away = self._away_s()
+        if self.left_s(error) <= 0:
             go_on = f"given up after {away:.0f} s; go on with: quorate run --resume {self.lease.run}"
             raise type(error)(error.message, hint=go_on) from None
         log.warning(
@@ -130,6 +134,13 @@ class Backoff:
         time.sleep(self.wait_s)
         self.wait_s = min(2 * self.wait_s, LONGEST_S)
         self.version, self.resumed = self.lease.version, time.monotonic()
+
+    def _away_s(self) -> float:
+        """How long the present outage has lasted. If the loop had recovered, a new one begins now."""
+        now = time.monotonic()
+        if self.since is None or self._recovered():
+            self.since, self.wait_s = now, FIRST_S
+        return now - self.since
 
     def _recovered(self) -> bool:
         # Time spent hanging in one operation does not count: only until the lease was last extended.

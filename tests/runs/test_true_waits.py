@@ -3,7 +3,9 @@
 import io
 import json
 import re
+import threading
 import time
+from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -16,16 +18,19 @@ from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.settings import Settings
 from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.experiment.loader import plan
+from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.outcome import pace
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.orchestrator.privacy.key_holder_client import RemoteKeyHolder
 from quorate.orchestrator.privacy.key_holder_server import answer
 from quorate.orchestrator.run import execute
+from quorate.orchestrator.service import loop_process
 from quorate.orchestrator.service.loop_process import Feed
 from quorate.orchestrator.service.spool import Job, Spool, Submission
-from quorate.orchestrator.storage import outages
+from quorate.orchestrator.storage import lease, outages
 from quorate.orchestrator.storage.waiting import save_waiting
+from quorate.schemas.errors import KeyHolderUnavailable
 from quorate.schemas.events import KEY_HOLDER
 from quorate.status.live_page import render
 from quorate.status.snapshot import Snapshots
@@ -70,12 +75,12 @@ def coordinator(ticking, tmp_path, monkeypatch):
         monkeypatch.setattr(module, "time", own)
 
 
-def watched(sites, made, at, act=lambda: None):
+def watched(sites, made, at, act=lambda: None, *, is_submitted=True):
     """Run as the service does. shown: what `watch`, `runs`, `site list` and the live page say at that second."""
     (job := Spool().job("r")).submit(Submission(), is_first=True)
     feed, found = Feed(job, io.BytesIO(), plan(made)), SimpleNamespace(events=[], shown=[])
     display = progress_display.ProgressDisplay(made, "r", Console(file=io.StringIO(), width=400), 4)
-    runtime = sites.runtime()
+    runtime, found.console = sites.runtime(), display.console.file
 
     def watch(event):
         for watcher in (feed.watch, display.watch, found.events.append):
@@ -90,7 +95,7 @@ def watched(sites, made, at, act=lambda: None):
             act()
 
     with job.as_loop():
-        found.report = execute(plan(made), runtime, "r", watch, patience_s=300).report
+        found.report = execute(plan(made), runtime, "r", watch, patience_s=300, is_submitted=is_submitted).report
     return found
 
 
@@ -178,20 +183,21 @@ def without_key_holder(request, ticking, tmp_path, monkeypatch):
     return lose_key_holder(ticking, tmp_path, monkeypatch)
 
 
-def lose_key_holder(ticking, tmp_path, monkeypatch):
+def lose_key_holder(ticking, tmp_path, monkeypatch, since=2, until=100):
     holder, ticking.key_holder = KeyHolder(tmp_path / "holder"), "http://127.0.0.1:1"
 
     def ask(_, path, body, size):
-        return (503, b"") if 2 <= ticking.clock.now() < 100 else answer(holder, path, body or b"")
+        return (503, b"") if since <= ticking.clock.now() < until else answer(holder, path, body or b"")
 
     monkeypatch.setattr(RemoteKeyHolder, "_request", ask)
+    monkeypatch.setattr(lease, "time", outages.time)
     return ticking
 
 
 def test_an_offline_key_holder_is_named_and_no_site(without_key_holder):
     found = watched(without_key_holder, experiment(**LOGISTIC), 30)
     for shown in found.shown:
-        assert f"waiting for {KEY_HOLDER}" in shown and "quorate cancel r" in shown and "300 s" in shown
+        assert f"waiting for {KEY_HOLDER}" in shown and "quorate cancel r" in shown and "at most" not in shown
     assert [f"to do at {KEY_HOLDER}" in shown.lower() for shown in found.shown[1:]] == [True] * 3
     assert not any(event.facts["sites"] for event in events(found.events, "waiting") if 5 < event.at < 100)
     assert "a store" not in found.watched and "resuming" not in found.watched
@@ -205,6 +211,88 @@ def test_cancel_ends_the_wait_for_the_key_holder(without_key_holder):
         without_key_holder, experiment(**LOGISTIC), 30, lambda: FileState(Path("state")).flag("r", "cancel")
     )
     assert found.report.status == "cancelled" and without_key_holder.clock.now() <= found.at + outages.LONGEST_S
+    assert any(KEY_HOLDER in warning for warning in found.report.warnings)
+    assert "is back" not in found.console.getvalue()
+
+
+def test_a_run_that_was_not_submitted_waits_for_the_key_holder_as_long_as_it_says(ticking, tmp_path, monkeypatch):
+    ticking.troubles, seen = [Work("north", "train", seconds=5)], []
+    runtime = lose_key_holder(ticking, tmp_path, monkeypatch).runtime()
+    with pytest.raises(KeyHolderUnavailable):
+        execute(plan(experiment(**LOGISTIC)), runtime, "r", seen.append, patience_s=60)
+    ends = [event.at + event.facts["left_s"] for event in events(seen, "waiting") if event.facts.get("troubles")]
+    assert ends and ends == pytest.approx([ticking.clock.now()] * len(ends), abs=outages.LONGEST_S)
+
+
+@pytest.fixture
+def key_holder_is_off(ticking, tmp_path, monkeypatch):
+    """A run is launched without its key holder, which returns long after QUORATE_PATIENCE_S."""
+    monkeypatch.setenv("QUORATE_PATIENCE_S", "20")
+    monkeypatch.setattr(launcher, "_connect", lambda *_, **__: ticking.runtime())
+    monkeypatch.setattr(launcher.preflight, "checked_plan", lambda made, _: plan(made))
+    monkeypatch.setattr(launcher, "_check_locally", lambda *_: None)
+    return lose_key_holder(ticking, tmp_path, monkeypatch, since=0)
+
+
+def test_a_submitted_run_waits_from_its_start_for_the_key_holder(key_holder_is_off, monkeypatch):
+    (job := Spool().job("r")).submit(
+        Submission(experiment=experiment(**LOGISTIC).model_dump(mode="json")), is_first=True
+    )
+    sleep, shown = outages.time.sleep, []
+
+    def look(seconds):
+        if key_holder_is_off.clock.now() > 50 and not shown:
+            shown.extend(" ".join(printed(*words).split()) for words in (["runs"], ["site", "list"]))
+        sleep(seconds)
+
+    monkeypatch.setattr(outages.time, "sleep", look)
+    with job.as_loop():
+        assert loop_process.run(job) == 0
+    assert not job.ending().error and key_holder_is_off.clock.now() <= 100 + outages.LONGEST_S
+    for text in (f"waiting for {KEY_HOLDER}", f"to do at {KEY_HOLDER}", "quorate cancel r"):
+        assert [text in one for one in shown] == [True] * 2, shown
+
+
+def test_a_new_run_by_hand_ends_at_once_without_its_key_holder(key_holder_is_off):
+    with pytest.raises(KeyHolderUnavailable):
+        launcher.launch(experiment(**LOGISTIC), name="r", quiet=True)
+    assert key_holder_is_off.clock.now() == 0
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_a_cancelled_run_keeps_all_that_happened_since_its_last_version(ticking, tmp_path, monkeypatch, is_restarted):
+    ticking.troubles = [Trouble("south", "train", 2, seconds=100)]
+    lose_key_holder(ticking, tmp_path, monkeypatch, since=90, until=1000)
+    made = experiment(**LOGISTIC, evaluate={"every": 1}, pause_s=600)
+
+    def cancel(event):
+        if event.at >= 140:
+            FileState(Path("state")).flag("r", "cancel")
+            if is_restarted:
+                raise Killed
+
+    with suppress(Killed):
+        execute(plan(made), ticking.runtime(), "r", cancel, patience_s=300)
+    outcome = execute(plan(made), ticking.runtime(), "r", lambda _: None)
+    assert (outcome.report.status, outcome.report.version) == ("cancelled", 2)
+    assert models() == dict.fromkeys(FOUR, "r@2")
+    assert any("paused" in warning and "south" in warning for warning in outcome.report.warnings)
+    assert is_restarted or any(KEY_HOLDER in warning for warning in outcome.report.warnings)
+
+
+def test_the_loop_keeps_its_lease_while_the_key_holder_hangs(ticking, tmp_path, monkeypatch):
+    holder, ticking.key_holder = KeyHolder(tmp_path / "holder"), "http://127.0.0.1:1"
+    saved, save = threading.Event(), FileState.save
+    monkeypatch.setattr(lease, "RENEW_EVERY_S", 0.01)
+    monkeypatch.setattr(FileState, "save", lambda *given: saved.set() or save(*given))
+
+    def hang(_, path, body, size):
+        saved.clear()
+        assert saved.wait(30), path
+        return answer(holder, path, body or b"")
+
+    monkeypatch.setattr(RemoteKeyHolder, "_request", hang)
+    assert ticking.run(experiment(**LOGISTIC, rounds=ROUNDS | {"versions": 2})).report.status == "finished"
 
 
 def test_the_wait_for_a_member_that_has_just_died_promises_no_limit_that_the_pause_would_break(ticking):
