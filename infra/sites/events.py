@@ -21,6 +21,8 @@ from quorate.infra.state_store.redis_state import client
 
 EVENTS = "@events"
 """The inbox for events. No run has an @ in its name."""
+MODEL = "@model"
+"""The inbox that keeps the last event with a `model`. Its run may have ended, and read no more answers."""
 KEPT = 500
 """Events that a stream keeps, and that a site holds back while it has no connection."""
 HEARTBEAT_S = 2.0
@@ -52,6 +54,12 @@ class SiteEvent(BaseModel, frozen=True):
     cause: Cause = ""
     is_late: bool = False
 
+    @property
+    def model(self) -> str:
+        """RUN@VERSION if this is the success of a task that has brought a trained model; else empty."""
+        task = re.match(r"([^:]+):v([1-9][0-9]*)-(?:evaluate|deliver)-", self.uuid)
+        return f"{task[1]}@{task[2]}" if task and self.type == "task-succeeded" else ""
+
 
 def read_event(fields: dict[str, str]) -> SiteEvent | None:
     """The event in an entry of the stream; None if it is anything else."""
@@ -63,7 +71,10 @@ def read_event(fields: dict[str, str]) -> SiteEvent | None:
 
 def append_event(connection: redis.Redis, site: str, event: SiteEvent) -> None:
     """Append to a site's stream. Raises RedisError."""
-    connection.xadd(inbox(site, EVENTS), {"event": event.model_dump_json(exclude_defaults=True)}, maxlen=KEPT)
+    text = event.model_dump_json(exclude_defaults=True)
+    connection.xadd(inbox(site, EVENTS), {"event": text}, maxlen=KEPT)
+    if event.model:
+        connection.xadd(inbox(site, MODEL), {"event": text}, maxlen=1, approximate=False)
 
 
 class EventSender(ABC):

@@ -12,7 +12,7 @@ from quorate.infra.access.keyring import Member
 from quorate.infra.access.permissions import inbox
 from quorate.infra.queues.bus import KEYS, queue
 from quorate.infra.settings import Settings
-from quorate.infra.sites.events import EVENTS, read_event
+from quorate.infra.sites.events import EVENTS, MODEL, SiteEvent, read_event
 from quorate.infra.state_store.redis_state import client, key
 from quorate.infra.state_store.state import claim_name
 from quorate.infra.state_store.stream import position
@@ -24,7 +24,7 @@ class SiteStatus:
 
     silent_s: seconds since its last event.
     version, device: empty if unknown; workers before 0.6 do not tell. waiting: tasks in its queue. keys: valid ones.
-    model: the newest that it has confirmed, as RUN@VERSION. Only `site list` looks that up.
+    model: the last that it has confirmed, as RUN@VERSION. Workers before 0.38 confirm it only to a run that goes on.
     """
 
     name: str
@@ -67,8 +67,8 @@ def has_no_room(settings: Settings) -> bool:
 def _looked_up(known: SiteStatus, member: Member, state: Any, bus: Any) -> SiteStatus:
     name = known.name
     is_online = bool(state.exists(key(claim_name(name), "lease")))
-    id, fields = next(iter(state.xrevrange(inbox(name, EVENTS), count=1)), ("", {}))
-    event = read_event(fields)
+    id, event = _last_event(state, inbox(name, EVENTS))
+    _, received = _last_event(state, inbox(name, MODEL))
     return replace(
         known,
         state="online" if is_online else "offline" if member.has_joined else "invited",
@@ -76,4 +76,11 @@ def _looked_up(known: SiteStatus, member: Member, state: Any, bus: Any) -> SiteS
         version=event.version if event else "",
         device=event.device if event else "",
         waiting=int(bus.llen(KEYS + queue(name))),
+        model=received.model if received else "",
     )
+
+
+def _last_event(state: Any, stream: str) -> tuple[str, SiteEvent | None]:
+    """The id of the last entry, empty if there is none; and its event."""
+    id, fields = next(iter(state.xrevrange(stream, count=1)), ("", {}))
+    return id, read_event(fields)

@@ -50,5 +50,9 @@ def with_models(sites: Sequence[SiteStatus], catalog: RunCatalog, runs: Sequence
             events = catalog.events(run.run)
             held = held_versions(events, first(events, StartedEvent).experiment.get("sites") or ())
             held |= run.waiting.models if run.waiting else {}
+            for site in sites:
+                name, _, version = site.model.partition("@")
+                if name == run.run:  # it may have got that after the run's end
+                    held[site.name] = max(int(version), held.get(site.name, 0))
             models = {site: f"{run.run}@{version}" for site, version in held.items()} | models
     return [replace(site, model=models.get(site.name, "")) for site in sites]

@@ -16,6 +16,8 @@ from rich.console import Console
 from quorate.cli.app import quorate
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.settings import Settings
+from quorate.infra.sites.events import SiteEvent
+from quorate.infra.sites.status import SiteStatus
 from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.launching import launcher
@@ -116,6 +118,25 @@ def test_a_hold_for_a_dead_site_ends_when_it_says(ticking):
     found = watched(ticking, experiment(), 10)
     assert_waits_for_south(found, events(found.events, "finished")[0].at, "finish")
     assert models() == dict.fromkeys(FOUR, "r@4") | {"south": ""}
+
+
+@pytest.mark.parametrize(
+    ("type", "task", "model"),
+    [
+        ("task-succeeded", "r:v4-evaluate-south:1", "r@4"),
+        ("task-succeeded", "r:v4-deliver-south:1", "r@4"),
+        ("task-failed", "r:v4-evaluate-south:1", ""),
+        ("task-succeeded", "r:v4-notice-south:1", ""),
+        ("task-succeeded", "deleted:v9-evaluate-south:1", ""),
+    ],
+)
+def test_a_site_confirms_the_model_that_it_gets_after_the_run(ticking, monkeypatch, type, task, model):
+    ticking.troubles = [Trouble("south", "train")]
+    ticking.run(experiment())
+    said = {"south": SiteEvent(type=type, worker="w", uuid=task).model, "east": "r@1"}
+    statuses = [SiteStatus(site, "site", 1, model=said.get(site, "")) for site in FOUR]
+    monkeypatch.setattr("quorate.cli.site.site_statuses", lambda *_: statuses)
+    assert models() == dict.fromkeys(FOUR, "r@4") | {"south": model}
 
 
 def test_a_site_that_dies_in_masked_fedclip_is_named_once_and_no_version_beyond_the_last(ticking):

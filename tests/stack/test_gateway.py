@@ -32,6 +32,7 @@ from quorate.infra.sites.certificates import private_certificate
 from quorate.infra.sites.events import EVENTS
 from quorate.infra.sites.invitation import Invitation, read_invitation
 from quorate.infra.sites.joining import CREDENTIALS, JOIN, NewKey, check_connection
+from quorate.infra.sites.status import site_statuses
 from quorate.infra.state_store.redis_state import client
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.base import canonical
@@ -248,6 +249,12 @@ def test_flower_shows_workers_tasks_and_queues_of_sites(after_a_run: Coordinator
     expect(flower.locator("body")).to_contain_text("quorate.site.north")
     everything = flower.request.get("/api/tasks").text() + flower.request.get("/api/workers").text()
     assert "north train" in everything and "X-Amz" not in everything and str(after_a_run.root) not in everything
+
+
+def test_a_site_says_which_model_it_has_got(after_a_run: Coordinator, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in read_environment(after_a_run.keys / "env").items():
+        monkeypatch.setenv(name, value)
+    eventually(lambda: ("north", "joint@2") in [(s.name, s.model) for s in site_statuses(read())], "north has said so")
 
 
 def test_flower_shows_the_work_of_the_key_holder(after_a_run: Coordinator, flower: Page) -> None:

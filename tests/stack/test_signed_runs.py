@@ -15,7 +15,7 @@ from quorate.infra.local.child_process import Child, wait_for
 from quorate.infra.runtime import connect
 from quorate.infra.settings import Settings
 from quorate.infra.sites._classes import CLASSES, TERMS
-from quorate.infra.sites.events import EVENTS
+from quorate.infra.sites.events import EVENTS, MODEL
 from quorate.infra.state_store.redis_state import client
 from quorate.learning.standardised import OF_EMBEDDING
 from quorate.orchestrator import run as runs
@@ -167,7 +167,7 @@ def test_a_run_outlasts_new_keys_and_a_crash_right_after_them(stack: Stack, work
     assert report.privacy.participations == 3
     whole(Commits("rotated", runtime.blobs))
     with client(stack.settings.state_url) as server:
-        events = {inbox(site, kind) for site in SITES for kind in (EVENTS, CLASSES, TERMS)}
+        events = {inbox(site, kind) for site in SITES for kind in (EVENTS, MODEL, CLASSES, TERMS)}
         assert set(server.keys("quorate:inbox:*")) == events, "no answer is left, and no unsigned task was answered"
         denied = {entry["object"] for entry in server.acl_log(128) if entry["reason"] != "auth"}
     assert denied <= {"info", "client|setinfo"}, "a worker needs no more than its user may do"
