@@ -361,6 +361,18 @@ def test_captions_on_lines_of_their_own_are_no_report(text: str) -> None:
     assert "lines" in result.kinds and "reports" not in result.kinds
 
 
+LIST, REPORT = "Dogs play beside {}.\nTwo dogs are on a lawn.", "Two dogs: one is black, the other white.\nThey see {}."
+
+
+@pytest.mark.parametrize(("usual", "odd"), [(LIST, REPORT), (REPORT, LIST)])
+def test_a_text_file_is_read_as_most_others_are(usual: str, odd: str) -> None:
+    for path in draw("images"):
+        path.with_suffix(".txt").write_text(
+            (odd if path.name == "100.png" else usual).format(ONE[path.name][0]), "utf-8"
+        )
+    assert {len(own) for own in captions(found("data")).values()} == {2 if usual == LIST else 1}
+
+
 def test_text_files_that_are_not_read_are_named_with_the_cure() -> None:
     draw("images")
     for name in NAMES:

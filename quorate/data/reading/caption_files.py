@@ -4,7 +4,7 @@ import json
 import math
 import os
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -57,16 +57,22 @@ def names_beside(image: str, suffix: str) -> tuple[str, str]:
     return os.path.splitext(image)[0] + suffix, image + suffix
 
 
-def captions_beside(image: Path, suffix: str) -> list[str]:
-    """Return the captions in the file beside an image: its lines, or a whole report. Raises DataError."""
-    lines = lines_beside(image, suffix)
-    return [parse_caption(" ".join(lines), f"the text file of {image}: ")] if is_report(lines) else lines
+def as_captions(texts: Mapping[Path, list[str]]) -> dict[Path, list[str]]:
+    """Return each image's captions: the lines of its text file, or the whole of a report. Raises DataError."""
+    if not are_reports(texts.values()):
+        return dict(texts)
+    whole = ((image, " ".join(lines)) for image, lines in texts.items() if lines)
+    return {image: [parse_caption(text, f"the text file of {image}: ")] for image, text in whole}
 
 
-def is_report(lines: Sequence[str]) -> bool:
+def are_reports(texts: Iterable[Sequence[str]]) -> bool:
+    """Whether most texts of several lines are reports. A few lists of captions look like one by chance."""
+    votes = [_is_report(lines) for lines in texts if len(lines) > 1]
+    return 2 * sum(votes) > len(votes)
+
+
+def _is_report(lines: Sequence[str]) -> bool:
     """Whether several lines are one text: they have a heading, or sentences go on from a full line to the next."""
-    if len(lines) < 2:
-        return False
     if any(map(_HEADING.match, lines[:-1])):
         return True
     breaks = [(line, after.split()[0]) for line, after in pairwise(lines) if not _SENTENCE_END.search(line)]

@@ -6,7 +6,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from quorate.data.findings import Finding
-from quorate.data.reading.caption_files import captions_beside
+from quorate.data.reading.caption_files import as_captions, lines_beside
 from quorate.data.reading.cells import FLAGS, MISSING, NO_LABEL, cell_values, parse_flag, valid_name
 from quorate.data.reading.field_values import FieldValues
 from quorate.data.reading.fields import MAIN, Beside, Column, Flags, Placeholder, Source
@@ -47,8 +47,11 @@ class RoleValues:
     def read(self, role: str, field: Source, wanted: Container[str]) -> Sequence[Values]:
         """The values of each image. wanted: the images whose wrong values matter. Raises DataError."""
         if isinstance(field, Beside):
-            files = self._fields.index.files.items()
-            return [captions_beside(file, field.suffix) or None if path in wanted else None for path, file in files]
+            files = self._fields.index.files
+            texts = as_captions(
+                {file: lines_beside(file, field.suffix) for path, file in files.items() if path in wanted}
+            )
+            return [texts.get(file) or None for file in files.values()]
         parse = self._parser(role, field)
         if not isinstance(field, Column | Flags):
             pairs = zip(self._fields.index.images, self._fields.all_of(field), strict=True)

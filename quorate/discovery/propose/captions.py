@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import PurePosixPath
 
 from quorate.data.findings import Finding, note
-from quorate.data.reading.caption_files import are_phrases, captions_beside, is_report, lines_beside, names_beside
+from quorate.data.reading.caption_files import are_phrases, are_reports, lines_beside, names_beside
 from quorate.data.reading.fields import Beside
 from quorate.data.reading.file_tree import FileTree
 from quorate.data.reading.recipe import Recipe
@@ -19,6 +19,10 @@ from quorate.discovery.reading import Reading
 from quorate.infra.terminal.formatting import listed
 from quorate.schemas.errors import DataError
 
+RULES = {
+    "reports": "the text files have headings or wrapped lines, so each is one caption",
+    "lines": "each line is one caption",
+}
 SUFFIXES = (".caption", ".txt", ".TXT")
 """The first file counts, because kohya's tools put tags into `.txt` beside `.caption`."""
 
@@ -53,16 +57,13 @@ def text_files_hint(tree: FileTree) -> str:
 
 def lines_or_reports(recipe: Recipe, files: Files) -> list[Finding]:
     """Say how text files with several lines are read."""
-    tree = files.tree
-    suffixes = [own.suffix for own in recipe.roles.get("caption", ()) if isinstance(own, Beside)]
-    examples = dict[bool, str]()
-    for suffix in suffixes:
-        for path in sample(_having(tree, suffix)):
-            with suppress(DataError):  # of an image that is left out
-                if len(lines := lines_beside(tree.root / path, suffix)) > 1:
-                    examples.setdefault(is_report(lines), path)
-    rules = {True: "a text file with headings or wrapped lines is one caption", False: "each line is one caption"}
-    return [note("reports" if kind else "lines", f"{rules[kind]}, as for {path}") for kind, path in examples.items()]
+    findings = []
+    for suffix in (own.suffix for own in recipe.roles.get("caption", ()) if isinstance(own, Beside)):
+        texts = _sampled_lines(files.tree, suffix)
+        if example := next((path for path, lines in texts.items() if len(lines) > 1), None):
+            kind = "reports" if are_reports(texts.values()) else "lines"
+            findings.append(note(kind, f"{RULES[kind]}, as for {example}"))
+    return findings
 
 
 def classes_or_captions(readings: Sequence[Reading], files: Files) -> list[Reading]:
@@ -112,15 +113,21 @@ def _having(tree: FileTree, suffix: str) -> list[str]:
     return [path for path in tree.images if not others.isdisjoint(names_beside(path, suffix))] if others else []
 
 
-def _are_captions(tree: FileTree, suffix: str) -> bool:
-    lines, paths = list[str](), sample(_having(tree, suffix))
-    unread = len(paths)
-    for path in paths:
+def _sampled_lines(tree: FileTree, suffix: str) -> dict[str, list[str]]:
+    """The lines beside some of the images, without the files that cannot be read."""
+    texts = {}
+    for path in sample(_having(tree, suffix)):
         with suppress(DataError):
-            lines += captions_beside(tree.root / path, suffix)
-            unread -= 1
+            texts[path] = lines_beside(tree.root / path, suffix)
+    return texts
+
+
+def _are_captions(tree: FileTree, suffix: str) -> bool:
+    texts = _sampled_lines(tree, suffix)
+    whole = are_reports(texts.values())
+    lines = [text for own in texts.values() if own for text in ([" ".join(own)] if whole else own)]
     if not lines:
-        return unread > 0  # the reader then says what is wrong
+        return len(texts) < len(sample(_having(tree, suffix)))  # the reader then says what is wrong
     return len(set(lines)) > 1 and are_phrases(lines)
 
 
