@@ -33,7 +33,7 @@ _SENTENCES: dict[Case, str] = {
     "first_update": "comparing this run with {runs} singles out {who}, so the coordinator can estimate {their} updates",
     "missed": "{who} missed some masked sums, so the coordinator can estimate {their} updates and mean feature",
     "steady": "only {who} took part in every masked sum, so the coordinator can estimate {their} updates",
-    "images": "the images of {who} have changed since {runs}, so the difference of the sums shows the training "
+    "images": "the images of {who} have changed since {runs}, so the difference of the sums shows the "
     "images that were added, removed or relabelled",
     "weight": "{who} has most of the weight in {where}, which thus reveals much of its update",
     "classes": "fewer than three sites in {where} have {classes}, which can reveal the number and the mean feature "

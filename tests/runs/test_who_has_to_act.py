@@ -381,6 +381,7 @@ def test_a_refusal_holds_with_all_labels_and_without_until_either_is_approved(tm
     ("changes", "site", "heading", "line"),
     [
         ({}, {}, "Would leave", "updates, class names, counts, scores; no images"),
+        ({"objective": "captions"}, {}, "Would leave", "updates, counts, scores; no images"),
         ({}, {}, "Protection", "none: the coordinator sees your updates"),
         ({"use_all_labels": True}, {}, "Asks you to", "train a joint model on all your images, with logistic"),
         ({"secure_aggregation": True}, ENROLLED, "Protection", "masks: the coordinator sees sums of updates, and your"),

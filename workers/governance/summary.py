@@ -10,7 +10,8 @@ def summary(request: ApprovalRequest, site: SiteData) -> dict[str, str]:
     """The lines by their headings. They may hold text of the coordinator."""
     experiment = request.experiment
     sends_images = bool(site.endpoints) and b"://" in canonical(experiment)
-    sends_model = site.policy.share_own_model and not (experiment.is_protected or experiment.evaluate.all_images)
+    keeps_model = experiment.is_protected or experiment.evaluate.all_images or experiment.objective == "captions"
+    sends_model = site.policy.share_own_model and not keeps_model
     bare = [name for name, is_sent in (("your images", sends_images), ("your own model", sends_model)) if is_sent]
     exception = "; but none for the images" if sends_images and experiment.is_protected else ""
     return {
@@ -34,7 +35,8 @@ def _sent(experiment: Experiment) -> list[str]:
     updates = [] if experiment.evaluate.all_images else ["updates"]
     scores = [] if keeps_scores(experiment.model_dump(mode="json")) else ["scores"]
     scores += ["noisy scores"] if experiment.evaluate.noisy_scores else []
-    return [*updates, "class names", "counts", *scores]
+    names = [] if experiment.objective == "captions" else ["class names"]
+    return [*updates, *names, "counts", *scores]
 
 
 def _protection(experiment: Experiment, site: SiteData) -> str:
