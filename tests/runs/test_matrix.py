@@ -21,7 +21,7 @@ from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from tests.support.embedded import run
 from tests.support.small_runs import PARAMS, SLOW, SYNC, small
-from tests.support.toys import paint
+from tests.support.toys import paint, table
 
 Cell = tuple[str, str, str, str, str]
 """Method, codec, selector, aggregator, mode."""
@@ -41,7 +41,8 @@ MODES: dict[str, dict[str, Any]] = {
 
 @pytest.fixture(scope="module")
 def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return paint(tmp_path_factory.mktemp("images"), per_class=6)
+    root = paint(tmp_path_factory.mktemp("images"), per_class=6)
+    return table(root, caption=lambda number: f"picture {number}").parent
 
 
 def cells() -> list[Cell]:
@@ -52,7 +53,7 @@ def cells() -> list[Cell]:
 def experiment(images: Path, cell: Cell) -> Experiment:
     method, codec, selector, aggregator, mode = cell
     chosen = {"method": method, "codec": codec, "selector": selector, "aggregator": aggregator}
-    parts = {family: {"name": name, "params": PARAMS.get(name, {})} for family, name in chosen.items()}
+    parts: dict[str, Any] = {family: {"name": name, "params": PARAMS.get(name, {})} for family, name in chosen.items()}
     if method in INSIDE:
         parts["method"] = {"name": "fedavg", "params": {"adapter": method.removeprefix("adapter ")}}
     rounds = dict(MODES[mode]["rounds"])
@@ -60,6 +61,9 @@ def experiment(images: Path, cell: Cell) -> Experiment:
         rounds["floor"] = 3
     alone = {"in_flight": 1, "quorum": 1, "floor": 1} if method == "centralised" else {}
     public = {"name": "folder", "params": {"root": str(images)}} if method in ("perada", "feddf", "fedmd") else None
+    if method == "cca":
+        columns = {"file": str(images / "images.csv"), "columns": {"caption": "caption"}}
+        parts |= {"objective": "captions", "data": {"name": "csv", "params": columns, "hold_out": ["striped"]}}
     quiet = {"every": 0, "final": False}
     backbone = "tiny" if method == "promptfl" else "tests.support.toys:ToyBackbone"  # which has no text tower
     return small(images, **{**MODES[mode], **parts, "rounds": {**rounds, **alone}, "public": public, "evaluate": quiet,
@@ -102,10 +106,11 @@ def test_every_cell_is_allowed_or_refused_in_a_sentence_per_conflict_and_most_ar
     found = {cell: refusal(images, cell) for cell in cells()}
     assert all("; " in line and len(line) < 300 for why in found.values() for line in why.splitlines())
     # The method of privacy per image allows only the plain sum of raw updates, as `privacy` does for every method.
-    # The moments of `lora` need the mean and a lossless codec too.
-    of_lora = {(cell[1], cell[3]) for cell, why in found.items() if cell[0] == "lora" and not why}
-    assert of_lora == {("raw", "mean"), ("sparse", "mean")}
-    found = {cell: why for cell, why in found.items() if cell[0] not in ("clipped_logistic", "lora")}
+    # The moments of `lora` and `cca` need the mean and a lossless codec too.
+    for method in ("lora", "cca"):
+        allowed = {(cell[1], cell[3]) for cell, why in found.items() if cell[0] == method and not why}
+        assert allowed == {("raw", "mean"), ("sparse", "mean")}
+    found = {cell: why for cell, why in found.items() if cell[0] not in ("clipped_logistic", "lora", "cca")}
     refused = [why for why in found.values() if why]
     reasons = Counter(why.split()[0] + " " + " ".join(w for w in why.split() if w.isalpha())[:60] for why in refused)
     assert len(refused) / len(found) <= 0.4, reasons.most_common()
