@@ -18,7 +18,10 @@ COMMANDS = sorted({
 
 
 def parse(command, arguments):
-    if isinstance(command, click.Group):
+    if isinstance(command, click.Group) and command.chain:
+        command.make_context(command.name, list(arguments))
+        assert {*arguments[1:]} <= command.commands.keys()
+    elif isinstance(command, click.Group):
         parse(command.commands[arguments[0]], arguments[1:])
     else:
         command.make_context(command.name, arguments)
