@@ -19,6 +19,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from inspect import signature
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree as ET
@@ -72,7 +73,9 @@ def main(workbook: str, folder: str) -> str | None:
             for number, sheet in enumerate(book.sheets_metadata):
                 if sheet.visible == SheetVisibleEnum.Visible and sheet.typ == SheetTypeEnum.WorkSheet:
                     markup = _markup(workbook, sheet.name)
-                    formatting = _write(book.get_sheet_by_index(number), markup, Path(folder) / f"{number}.csv")
+                    cells, merged = _load(book, number, is_ods=_is_ods(workbook))
+                    markup.merged = list({*markup.merged, *merged})
+                    formatting = _write(cells, markup, Path(folder) / f"{number}.csv")
                     sheets[number] = {"name": " ".join(sheet.name.split()), **formatting}
     except (CalamineError, OSError, MemoryError, ET.ParseError) as e:
         return " ".join(str(e).split()) or type(e).__name__
@@ -108,6 +111,20 @@ def _watch_memory() -> None:
     os._exit(1)
 
 
+def _is_ods(workbook: str) -> bool:
+    with suppress(BadZipFile), ZipFile(workbook) as archive:
+        return "content.xml" in archive.namelist()
+    return False
+
+
+def _load(book: Any, number: int, *, is_ods: bool) -> tuple[Any, list[Area]]:
+    """A sheet, and the merged cells that the library knows. Its newer releases refuse that question for an ods file."""
+    must_ask = "load_merged_cells" in signature(book.get_sheet_by_index).parameters
+    sheet = book.get_sheet_by_index(number, **({"load_merged_cells": not is_ods} if must_ask else {}))
+    merged = None if is_ods else sheet.merged_cell_ranges
+    return sheet, [(r, s, c, d) for (r, c), (s, d) in merged or ()]
+
+
 def _write(sheet: Any, markup: _Markup, path: Path) -> dict[str, Any]:
     """Write a sheet from its first used column on. Returns its formatting, with rows that count from 1."""
     _, left = sheet.start or (0, 0)
@@ -116,8 +133,7 @@ def _write(sheet: Any, markup: _Markup, path: Path) -> dict[str, Any]:
     for (r, c), error in markup.errors.items():
         if 0 <= c - left < width:
             rows.setdefault(r, [""] * width)[c - left] = error
-    merged = [*markup.merged, *((r, s, c, d) for (r, c), (s, d) in sheet.merged_cell_ranges or ())]
-    areas = sorted((r, s, max(c - left, 0), min(d - left, width - 1)) for r, s, c, d in merged)
+    areas = sorted((r, s, max(c - left, 0), min(d - left, width - 1)) for r, s, c, d in markup.merged)
     rows = _unmerged(dict(sorted(rows.items())), [area for area in areas if area[2] <= area[3]])
     across, short_titles = [area for area in areas if area[2] < area[3]], dict[str, str]()
     for number in sorted({area[0] for area in across})[:MOST_HEADERS]:
@@ -198,7 +214,7 @@ def _begins(cells: list[str]) -> int:
 def _markup(workbook: str, name: str) -> _Markup:
     # An xls file is no archive. Of that, and of an xlsx file with unusual parts, the library knows the merged cells.
     with suppress(BadZipFile, KeyError), ZipFile(workbook) as archive:
-        if "content.xml" in archive.namelist():
+        if _is_ods(workbook):
             return _of_ods(archive.read("content.xml"), name)
         return _of_xlsb(archive, name) if "xl/workbook.bin" in archive.namelist() else _of_xlsx(archive, name)
     return _Markup()

@@ -52,7 +52,7 @@ def read_workbook(file: Path) -> dict[str, tuple[bytes, Formatting]]:
             )
         except subprocess.TimeoutExpired:
             raise _unreadable(file, f"it takes longer than {TIMEOUT_S} s") from None
-        if done.returncode < 0 or b"allocation" in done.stderr:
+        if done.returncode < 0 or b"allocation" in done.stderr or b"Cell limit" in done.stderr:
             raise _unreadable(file, "it is too large; a single value far outside the table can cause that")
         if done.returncode:
             raise _unreadable(file, done.stderr.decode(errors="replace").strip().rpartition("\n")[2][:200])
