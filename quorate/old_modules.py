@@ -161,7 +161,9 @@ MOVED = {
     "quorate.orchestrator.cli.old_interfaces": "compat.runs",
     "quorate.orchestrator.cli.runner": "orchestrator.api.launcher",
     "quorate.orchestrator.discovery.column_fields": "orchestrator.discovery.propose.joined_fields",
-    "quorate.orchestrator.discovery.columns": "compat.discovery orchestrator.discovery.propose.columns",
+    "quorate.orchestrator.discovery.columns": (
+        "compat.discovery orchestrator.discovery.propose.columns discovery.propose.titles"
+    ),
     "quorate.orchestrator.discovery.copy_warnings": "orchestrator.discovery.check.leak_checks",
     "quorate.orchestrator.discovery.cures": "orchestrator.discovery.decision",
     "quorate.orchestrator.discovery.folders": "compat.discovery orchestrator.discovery.propose.folders",

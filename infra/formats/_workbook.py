@@ -38,9 +38,6 @@ UNSAVED = "#UNSAVED!"
 MOST_HEADERS = 50
 """Rows with merged cells that are tried as the upper half of a header."""
 
-VAGUE_TITLE = re.compile(r"(u?id|no|nr|num|number|name|code|text|type|value|#)\.?", re.IGNORECASE)
-"""A title that says little without its group."""
-
 _TRUE = ("1", "true")
 _TABLE = "{urn:oasis:names:tc:opendocument:xmlns:table:1.0}"
 _STYLE = "{urn:oasis:names:tc:opendocument:xmlns:style:1.0}"
@@ -135,10 +132,8 @@ def _write(sheet: Any, markup: _Markup, path: Path) -> dict[str, Any]:
             rows.setdefault(r, [""] * width)[c - left] = error
     areas = sorted((r, s, max(c - left, 0), min(d - left, width - 1)) for r, s, c, d in markup.merged)
     rows = _unmerged(dict(sorted(rows.items())), [area for area in areas if area[2] <= area[3]])
-    across, short_titles = [area for area in areas if area[2] < area[3]], dict[str, str]()
-    for number in sorted({area[0] for area in across})[:MOST_HEADERS]:
-        spans = [(start, end) for first, last, start, end in across if first == last == number]
-        short_titles |= _join_header(rows, number, spans)
+    across = [area for area in areas if area[2] < area[3]]
+    tried = set(sorted({area[0] for area in across})[:MOST_HEADERS])
     with path.open("w", encoding="utf-8", newline="") as file:
         csv.writer(file, lineterminator="\n").writerows(rows.get(r, ()) for r in range(max(rows, default=-1) + 1))
     return {
@@ -146,7 +141,7 @@ def _write(sheet: Any, markup: _Markup, path: Path) -> dict[str, Any]:
         "hidden_columns": [c - left for c in markup.hidden_columns if 0 <= c - left < width],
         "struck": [(r + 1, c - left) for r, c in markup.struck if r in rows],
         "across": [(r + 1, c) for r, _, start, end in across if r in rows for c in range(start + 1, end + 1)],
-        "short_titles": short_titles,
+        "spans": [(r + 1, start, end) for r, last, start, end in across if r == last and r in tried],
     }
 
 
@@ -180,35 +175,6 @@ def _covered(rows: Rows, areas: list[Area]) -> Iterator[tuple[int, int, int, lis
     numbers = list(rows)
     for first, last, start, end in areas:
         yield first, start, end, [rows[r] for r in numbers[bisect_left(numbers, first) : bisect_right(numbers, last)]]
-
-
-def _join_header(rows: Rows, number: int, spans: list[tuple[int, int]]) -> dict[str, str]:
-    """If this row has groups above the titles of their columns, move its other titles down, and drop it.
-
-    A vague or repeated title gets its group's name before it. Returns the vague ones by their new titles.
-    spans: the columns of the row's merged cells.
-    """
-    upper, lower = rows.get(number), rows.get(number + 1)
-    if not (upper and lower) or (len(upper) - upper.count("") < 2 and _begins(upper) <= _begins(lower)):
-        return {}  # a single value at the left is the title of the sheet
-    spans = [(start, end) for start, end in spans if any(lower[start + 1 : end + 1])]
-    vague = {c for c, own in enumerate(lower) if VAGUE_TITLE.fullmatch(own.strip())}
-    groups = {c: upper[c] for c in vague if upper[c] not in ("", lower[c])}
-    groups |= {c: upper[start] for start, end in spans for c in range(start, end + 1) if lower[c]}
-    are_others_free = all(c in groups or not title or lower[c] in ("", title) for c, title in enumerate(upper))
-    is_data = (cells[c] == lower[c] for cells in rows.values() if cells is not lower for c in groups)
-    if not (spans and are_others_free) or any(is_data):
-        return {}
-    repeated = {c for c in groups if lower.count(lower[c]) > 1}
-    named = {c: f"{groups[c].strip()} {lower[c].strip()}".strip() for c in groups.keys() & (vague | repeated)}
-    rows[number + 1] = [named.get(c) or own or upper[c] for c, own in enumerate(lower)]
-    del rows[number]
-    return {title: lower[c].strip() for c, title in named.items() if c not in repeated}
-
-
-def _begins(cells: list[str]) -> int:
-    """The place of the first value."""
-    return next((c for c, cell in enumerate(cells) if cell), 0)
 
 
 def _markup(workbook: str, name: str) -> _Markup:

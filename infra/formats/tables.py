@@ -7,13 +7,15 @@ import csv
 import io
 import re
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 from itertools import islice
 from pathlib import Path
 
 from quorate.infra.disk.files import read_whole
 from quorate.infra.formats import json_tables
+from quorate.infra.formats.headers import Header, Span
 from quorate.infra.formats.text_encoding import marked_encoding
 from quorate.infra.formats.workbooks import BEGINNINGS, Formatting, read_workbook
 from quorate.schemas.base import digest
@@ -57,7 +59,7 @@ class Table:
     """The text of a table, parsed each time when its rows are read.
 
     top: the number of the first row that fits best. ended: whether the last row has a line end; if not, the file may be
-    incomplete. formatting: None unless it is a sheet of a workbook.
+    incomplete. formatting: None unless it is a sheet of a workbook. header: joins titles that take several rows.
     """
 
     file: Path
@@ -67,6 +69,7 @@ class Table:
     top: int = 1
     ended: bool = True
     formatting: Formatting | None = None
+    header: Header = field(default_factory=Header)
 
     def rows(self, first: int = 1) -> Iterator[Row]:
         """The rows from number `first` on, without empty ones. Raises DataError that names the row."""
@@ -79,6 +82,7 @@ class Table:
             for number, cells in enumerate(reader, start=1):
                 line = reader.line_num
                 row = _words(cells) if self.separator == " " else [cell.strip() for cell in cells]
+                row = self.header.rows.get(number, row)
                 if number >= first and any(row) and (number, row[0].lower()) != (1, "sep="):  # for Excel only
                     yield number, row
         except csv.Error as e:
@@ -90,8 +94,8 @@ class Table:
             raise _not_text(self) from None
 
     def short_titles(self, header: Sequence[str]) -> Sequence[str]:
-        """The titles without the merged groups above them. These name the columns too."""
-        short = self.formatting.short_titles if self.formatting else {}
+        """The titles without the groups above them. These name the columns too."""
+        short = self.header.short_titles
         return [short.get(title, title) for title in header] if short else header
 
     @cached_property
@@ -142,10 +146,39 @@ def open_table(
     return max((_best_header(replace(text, separator=s), fit) for s in separators), key=lambda pair: pair[0])[1]
 
 
+def with_joined_header(table: Table, fit: Fit) -> Table:
+    """The table with one row for titles that take several, even without merged cells, unless it then fits worse."""
+    if table.separator not in SEPARATORS:
+        return table
+    with suppress(DataError):  # raised again when the rows are read
+        rows = dict(islice(table.rows(), table.top + TOP))
+        header = table.header.with_other_groups(rows, _spans(table), last=table.top)
+        if header != table.header:
+            choices = (_best_header(own, fit) for own in (replace(table, header=header), table))
+            return max(choices, key=lambda pair: pair[0])[1]
+    return table
+
+
 @lru_cache(maxsize=2)
 def _sheets(file: Path, _content: str) -> dict[str, Table]:
     """The sheets of a workbook with this hash. One command opens a table many times."""
-    return {name: Table(file, data, formatting=own) for name, (data, own) in read_workbook(file).items()}
+    sheets = read_workbook(file).items()
+    return {name: _with_merged_groups(Table(file, data, formatting=own)) for name, (data, own) in sheets}
+
+
+def _with_merged_groups(table: Table) -> Table:
+    with suppress(DataError):  # raised again when the rows are read
+        if spans := _spans(table):
+            return replace(table, header=Header().with_merged_groups(dict(table.rows()), spans))
+    return table
+
+
+def _spans(table: Table) -> dict[int, list[Span]]:
+    """The merged cells of each row that may have groups."""
+    spans = dict[int, list[Span]]()
+    for number, *span in table.formatting.spans if table.formatting else ():
+        spans.setdefault(number, []).append(span)
+    return spans
 
 
 def _sheet(file: Path, sheets: dict[str, Table], fit: Fit, enough: int) -> Table:

@@ -4,7 +4,7 @@ import json
 import subprocess
 import sys
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -27,14 +27,14 @@ class Formatting:
     """What a sheet hides, strikes through or merges. Rows count from 1, columns from 0.
 
     struck: a row and a column each. across: the same for the cells that are merged into one on their left.
-    short_titles: for a title that begins with the group above it, such as `Patient ID`, the rest.
+    spans: the row, the first and the last column of the merged cells that may be groups above titles.
     """
 
     hidden_rows: Sequence[int] = ()
     hidden_columns: Sequence[int] = ()
     struck: Sequence[Sequence[int]] = ()
     across: Sequence[Sequence[int]] = ()
-    short_titles: Mapping[str, str] = field(default_factory=dict)
+    spans: Sequence[Sequence[int]] = field(default_factory=list)
 
 
 def read_sheets(file: Path) -> dict[str, bytes]:

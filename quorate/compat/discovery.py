@@ -20,10 +20,11 @@ from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.tables import plain
 from quorate.data.train_test_split import PARTS
 from quorate.discovery.propose import columns, folders, huggingface, split_lists, tables
-from quorate.discovery.propose.columns import MOST_OPTIONS, ROLE_NAMES, divide_alike, label_rank
+from quorate.discovery.propose.columns import MOST_OPTIONS, ROLE_NAMES, divide_alike
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.given_table import table_family
 from quorate.discovery.propose.search import readings_of
+from quorate.discovery.propose.titles import label_rank
 from quorate.discovery.reading import Choices
 from quorate.discovery.reading import Reading as NewReading
 from quorate.schemas.errors import DataError

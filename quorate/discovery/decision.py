@@ -1,7 +1,7 @@
 """Takes the reading that the user has chosen, or the preselected one. Asks if that one is doubtful.
 
-Only grave doubts (see `check.doubts`) lead to a question; the others are warnings. The question shows one reading in
-full, so that one more command can settle the classes, the groups and the split.
+Only grave doubts (see `check.doubts`) and columns that fit equally lead to a question; other doubts are warnings. The
+question shows one reading in full, so that one more command can settle the classes, the groups and the split.
 """
 
 from collections import Counter
@@ -15,11 +15,12 @@ from quorate.data.findings import Finding, note
 from quorate.data.reading.fields import MAIN
 from quorate.data.reading.old_keys import TARGETS
 from quorate.data.reading.path_patterns import literal
+from quorate.data.reading.recipe import OBJECTIVES
 from quorate.discovery.check.doubts import STRAY, other_spellings
 from quorate.discovery.check.trial import Trial, try_reading
 from quorate.discovery.options import Answer, Option, Question, either
 from quorate.discovery.propose.class_answers import class_answers
-from quorate.discovery.propose.columns import divide_alike
+from quorate.discovery.propose.columns import MOST_OPTIONS, divide_alike
 from quorate.discovery.propose.fields import ColumnField, Field, PathField, class_candidates
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.search import readings_of
@@ -75,7 +76,24 @@ def _decide(files: Files, cache: Path, *, is_site: bool) -> Decision:
         answers.append((confirming_option(decision.trial.reading), "the same reading, in spite of this"))
         distinct = {str(option): (option, gives) for option, gives in answers}
         raise DoubtfulReading(decision, doubts[0].text, list(distinct.values()))
+    _ask_between_columns(decision)
     return decision
+
+
+def _ask_between_columns(decision: Decision) -> None:
+    """Raise DoubtfulReading if the titles of several columns fit the classes or the owners equally well."""
+    recipe, files = decision.trial.reading.recipe, decision.files
+    if not (family := files.family_of(recipe)):
+        return
+    columns = family.members[0][0]
+    for role, what in {"class": "classes", "labels": "labels", "owner": "owners"}.items():
+        key, is_chosen = (
+            COLUMN_OF.get(role, role),
+            files.choices.roles.keys() & {"class" if role in OBJECTIVES else role},
+        )
+        if recipe.main_column(role) and not is_chosen and (rivals := columns.rivals(key)):
+            answers = [columns.answer(key, place) for place in (columns.roles[key], *rivals)]
+            raise DoubtfulReading(decision, f"which column has the {what}?", answers[:MOST_OPTIONS])
 
 
 def _try_best(files: Files, cache: Path, *, is_site: bool) -> Decision:

@@ -3,7 +3,7 @@
 import ast
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, get_args
 
@@ -70,6 +70,15 @@ MAX_CAPTION = 10_000
 
 MARKS = FLAGS | {"x": True, "": False}
 """What a column for one class may hold."""
+
+
+TICKS = frozenset({*"✓✔√☑✅+*•●y", "✔\N{VARIATION SELECTOR-16}", "☑\N{VARIATION SELECTOR-16}"})
+CROSSES = frozenset("x\N{MULTIPLICATION SIGN}\N{CYRILLIC SMALL LETTER HA}✕✖✗✘☒❌")
+BLANKS = frozenset("-\N{EN DASH}☐n")
+"""What people write in place of 1 and 0, in lower case."""
+
+
+ANY_MARK = frozenset({*TICKS, *CROSSES, *BLANKS, *(cell for cell, is_set in FLAGS.items() if not is_set)})
 
 
 CHOICES = re.compile(r"""\{\s*["']choices["']\s*:\s*(\[.*\])\s*\}""", re.DOTALL)
@@ -163,11 +172,36 @@ def parse_list(cell: str) -> list[str] | None:
     return None
 
 
-def parse_flag(cell: str, column: str, at: str) -> bool:
+def parse_flag(cell: str, column: str, at: str, marks: Mapping[str, bool] = FLAGS) -> bool:
     """Whether a cell in the column of a class says that the image has it. Raises DataError."""
-    if cell.lower() not in FLAGS:
+    if cell.lower() not in marks:
         raise DataError(f"{at}{column} is {shorten(cell)!r}", hint="write 1 if the image has this label, or else 0")
-    return FLAGS[cell.lower()]
+    return marks[cell.lower()]
+
+
+def marks_in(cells: Iterable[str]) -> Mapping[str, bool]:
+    """What says yes or no in the cells of all the columns for classes: FLAGS, or ticks or crosses in place of 1.
+
+    A cross beside ticks says no. If there are empty cells too, it may say either, so neither mark is understood.
+    """
+    seen = {cell.lower() for cell in set(cells)}
+    ticks, crosses = seen & TICKS, seen & CROSSES
+    if any(map(FLAGS.get, seen)) or not (ticks or crosses) or (ticks and crosses and "" in seen):
+        return FLAGS
+    return FLAGS | dict.fromkeys(crosses | BLANKS, False) | dict.fromkeys(ticks or crosses, True)
+
+
+def marks_and_gaps_in(cells: Collection[str]) -> Mapping[str, bool]:
+    """As `marks_in`. An empty cell says no too, unless other cells do."""
+    marks = marks_in(cells)
+    return marks if any(marks.get(cell.lower()) is False for cell in cells) else {**marks, "": False}
+
+
+def mark_one_each(columns: Sequence[Sequence[str]]) -> bool:
+    """Whether several columns have only ticks or crosses, and no row has two."""
+    marks, rows = marks_in(cell for own in columns for cell in own), set(zip(*columns, strict=True))
+    are_known = len(columns) > 1 and marks != FLAGS and all(are_flags(own, marks) for own in columns)
+    return are_known and all(sum(marks.get(cell.lower(), False) for cell in row) < 2 for row in rows)
 
 
 def parse_caption(text: str, at: str) -> str:
@@ -193,7 +227,8 @@ def are_flags(cells: Iterable[str], marks: Collection[str] = FLAGS) -> bool:
 
 def are_marks(cells: Collection[str]) -> bool:
     """Whether the cells only say yes or no."""
-    return all(cell.lower() in MARKS for cell in cells)
+    seen = {cell.lower() for cell in cells} - {""}
+    return seen <= MARKS.keys() or seen <= TICKS or seen <= CROSSES
 
 
 def cell_values(role: str, cell: str, separator: str | None = None, *, has_choices: bool = True) -> tuple[str, ...]:

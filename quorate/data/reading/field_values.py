@@ -134,7 +134,7 @@ class FieldValues:
 
 def _marked(titles: Sequence[str], cells: Sequence[str]) -> str:
     """The columns that say yes. A row that says no to all is a class too, unlike one with empty cells."""
-    names = [title for title, cell in zip(titles, cells, strict=True) if MARKS[cell.lower()]]
+    names = [title for title, cell in zip(titles, cells, strict=True) if MARKS.get(cell.lower(), True)]
     return " and ".join(names) or ("none of these" if all(cells) else "")
 
 

@@ -3,8 +3,9 @@
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property
+from itertools import chain
 
-from quorate.data.reading.cells import EMPTY, UNCERTAIN, parse_flag
+from quorate.data.reading.cells import EMPTY, UNCERTAIN, marks_in, parse_flag
 from quorate.data.reading.join import JoinedTable
 from quorate.data.reading.tables import TableFile, TableRow, check_column, plain
 from quorate.data.reading.unknown_labels import State
@@ -17,11 +18,12 @@ Cells = tuple[str, ...]
 
 
 def read_states(
-    table: JoinedTable, titles: Sequence[str], owners: Mapping[str, str], marks: Mapping[str, bool]
+    table: JoinedTable, titles: Sequence[str], owners: Mapping[str, str], marks: Mapping[str, bool] | None
 ) -> Iterator[tuple[str, TableRow, States | DataError]]:
     """Each row of each image, with its states or with what is wrong with it. Raises DataError for a wrong title.
 
-    titles: empty for the columns of other tables. owners: by image. marks: the cells that say yes or no.
+    titles: empty for the columns of other tables. owners: by image.
+    marks: the cells that say yes or no; None for those that each file uses.
     """
     for title in filter(None, titles):
         check_column(table.files, title)
@@ -38,15 +40,16 @@ def read_states(
 class _LabelFile:
     """The label columns of one file."""
 
-    def __init__(self, file: TableFile, titles: Sequence[str], marks: Mapping[str, bool]) -> None:
-        self._file, self._titles, self._marks = file, titles, marks
+    def __init__(self, file: TableFile, titles: Sequence[str], marks: Mapping[str, bool] | None) -> None:
+        self._file, self._titles = file, titles
         self._places = [file.columns.get(plain(title)) if title else None for title in titles]
+        self._marks = marks or marks_in(chain(*self._distinct_rows))
 
     def states_of(self, rows: Sequence[TableRow], files: Collection["_LabelFile"]) -> Iterator[States | DataError]:
         """The states in the rows of one owner. files: all that are read together."""
         cells = list(map(self._cells, rows))
         distinct = set(cells)
-        has_gaps = any(cell.lower() in EMPTY for own in distinct for cell in own)  # else the file is read only once
+        has_gaps = any(cell.lower() in EMPTY for own in distinct for cell in own)
         ticked = self._ticked(distinct, files) if has_gaps else ()
         states = {own: self._states(own, ticked) for own in distinct}
         for row, own in zip(rows, cells, strict=True):
@@ -70,11 +73,11 @@ class _LabelFile:
     def _state(self, column: int, cell: str, ticked: Collection[int]) -> State:
         if self._places[column] is None:
             return "no_column"
-        if cell.lower() in EMPTY:
+        if cell.lower() in EMPTY and not (cell and cell.lower() in self._marks):
             return "unticked" if column in ticked and cell != "?" else "empty"
         if cell in UNCERTAIN:
             return "uncertain"
-        return "present" if self._marks.get(cell.lower()) or parse_flag(cell, self._titles[column], "") else "absent"
+        return "present" if parse_flag(cell, self._titles[column], "", self._marks) else "absent"
 
     def _cells(self, row: TableRow) -> Cells:
         width = len(row.cells)
@@ -88,7 +91,11 @@ class _LabelFile:
     @cached_property
     def _zeros(self) -> set[int]:
         """The columns with a 0 in any row, also in those about other images."""
-        return self._having(set(map(self._cells, self._file.rows())), is_set=False)
+        return self._having(self._distinct_rows, is_set=False)
+
+    @cached_property
+    def _distinct_rows(self) -> set[Cells]:
+        return set(map(self._cells, self._file.rows()))
 
     def _is_cut_off(self, row: TableRow) -> bool:
         """Whether the file ends within this row. Other short rows only leave out their empty cells."""

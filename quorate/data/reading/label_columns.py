@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from quorate.data.findings import Finding
 from quorate.data.multimaps import lists_by_key
-from quorate.data.reading.cells import FLAGS, MARKS, are_flags, valid_name
+from quorate.data.reading.cells import MARKS, are_flags, valid_name
 from quorate.data.reading.field_values import FieldValues
 from quorate.data.reading.fields import Placeholder
 from quorate.data.reading.label_cells import States, read_states
@@ -84,7 +84,7 @@ class LabelColumns:
         rows = defaultdict[str, list[tuple[TableRow, States]]](list)
         for table in dict.fromkeys(column.table for column in self._columns):
             titles = [column.title if column.table == table else "" for column in self._columns]
-            marks = FLAGS if self._recipe.flags else MARKS
+            marks = None if self._recipe.flags else MARKS
             for path, row, states in read_states(fields.table(table), titles, owners, marks):
                 if not isinstance(states, DataError):
                     rows[path].append((row, states))

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from quorate.data.findings import Finding
 from quorate.data.reading.caption_files import as_captions, lines_beside
-from quorate.data.reading.cells import FLAGS, MISSING, NO_LABEL, cell_values, parse_flag, valid_name
+from quorate.data.reading.cells import MISSING, NO_LABEL, cell_values, marks_and_gaps_in, parse_flag, valid_name
 from quorate.data.reading.field_values import FieldValues
 from quorate.data.reading.fields import MAIN, Beside, Column, Flags, Placeholder, Source
 from quorate.data.reading.label_columns import LabelColumns
@@ -59,7 +59,7 @@ class RoleValues:
         is_strict = self.is_strict(role, field)
         if isinstance(field, Flags):
             names = {plain(title): title for title in field.titles}
-            read = partial(_one_hot_in, names=names, has_zeros=cache(partial(_has_zeros, names=names)))
+            read = partial(_one_hot_in, names=names, marks_of=cache(partial(_marks_of, names=names)))
         else:
             read = partial(_cell_in, name=plain(field.title), parse=parse, is_strict=is_strict)
         results = self._fields.from_rows(
@@ -155,17 +155,19 @@ def _cell_in(row: TableRow, name: str, parse: Callable[[str], Sequence[str]], *,
     return () if is_missing and not is_strict else parse(cell)
 
 
-def _one_hot_in(row: TableRow, names: Mapping[str, str], has_zeros: Callable[[TableFile], bool]) -> Sequence[str]:
+def _one_hot_in(
+    row: TableRow, names: Mapping[str, str], marks_of: Callable[[TableFile], Mapping[str, bool]]
+) -> Sequence[str]:
     """The title of the column that has a 1. Tools write only the classes that occur in a table, and people no zeros."""
-    filled = (name for name in names if name in row.table.columns and (row.cell(name) or has_zeros(row.table)))
-    labels = [names[name] for name in filled if parse_flag(row.cell(name), names[name], "")]
+    present = (name for name in names if name in row.table.columns)
+    labels = [names[name] for name in present if parse_flag(row.cell(name), names[name], "", marks_of(row.table))]
     if len(labels) != 1:
         raise DataError(f"{len(labels)} of the label_columns have a 1", hint="with one_hot, each row needs exactly one")
     return labels
 
 
-def _has_zeros(file: TableFile, names: Collection[str]) -> bool:
-    return any(FLAGS.get(row.cell(name).lower()) is False for row in file.rows() for name in names)
+def _marks_of(file: TableFile, names: Collection[str]) -> Mapping[str, bool]:
+    return marks_and_gaps_in({row.cell(name) for row in file.rows() for name in names})
 
 
 def _unknown_cells(errors: RowErrors) -> Finding:

@@ -18,7 +18,15 @@ from quorate.data.reading.cells import are_flags
 from quorate.data.reading.group_rules import as_tuple
 from quorate.data.reading.layouts import matching_files
 from quorate.data.reading.path_patterns import Fields
-from quorate.infra.formats.tables import ALL_SEPARATORS, SEPARATORS, WITH_SPACES, Fit, Table, open_table
+from quorate.infra.formats.tables import (
+    ALL_SEPARATORS,
+    SEPARATORS,
+    WITH_SPACES,
+    Fit,
+    Table,
+    open_table,
+    with_joined_header,
+)
 from quorate.infra.formats.text_encoding import text_encoding
 from quorate.schemas.base import Frozen
 from quorate.schemas.collected_errors import ErrorCollector
@@ -26,8 +34,11 @@ from quorate.schemas.errors import DataError
 from quorate.schemas.validation_errors import shorten, suggestion
 
 GROUP_NAME = re.compile(
-    r"((patient|pat|pt|subject|person|case|lesion|study|exam|accession|video|clip|part|serial|specimen|slide|sample"
-    r"|lot|wafer|module)(id|no|nr|num|number|uid|instanceuid|name|code)?|mrn|pid|group(id)?)"
+    r"((anon|pseudo)(nym|ym)?(i[sz]ed|ous)?|deid(entified)?|hashed|unique|id(of)?(the)?|hospital(?=mrn))?"
+    r"(patient|pat|pt|subject|subj|participant|person|mrn|medicalrecord|nhs(?=n)|pid|case|lesion|study|exam|accession"
+    r"|video|clip|part|serial|specimen|slide|sample|lot|wafer|module)"
+    r"(id|no|nr|nbr|num|number|uid|uuid|instanceuid|name|code|key|ref|reference|identifier|identification|mrn"
+    r"|(medical)?record|hash(ed)?|(anon|pseudo)(nym|ym)?(i[sz]ed|ous)?){0,3}|group(id)?"
 )
 """Names of columns that say which patient, part or video an image shows, without separators."""
 
@@ -91,7 +102,8 @@ class TableFile:
     @cached_property
     def columns(self) -> dict[str, int]:
         """The index of each column by its plain name and by its number."""
-        return column_indices(self.header, self.text.short_titles(self.header))
+        groups = {plain(name): place for name, place in self.text.header.places.items()}
+        return groups | column_indices(self.header, self.text.short_titles(self.header))
 
     @cached_property
     def series(self) -> dict[str, list[str]]:
@@ -202,8 +214,10 @@ def open_by_key(file: Path, fields: Fields, join: Join, is_known: Callable[[Sequ
 
 
 def _open(file: Path, fit: Fit, join: Join, separators: Sequence[str]) -> Table:
-    captions = caption_table(file) if IMAGE in join.key else None
-    return captions or open_table(file, fit, join.encoding, 2, separators)
+    if IMAGE in join.key and (captions := caption_table(file)):
+        return captions
+    table = open_table(file, fit, join.encoding, 2, separators)
+    return with_joined_header(table, fit) if join.header else table
 
 
 def check_column(tables: Sequence[TableFile], title: str) -> None:

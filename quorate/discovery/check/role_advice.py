@@ -13,7 +13,7 @@ from quorate.data.reading.tables import is_group_name
 from quorate.discovery.check.trial import Trial
 from quorate.discovery.options import Option, either
 from quorate.discovery.propose.class_answers import class_answers
-from quorate.discovery.propose.columns import divide_alike, label_rank
+from quorate.discovery.propose.columns import divide_alike
 from quorate.discovery.propose.fields import (
     DIGIT,
     MOST,
@@ -27,6 +27,7 @@ from quorate.discovery.propose.fields import (
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.sheets import shape
 from quorate.discovery.propose.tables import NOT_LABELS
+from quorate.discovery.propose.titles import label_rank
 from quorate.infra.terminal.formatting import counted
 
 FEWEST_NAMES = 40

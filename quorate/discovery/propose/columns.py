@@ -8,22 +8,28 @@ from dataclasses import replace
 from functools import cached_property
 
 from quorate.data.reading.caption_files import IMAGE, are_phrases
-from quorate.data.reading.cells import CHOICES, FLAGS, NO_LABEL, SLIPS, are_flags, cell_values, loose_id
+from quorate.data.reading.cells import (
+    ANY_MARK,
+    CHOICES,
+    NO_LABEL,
+    SLIPS,
+    are_flags,
+    cell_values,
+    loose_id,
+    mark_one_each,
+    marks_and_gaps_in,
+    marks_in,
+)
 from quorate.data.reading.old_keys import TARGETS
 from quorate.data.reading.part_names import part_named
 from quorate.data.reading.path_patterns import Fields
 from quorate.data.reading.rows import FEW_DISPUTED
 from quorate.data.reading.tables import ANNOTATOR, caption_series, column_indices, is_group_name, plain
-from quorate.discovery.options import Option, Question
+from quorate.discovery.options import Answer, Option, Question
 from quorate.discovery.propose.sheets import Sheet, sample, unsaved_formulas
+from quorate.discovery.propose.titles import Fit, Title, label_rank, title_of, title_words
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
-
-LABEL_WORDS = (
-    *("label", "class", "classification", "diagnosis", "dx", "category"),
-    *("target", "finding", "defect", "choice", "species"),
-)
-"""Words in the name of a column with labels, the likeliest first."""
 
 CAPTION_NAMES = ("caption", "captions", "text")
 CAPTION_WORDS = (
@@ -38,7 +44,7 @@ ROLE_NAMES = {
     "domain": re.compile("domain"),
 }
 
-PERSON = re.compile("pat|subject|person|mrn|pid", re.IGNORECASE)
+PERSON = re.compile("pat|subj|participant|person|mrn|record|nhs|pid", re.IGNORECASE)
 
 FEWEST_GROUPS = 8
 """With fewer values, a column such as `part` names kinds, not pieces."""
@@ -50,7 +56,7 @@ NO_LABEL_NAMES = ("sex", "gender")
 """Columns that often have 0 and 1 beside those of the labels."""
 
 MOST_OPTIONS = 6
-_MANY_VALUES = 12
+_FEW_VALUES, _MANY_VALUES = 9, 12
 
 
 class Columns:
@@ -99,8 +105,7 @@ class Columns:
         if len(names) < 2 and not self._chosen_flags:
             return {}
         cells = {name: [cell.lower() for cell in sheet.values(sheet.index_of(name))] for name in names}
-        has_zeros = any(FLAGS.get(cell) is False for own in cells.values() for cell in set(own))
-        marks = FLAGS if has_zeros else FLAGS | {"": False}
+        marks = marks_and_gaps_in(set[str]().union(*cells.values()))
         return {name: list(map(marks.get, own)) for name, own in cells.items()}
 
     @cached_property
@@ -149,7 +154,30 @@ class Columns:
     def candidates(self) -> list[int]:
         """The unused columns that could hold classes. Those with very many values come last."""
         found = [i for i in self._free if 2 <= self._distinct(i) <= max(2, len(self.sheet.rows) // 2)]
-        return sorted(found, key=lambda i: (not label_rank(self.sheet.header[i]), self._distinct(i) > _MANY_VALUES))
+        return sorted(found, key=lambda i: (self._title(i).fit, self._distinct(i) > _MANY_VALUES))
+
+    def rivals(self, role: str) -> list[int]:
+        """The other columns whose titles fit `client` or the labels as well as the guessed one, but which disagree.
+
+        A column with many rare values is none.
+        """
+        if (column := self.roles.get(role)) is None or self._chosen.keys() & (TARGETS if role in TARGETS else {role}):
+            return []
+        if plain(self.sheet.header[self.sheet.path]) == "path" and self._title(column).names[0] == role:
+            return []  # the short form of an experiment reads just this column
+        fitting = (
+            [i for i in self.candidates if self._fits(role, i)] if role == "client" else self._named_labels(column)
+        )
+        values = self.sheet.values(column)
+        usable = (i for i in fitting if i in self.candidates and self._distinct(i) <= max(_FEW_VALUES, len(values) / 5))
+        return [i for i in usable if not divide_alike(self.sheet.values(i), values)]
+
+    def answer(self, role: str, column: int) -> Answer:
+        """The option that gives a column a role, with its group and some of its values."""
+        if role in ("label", "labels"):
+            role = "labels" if self._has_several_labels(column) else "label"
+        group, examples = self._title(column).group, self.whole.examples(column)
+        return Option(columns={role: self.sheet.header[column]}), f"below {group}: {examples}" if group else examples
 
     @cached_property
     def caption_title(self) -> str:
@@ -208,14 +236,12 @@ class Columns:
         if error := unsaved_formulas(sheet.file, sheet.rows):
             return error
         message = f"{sheet.file}: which column has the classes?"
-        answers = [
-            (Option(columns={"labels" if self._has_several_labels(i) else "label": sheet.header[i]}), sheet.examples(i))
-            for i in self.candidates
-        ]
+        answers = [self.answer("label", i) for i in self.candidates]
         if not answers and (error := self.too_few_captions()):
             return error
         if not answers:
-            hint = "it needs two different labels, as text and not as colours; or add --role caption=COLUMN"
+            hint = "it needs two different labels, as text and not as colours, or a column for each class with 1 or x"
+            hint += "; or add --role caption=COLUMN"
             return DataError(message, hint=hint)
         return Question(message, answers[:MOST_OPTIONS])
 
@@ -232,24 +258,43 @@ class Columns:
         return [i for i, name in enumerate(self.sheet.header) if name and i not in self.roles.values()]
 
     def _flags_among(self, columns: Sequence[int]) -> list[str]:
-        """The titles of those columns that have 0 or 1 for a label."""
+        """The titles of those columns that have 0 or 1 for a label, or marks. A group such as `Findings` has all."""
         sheet = self.whole
-        named = (i for i in columns if sheet.has_header and plain(sheet.header[i]) not in NO_LABEL_NAMES)
-        return [sheet.header[i] for i in named if are_flags(sheet.values(i))]
+        named = [i for i in columns if sheet.has_header and plain(sheet.header[i]) not in NO_LABEL_NAMES]
+        grouped = self._flag_columns([i for i in named if Title(self._title(i).group).fit < Fit.DOUBTFUL])
+        return [sheet.header[i] for i in (grouped if len(grouped) > 1 else self._flag_columns(named))]
+
+    def _flag_columns(self, columns: Sequence[int]) -> list[int]:
+        """Those with 0 or 1, unless others have a mark for one class each. A single column of marks does not count."""
+        cells = {i: self.whole.values(i) for i in columns}
+        flags = [i for i, own in cells.items() if are_flags(own)]
+        marked = {i: own for i, own in cells.items() if i not in flags and are_flags(own, ANY_MARK)}
+        marks = marks_in(set[str]().union(*marked.values()))
+        marked = {i: own for i, own in marked.items() if are_flags(own, marks)}
+        are_meant = len(flags) < 2 or mark_one_each(list(marked.values()))
+        return list(marked) if len(marked) > 1 and are_meant else flags
+
+    def _title(self, column: int) -> Title:
+        return title_of(self.whole, column)
 
     def _distinct(self, column: int) -> int:
         return len(set(self.sheet.values(column)) - {""})
 
     def _preference(self, column: int) -> tuple[bool, int]:
         """A person comes first, and then the column with fewer values, because a lot has several parts."""
-        return not PERSON.search(self.sheet.header[column]), self._distinct(column)
+        return not PERSON.search(self._group_name(column)), self._distinct(column)
+
+    def _group_name(self, column: int) -> str:
+        """What in its title says that a column names patients or parts; empty if nothing does."""
+        return next(filter(is_group_name, self._title(column).names), "")
 
     def _fits(self, role: str, column: int) -> bool:
-        name, values = plain(self.sheet.header[column]), set(self.sheet.values(column))
+        values = set(self.sheet.values(column))
         if role == "group":
+            name = self._group_name(column)
             fewest = 3 if PERSON.search(name) else FEWEST_GROUPS
-            return is_group_name(name) and fewest <= len(set(map(loose_id, values))) < len(self.sheet.rows)
-        is_named = bool(ROLE_NAMES[role].fullmatch(name))
+            return bool(name) and fewest <= len(set(map(loose_id, values))) < len(self.sheet.rows)
+        is_named = any(map(ROLE_NAMES[role].fullmatch, self._title(column).names))
         if role == "split":
             is_mostly = is_named and nearly_all(self.sheet.values(column), part_named)
             return is_mostly or (all(map(part_named, values)) and len(values) > 1)
@@ -257,21 +302,39 @@ class Columns:
 
     def _guess_target(self) -> dict[str, int]:
         """The column with labels or captions, if the names or the values leave no doubt."""
-        ranks = {i: rank for i in self._free if (rank := label_rank(self.sheet.header[i]))}
-        if any(NO_FINDING.fullmatch(plain(self.sheet.header[i])) for i in ranks):
-            flags = self._flags_among(self._free)
-            ranks = {i: rank for i, rank in ranks.items() if len(flags) < 2 or self.sheet.header[i] not in flags}
+        named = self._named_labels()
         captions = [i for i in self._free if plain(self.sheet.header[i]) in CAPTION_NAMES]
-        if captions and not ranks:
+        if captions and not named:
             return {"caption": captions[0]}
-        if not ranks and self.caption_title and len(self._flags_among(self._free)) < 2:
+        if not named and self.caption_title and len(self._flags_among(self._free)) < 2:
             column = self.sheet.index_of(self.caption_title)
             if column in self._free:
                 return {"caption": column}
-        if not ranks and (len(self._free) != 1 or not self.candidates):
+        if not named and (len(self._free) != 1 or not self.candidates):
             return {}
-        column = min(ranks, key=ranks.__getitem__) if ranks else self.candidates[0]
+        column = (named or self.candidates)[0]
         return {"labels": column} if self._has_several_labels(column) else {"label": self._in_words(column)}
+
+    def _named_labels(self, *taken: int) -> list[int]:
+        """Of the free columns and these, those whose titles suit the labels best, the likeliest first."""
+        titles = {i: title for i in (*taken, *self._free) if (title := self._title(i)).fit < Fit.DOUBTFUL}
+        for_one_class, candidates = self._for_one_class(titles), [*taken, *self.candidates]
+        ranks = {i: label_rank(title.own) for i, title in titles.items() if i not in for_one_class}
+        groups = {titles[i].group for i, rank in ranks.items() if rank}
+        # A column without a fitting title of its own only counts if no other in its group has one.
+        named = [i for i, rank in ranks.items() if rank or (i in candidates and titles[i].group not in groups)]
+        best = min((titles[i].fit for i in named), default=None)
+        return sorted((i for i in named if titles[i].fit == best), key=lambda i: (not ranks[i], ranks[i]))
+
+    def _for_one_class(self, titles: Mapping[int, Title]) -> list[int]:
+        """Of some columns that are called like labels, those that are one class each, as `No Finding` is."""
+        flags = self._flags_among(self._free) if titles else []
+        found = [i for i in titles if self.sheet.header[i] in flags and len(flags) > 1]
+        if any(NO_FINDING.fullmatch(plain(title.own)) for title in titles.values()):
+            return found
+        qualified = [i for i in found if Title(titles[i].own).fit != Fit.EXACT]
+        are_marks = mark_one_each([self.whole.values(self.whole.index_of(name)) for name in flags])
+        return found if are_marks else qualified if len(qualified) > 1 else []
 
     def _kind_of_target(self, column: int) -> str:
         if plain(self.sheet.header[column]) in CAPTION_NAMES:
@@ -312,21 +375,10 @@ def nearly_all(cells: Sequence[str], is_known: Callable[[str], object]) -> bool:
     return slips <= round(SLIPS * len(cells))
 
 
-def label_rank(name: str) -> tuple[int, int] | None:
-    """How much the name of a column suggests labels: the lower, the more. None if it does not."""
-    words = _words(name)
-    ranks = [i for i, known in enumerate(LABEL_WORDS) if {known, f"{known}s"} & set(words)]
-    return (len(words), ranks[0]) if ranks else None
-
-
 def likely_captions(titles: Collection[str]) -> list[str]:
     """The titles that suggest captions, the likeliest first."""
-    texts = {title: " ".join(_words(title)) for title in titles}
+    texts = {title: " ".join(title_words(title)) for title in titles}
     return [title for word in CAPTION_WORDS for title in titles if re.search(rf"\b{word}s?\b", texts[title])]
-
-
-def _words(name: str) -> list[str]:
-    return re.findall(r"[^\W_]+", plain(re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name)))
 
 
 def divide_alike(one: Sequence[object], other: Sequence[object]) -> bool:

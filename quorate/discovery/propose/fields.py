@@ -15,9 +15,9 @@ from quorate.data.reading.name_words import stem
 from quorate.data.reading.part_names import part_named, parts_of
 from quorate.data.reading.path_fields import FILE_NAME, WHOLE_NAME, PathValues, Place
 from quorate.data.reading.tables import Join
-from quorate.discovery.propose.columns import label_rank
 from quorate.discovery.propose.sheets import SAMPLE, sample
 from quorate.discovery.propose.tables import Family
+from quorate.discovery.propose.titles import label_rank
 
 DIGIT = re.compile(r"\d")
 HASH = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|(?=\d*[a-f])[0-9a-f]{24,}", re.IGNORECASE)

@@ -11,7 +11,8 @@ from quorate.data.reading.caption_files import caption_table
 from quorate.data.reading.file_tree import FileTree
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.tables import is_group_name, plain
-from quorate.discovery.propose.columns import CAPTION_NAMES, ROLE_NAMES, label_rank, likely_captions
+from quorate.discovery.propose.columns import CAPTION_NAMES, ROLE_NAMES, likely_captions
+from quorate.discovery.propose.titles import label_rank
 from quorate.discovery.reading import COLUMN_OF, Choices, Reading
 from quorate.infra.formats.tables import open_table
 from quorate.schemas.errors import ConfigError, DataError

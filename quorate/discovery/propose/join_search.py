@@ -15,7 +15,7 @@ from quorate.data.reading.tables import Join, numbered, plain
 from quorate.discovery.propose.fields import Field
 from quorate.discovery.propose.sheets import Sheet, lists_folders, sample, shape
 from quorate.infra.formats import json_tables
-from quorate.infra.formats.tables import ALL_SEPARATORS, SEPARATORS, open_table
+from quorate.infra.formats.tables import ALL_SEPARATORS, SEPARATORS, open_table, with_joined_header
 from quorate.schemas.errors import DataError
 
 MOST_KEYS = 12
@@ -145,7 +145,11 @@ class JoinSearch:
 
 def _sheet(file: Path, encoding: str | None, separators: Sequence[str]) -> Sheet:
     """All rows but the titles, with the header as the first if there is one. Raises DataError."""
-    table = open_table(file, lambda cells: min(3, any(cells) + sum(map(bool, cells[1:]))), encoding, 3, separators)
+
+    def width(cells: Sequence[str]) -> int:
+        return min(3, any(cells) + sum(map(bool, cells[1:])))
+
+    table = with_joined_header(open_table(file, width, encoding, 3, separators), width)
     rows = [cells for _, cells in table.rows()]
     below = [cells for _, cells in table.rows(table.top)] if table.top > 1 else rows
     are_titles = sum(sum(map(bool, cells)) > 1 for cells in rows[: len(rows) - len(below)]) < 3

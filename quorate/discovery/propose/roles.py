@@ -7,7 +7,7 @@ from functools import cached_property
 from pathlib import Path
 
 from quorate.data.findings import Finding
-from quorate.data.reading.cells import are_flags
+from quorate.data.reading.cells import are_flags, mark_one_each
 from quorate.data.reading.fields import Source
 from quorate.data.reading.layouts import match_layout
 from quorate.data.reading.path_fields import Place
@@ -59,7 +59,8 @@ class Roles:
             return None
         if len(columns) == 1:
             return None if family.lacks_somewhere(columns[0].title) else family
-        has_flags = family.sheets[0].has_header and all(are_flags(field.values) for field in columns)
+        cells = [field.values for field in columns]
+        has_flags = family.sheets[0].has_header and (all(map(are_flags, cells)) or mark_one_each(cells))
         return family if has_flags and not chosen[0].ticks_one_class else None
 
     def of_table(self, family: Family) -> Reading:

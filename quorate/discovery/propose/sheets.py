@@ -2,8 +2,8 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from itertools import dropwhile, filterfalse, islice, takewhile
 from pathlib import Path
 from posixpath import dirname
@@ -13,7 +13,7 @@ from quorate.data.reading.caption_files import caption_table
 from quorate.data.reading.image_index import ImageIndex
 from quorate.data.reading.name_words import stem, words
 from quorate.data.reading.tables import column_indices, plain
-from quorate.infra.formats.tables import WITH_SPACES, Fit, Table, open_table
+from quorate.infra.formats.tables import WITH_SPACES, Fit, Table, open_table, with_joined_header
 from quorate.infra.formats.workbooks import SAVE_FORMULAS, UNSAVED
 from quorate.schemas.errors import DataError
 from quorate.schemas.validation_errors import shorten, suggestion
@@ -45,6 +45,7 @@ class Sheet:
     rival: another column that fits just as well, but names other images.
     folders: the columns that tell images with one name apart. The column `path` then has their whole paths.
     has_other_extensions: some rows name an image as it was before a conversion, such as `7.dcm` for `7.png`.
+    groups: by title, what stands above it in a header of several rows.
     """
 
     file: Path
@@ -57,6 +58,7 @@ class Sheet:
     has_other_extensions: bool = False
     encoding: str | None = None
     short_titles: Sequence[str] = ()
+    groups: Mapping[str, str] = field(default_factory=dict)
 
     def values(self, column: int) -> list[str]:
         """The cells of a column."""
@@ -96,23 +98,19 @@ def read_sheet(file: Path, index: ImageIndex, encoding: str | None, path: str | 
     table = open_table(file, names_image, encoding, separators=WITH_SPACES)
     if not any(names_image(cells) for _, cells in islice(table.rows(table.top), 1)):
         table = _with_late_top(file, encoding, names_image)
-    table = _below_header(table, index)
+    table, header = _header(_below_header(table, index), index)
     rows = [cells for _, cells in table.rows()]
     above = [cells for number, cells in takewhile(lambda row: row[0] < table.top, table.rows())]
     if len(rows) <= len(above) or len(first := rows[len(above)]) < 2:
         return None
-    header = next((cells for cells in above if _is_as_wide(cells, first)), None)
-    header = None if header and _is_like_a_row(header, first, index) else header
-    header = _below_groups(header, rows, index) if header else None
     body = list(dropwhile(lambda cells: cells != header, rows))[1:] if header else rows
     titles = header or [str(i + 1) for i in range(len(first))]
-    sheet = Sheet(
-        file, titles, body, has_header=bool(header), encoding=encoding, short_titles=table.short_titles(titles)
-    )
-    columns = [sheet.index_of(path)] if path else [i for i, name in enumerate(sheet.header) if name]
+    sheet = Sheet(file, titles, body, has_header=bool(header), encoding=encoding)
+    sheet = replace(sheet, short_titles=table.short_titles(titles), groups=table.header.groups)
+    columns = [sheet.index_of(path)] if path else _path_columns(sheet)
     scores = {column: _path_score(sheet, column, index) for column in columns}
     best = max(scores, key=scores.__getitem__)
-    equals = (i for i in columns if i != best and scores[i] == scores[best])
+    equals = (i for i in columns if i != best and titles[i] and scores[i] == scores[best])
     rival = next((i for i in equals if _images(sheet, i, index) != _images(sheet, best, index)), None)
     sheet = replace(sheet, path=best, rival=rival)
     if not scores[best][0] or lists_folders(sheet, index):
@@ -125,14 +123,21 @@ def _completed(sheet: Sheet, index: ImageIndex) -> Sheet:
     return _with_folders(replace(sheet, has_other_extensions=any(are_converted)), index)
 
 
-def _below_groups(header: list[str], rows: list[list[str]], index: ImageIndex) -> list[str]:
-    """The header, or the next row if that has a title for each column and this one only names groups of columns."""
-    place = rows.index(header) + 1
-    titles, *body = rows[place : place + SAMPLE]
-    if "" not in header[1:] or not all(titles) or not body or any(map(index.named, titles)):
-        return header
-    is_repeated = any(a == b for row in body for a, b in zip(row, titles, strict=False))
-    return header if is_repeated or _is_like_a_row(titles, body[0], index) else titles
+def _header(table: Table, index: ImageIndex) -> tuple[Table, list[str] | None]:
+    """The table with its titles in one row, and that row. Its top is the first row that names an image."""
+    joined = with_joined_header(table, lambda _: 0)
+    number, titles = max(joined.header.rows.items(), default=(table.top, []))
+    first = next((cells for _, cells in table.rows(table.top)), [])
+    if number < table.top and _is_as_wide(titles, first):
+        return replace(joined, top=table.top), titles
+    above = takewhile(lambda row: row[0] < table.top, table.rows())
+    header = next((cells for _, cells in above if _is_as_wide(cells, first)), None)
+    return table, None if header and _is_like_a_row(header, first, index) else header
+
+
+def _path_columns(sheet: Sheet) -> list[int]:
+    """The columns that may name images. pandas does not name its index, which may also just count the rows."""
+    return [i for i, name in enumerate(sheet.header) if name or not "".join(sheet.values(i)).isdecimal()]
 
 
 def unsaved_formulas(file: Path, rows: Iterable[Sequence[str]]) -> DataError | None:
@@ -210,7 +215,7 @@ def _path_score(sheet: Sheet, column: int, index: ImageIndex) -> tuple[float, bo
     images, cells = _images(sheet, column, index), sheet.values(column)[:SAMPLE]
     fits = [bool(name.search(plain(sheet.header[column]))) for name in PATH_NAMES]
     share, has_names = len(set(images) - {""}) / len(images), not "".join(cells).isdecimal()
-    return round(share, 1) or (share if has_names else 0), has_names, fits
+    return round(share, 1) or (share if has_names else 0), has_names, [*fits, bool(sheet.header[column])]
 
 
 def _images(sheet: Sheet, column: int, index: ImageIndex) -> list[str]:

@@ -24,6 +24,7 @@ from quorate.discovery.propose.columns import ROLE_NAMES, Columns, divide_alike,
 from quorate.discovery.propose.levels import Level, layout_of, levels_of, role
 from quorate.discovery.propose.sheets import Sheet, read_sheet, shape
 from quorate.discovery.propose.table_rows import Row, parts_in, rows_of
+from quorate.discovery.propose.titles import Fit, title_of
 from quorate.discovery.reading import Choices, Reading
 from quorate.infra.formats.tables import WrongEncoding
 from quorate.schemas.errors import DataError
@@ -85,7 +86,7 @@ class Family(NamedTuple):
         if not sheet.has_header:
             return f"column{place + 1}"
         title = sheet.header[place]
-        is_shared = all(plain(title) in map(plain, own.header) for own in self.sheets)
+        is_shared = title and all(plain(title) in map(plain, own.header) for own in self.sheets)
         return title if is_shared or title in self.flags else str(place + 1)
 
     def join(self) -> Join:
@@ -307,7 +308,8 @@ def _score(columns: Columns, rows: Sequence[Row], levels: Sequence[Level], *, ha
         return LAST_RESORT
     if any(divide_alike(level.names, [row.label for row in rows]) for level in levels):
         return 1.0 if has_fields or columns.roles.keys() & {"group", "split", "client", "domain"} else -1.0
-    is_named = "label" in columns.roles and CLEAR_LABEL.search(columns.sheet.header[columns.roles["label"]])
+    title = title_of(columns.sheet, columns.roles["label"]) if "label" in columns.roles else None
+    is_named = title and title.fit != Fit.DOUBTFUL and CLEAR_LABEL.search(str(title))
     has_label_columns = columns.flags and (has_fields or CLEAR_LABEL.search(columns.sheet.file.name))
     return 1.0 if is_named or has_label_columns else -1.0
 

@@ -17,9 +17,9 @@ from quorate.data.reading.tables import TableFile, plain
 from quorate.discovery.check.trial import read
 from quorate.discovery.decision import Decision
 from quorate.discovery.options import Answer, Option, Question, either
-from quorate.discovery.propose.columns import label_rank
 from quorate.discovery.propose.search import MOST_OTHERS
 from quorate.discovery.propose.sheets import Sheet
+from quorate.discovery.propose.titles import label_rank
 from quorate.discovery.reading import COLUMN_OF
 from quorate.infra.terminal.formatting import counted
 from quorate.schemas.errors import DataError
