@@ -138,13 +138,18 @@ def measure(result: quorate.Result, trials: list[Trial]) -> dict[str, float]:
             if kind in others:
                 found[f"{kind}: rank correlation"].append(spearmanr(heat.ravel(), made.heat.ravel()).statistic)
             if truth is not None:
-                shown = np.asarray(Image.fromarray(truth.astype("f4")).resize(heat.shape, Image.Resampling.BOX)) > 0.01
+                shown = patches_of(truth, heat)
                 found[f"{kind}: hit"].append(float(shown.mean() if kind == "chance" else shown.flat[heat.argmax()]))
                 found[f"{kind}: AUC"].append((heat[shown][:, None] > heat[~shown]).mean())
     means = {key: fmean(values) for key, values in sorted(found.items())}
     return {
         key: round(mean, 3) for key, mean in (means | {"cost": means["with map s"] / means["prediction s"]}).items()
     }
+
+
+def patches_of(truth: Array, heat: Array) -> Array:
+    """Whether each patch of a map has some of these pixels."""
+    return np.asarray(Image.fromarray(truth.astype("f4")).resize(heat.shape, Image.Resampling.BOX)) > 0.01
 
 
 def hottest_hidden(pixels: torch.Tensor, heat: Array) -> torch.Tensor:

@@ -298,7 +298,8 @@ class Result:
         """A row for each image, with a heat map of its likeliest class, or else of the class `of`.
 
         class, probability: of that class; image: what the model saw, uint8 (height, width, 3); map: a number for each
-        patch of it, float32 (rows, columns), above 0 where it speaks more for the class than the other patches do.
+        patch of it, float32 (rows, columns), above 0 where it speaks more for the class than the other patches do;
+        warning: why the maps of this model cannot be trusted, or None.
         Raises DataError, and ConfigError if the model cannot have maps.
         """
         from quorate.api._maps import map_rows  # noqa: PLC0415

@@ -22,7 +22,7 @@ from quorate.models._tower_shape import depth_and_width
 from quorate.schemas.errors import ConfigError
 
 SMALLEST_GRID = 7
-"""A ResNet's patches are the positions of its last stage that has this many a side."""
+"""A ResNet's patches are the positions of its last stage. It has 7 a side with 224 pixels."""
 
 
 def has_patches(backbone: Backbone) -> bool:
@@ -35,13 +35,19 @@ def has_patches(backbone: Backbone) -> bool:
     return is_known and backbone.transform is not None and "multimodal_cfg" not in architecture
 
 
+def is_coarse(clip: Clip) -> bool:
+    """Whether this is a ResNet with too few patches for a map. Weights in its earlier stages miss the evidence."""
+    tower = clip._model.visual
+    return hasattr(tower, "layer4") and tower.image_size // 32 < SMALLEST_GRID
+
+
 @torch.enable_grad()
 def weighted_features(clip: Clip, pixels: torch.Tensor, blocks: Sequence[int]) -> tuple[torch.Tensor, torch.Tensor]:
     """The raw features (D,) of a preprocessed image (3, H, W), and the weights (S, S) that they depend on.
 
     Both are on the CPU. blocks: the inner blocks whose statistics follow the embedding. Raises ConfigError.
     """
-    name = _last_layer(clip._model.visual, pixels.shape[-1])
+    name = _last_layer(clip._model.visual)
     layer = _WeightedLayer(clip._model.visual.get_submodule(name), is_pool=name.endswith("attn_pool"))
     tower: Any = replaced(clip._image_encoder.visual, {name: layer})
     x = pixels[None].to(clip.device, DTYPES[clip.checkpoint.precision])
@@ -55,10 +61,10 @@ def weighted_features(clip: Clip, pixels: torch.Tensor, blocks: Sequence[int]) -
     return torch.cat([found["image_features"][0].float().cpu(), *statistics]), layer.weights
 
 
-def _last_layer(tower: Any, side: int) -> str:
+def _last_layer(tower: Any) -> str:
     """The name of the layer in which the weights act."""
     if hasattr(tower, "layer4"):
-        return f"layer{max((n for n in (2, 3, 4) if side >> (n + 1) >= SMALLEST_GRID), default=1)}"
+        return "layer4"
     prefix, trunk = ("trunk.", tower.trunk) if hasattr(tower, "trunk") else ("", tower)
     if getattr(trunk, "attn_pool", None) is not None:
         return f"{prefix}attn_pool"

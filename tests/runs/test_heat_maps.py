@@ -15,9 +15,10 @@ from click.testing import CliRunner
 from PIL import Image, ImageOps
 
 import quorate
+from benchmarks.photos import resnet_maps
 from benchmarks.photos.maps import hottest_hidden, with_random_head
 from quorate.cli.app import quorate as cli
-from quorate.learning.inference.heat_maps import HeatMap, Mapper, median_of
+from quorate.learning.inference.heat_maps import NOISY, HeatMap, Mapper, median_of
 from quorate.reports.html.map_pictures import pictures_of
 from quorate.use.predicting import maps_page
 from tests.support.marked_images import GRID, draw, marked, train
@@ -97,6 +98,31 @@ def test_hiding_the_hottest_tenth_costs_far_more_than_hiding_a_random_one(name):
     assert hottest > 0.3 and hottest > 3 * random
 
 
+@pytest.mark.parametrize("backbone", ["small", "tiny"])
+def test_the_maps_of_a_bundled_resnet_find_the_quarter_of_each_label(backbone):
+    draw = np.random.default_rng(1)
+    scenes = [resnet_maps.shapes(number, resnet_maps.QUARTERS, draw) for number in range(200)]
+    table = resnet_maps.save(scenes[:120], Path(f"{backbone}-shapes"))
+    written = quorate.init(table, backbone=backbone, defaults="0.38", verbose=False)
+    result = quorate.run(written, evaluate={"alone": False}, verbose=False)
+    for label, corner in ("disc", (0, 0)), ("wedge", (1, 1)):
+        rows = result.maps([image for image, masks in scenes[120:] if len(masks) == 2], of=label)
+        quarters = [tuple(place // 4 for place in divmod(row["map"].argmax(), 8)) for row in rows]
+        assert quarters.count(corner) > (15 if backbone == "small" else 10), label  # of 20; chance gives 5
+        assert all(row["map"].shape == (8, 8) and abs(row["map"].mean()) < 1e-4 for row in rows)
+        assert all(row["map"].dtype == np.float32 and row["warning"] is None for row in rows)
+
+
+@pytest.mark.parametrize("name", ["logistic", "lora"])
+def test_only_a_tuned_transformer_warns_wherever_its_map_appears(name, tmp_path):
+    warning = model(name).maps(marked(0, red=5))[0]["warning"]
+    assert warning == {"logistic": None, "lora": NOISY}[name]
+    assert predict(name, "images/a/red/1.png", "--maps", page := tmp_path / "maps.html").exit_code == 0
+    assert ("Do not trust" in page.read_text()) == bool(warning)
+    with served(model(name)._classifier) as client:
+        assert client.post("/map?class=red", content=saved(marked(0), "PNG")).json()["warning"] == warning
+
+
 def test_the_maps_of_lora_come_from_the_tuned_tower():
     result = model("lora")
     mapper, pixels = Mapper(result._classifier), result.model.preprocess(marked(500, red=5))[None]
@@ -138,11 +164,12 @@ def test_a_map_belongs_to_the_upright_crop():
     assert np.array_equal(row["image"], upright) and row["map"].argmax() == 1
 
 
-@pytest.mark.parametrize("name", ["logistic", "lora"])
+@pytest.mark.parametrize("name", ["logistic", "lora", "tiny"])
 def test_a_gpu_gives_the_same_map(name):
-    (expected,) = model(name).maps(image := marked(0, red=6))
+    result = train(name, model={"backbone": {"name": name}}) if name == "tiny" else model(name)
+    (expected,) = result.maps(image := marked(0, red=6))
     with simulated_gpu() as gpu:
-        there = quorate.load(model(name).folder)
+        there = quorate.load(result.folder)
         (found,) = there.maps(image)
         assert gpu.refused == [] and there._classifier.features.backbone.device.type == "cuda"
     np.testing.assert_allclose(found["map"], expected["map"], atol=1e-3 * expected["map"].max())

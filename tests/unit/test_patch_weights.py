@@ -6,7 +6,7 @@ from torch.nn import functional
 
 from quorate.compute.tensors import generator
 from quorate.models._inner_blocks import inner_blocks
-from quorate.models._patch_weights import _WeightedAttention, has_patches, weighted_features
+from quorate.models._patch_weights import _WeightedAttention, has_patches, is_coarse, weighted_features
 from quorate.models.open_clip import OpenClip
 from quorate.models.tiny import Tiny
 from tests.support.medical_clips import save_biomedclip, save_medsiglip
@@ -23,7 +23,6 @@ TOWERS = {
     "bf16": (lambda folder: clip(folder, "B/32", "bf16"), 4),
     "autocast": (lambda folder: clip(folder, "B/32", "auto"), 4),
     "ResNet": (lambda folder: clip(folder, "ResNet"), 7),
-    "bundled": (lambda _: Tiny(Tiny.Params()), 8),
     "SigLIP in int8": (lambda folder: saved(save_medsiglip, folder, 70, precision="int8"), 5),
     "timm": (lambda folder: saved(save_biomedclip, folder, inspect_tower=True), 10),
 }
@@ -42,6 +41,11 @@ def test_the_features_stay_and_the_embedding_depends_on_every_patch(kind, tmp_pa
     assert has_patches(backbone) and (features - expected).norm() < (1e-5 if is_exact else 0.02) * expected.norm()
     (gradient,) = torch.autograd.grad(features[0], weights)
     assert gradient.shape == (side, side) and gradient.isfinite().all() and gradient.all()
+    assert not is_coarse(backbone)
+
+
+def test_a_bundled_resnet_has_too_few_patches_for_weights():
+    assert has_patches(tiny := Tiny(Tiny.Params())) and is_coarse(tiny)
 
 
 def test_a_patch_counts_for_at_most_an_even_share_of_the_attention():

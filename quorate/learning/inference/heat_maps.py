@@ -2,6 +2,7 @@
 
 The head's gradient is averaged on the line from the features of a grey image to those of this one, as in integrated
 gradients (Sundararajan et al., arXiv 1703.01365). At the image itself, a sure gate has hardly any slope.
+A ResNet for small images has too few patches for that, so parts of the image are hidden instead (see `_occlusion`).
 """
 
 import copy
@@ -15,12 +16,13 @@ import torch
 from PIL import Image
 from torch import nn
 
+from quorate.learning.inference._occlusion import occlusion_heat
 from quorate.learning.inference.classifier import Classifier
 from quorate.learning.objectives import log_odds
 from quorate.learning.training import one_thread
 from quorate.models._clip import Clip
 from quorate.models._module_copies import replaced
-from quorate.models._patch_weights import has_patches, weighted_features
+from quorate.models._patch_weights import has_patches, is_coarse, weighted_features
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.method_profile import profile_of
 
@@ -28,6 +30,11 @@ STEPS = 16
 """Points on the line between the two features."""
 
 HINT = "logistic, fedclip and lora have maps on a vision transformer or a ResNet of open_clip"
+
+NOISY = (
+    "Do not trust the hottest spot: the maps of a tuned image tower are noisy, above all on another site's images. "
+    "Those of the method logistic are more reliable."
+)
 
 
 @dataclass(frozen=True)
@@ -63,24 +70,41 @@ class Mapper:
             if not self.head(self._grey[None].requires_grad_()).requires_grad:
                 raise _no_maps(f"method {model.facts.method.name} has no gradient")
 
-    @torch.enable_grad()
+    @property
+    def warning(self) -> str | None:
+        """Why the maps of this model cannot be trusted, if that is known. Show it wherever a map is shown."""
+        return None if self.model.module.cached or is_coarse(self.clip) else NOISY
+
     def __call__(self, pixels: torch.Tensor, name: str) -> HeatMap:
         """The map of a preprocessed image (3, H, W) for one of the model's classes."""
         column = self.model.facts.classes.index(name)
-        features, weights = weighted_features(self.clip, pixels, self.model._blocks)
-        with one_thread():
-            (heat,) = torch.autograd.grad(features, weights, self._slope(features.detach(), column))
+        heat = self._by_occlusion(pixels, column) if is_coarse(self.clip) else self._by_gradient(pixels, column)
         mean, std = (torch.tensor(self.clip.checkpoint.preprocess[key]) for key in ("mean", "std"))
         image = (255 * (pixels.permute(1, 2, 0) * std + mean)).round().clamp(0, 255).to(torch.uint8)
         return HeatMap(image.contiguous().numpy(), heat.numpy())
 
+    @torch.no_grad()
+    def _by_occlusion(self, pixels: torch.Tensor, column: int) -> torch.Tensor:
+        return occlusion_heat(lambda images: self._scores(self.clip.encode_images(images), column), pixels)
+
+    @torch.enable_grad()
+    def _by_gradient(self, pixels: torch.Tensor, column: int) -> torch.Tensor:
+        features, weights = weighted_features(self.clip, pixels, self.model._blocks)
+        with one_thread():
+            return torch.autograd.grad(features, weights, self._slope(features.detach(), column))[0]
+
     def _slope(self, features: torch.Tensor, column: int) -> torch.Tensor:
-        """The mean gradient of a label's log-odds, or of a class's logit above the mean one."""
+        """The mean gradient of a class's score."""
         line = torch.lerp(self._grey, features, (torch.arange(STEPS)[:, None] + 0.5) / STEPS).requires_grad_()
-        logits = self.head(line)
+        return torch.autograd.grad(self._scores(line, column).sum(), line)[0].mean(dim=0)
+
+    @one_thread()
+    def _scores(self, features: torch.Tensor, column: int) -> torch.Tensor:
+        """For raw features (B, D), a label's log-odds, or a class's logit above the mean one."""
+        logits: torch.Tensor = self.head(features)
         is_multi_label = self.model.module.objective == "multi_label"
         scores = log_odds(logits) if is_multi_label else logits - logits.mean(dim=1, keepdim=True)
-        return torch.autograd.grad(scores[:, column].sum(), line)[0].mean(dim=0)
+        return scores[:, column]
 
 
 def _tower_and_head(model: Classifier) -> tuple[Clip, nn.Module]:

@@ -116,7 +116,8 @@ class _Handlers:
         async with self._uploads.body(request) as body:
             image = await self._predictor.unpacked(partial(image_in, body, request.headers.get("content-type", "")))
             seen, heat = await self._predictor.map_pictures(image, name)
-        return JSONResponse(self._identity | {"class": name, "image": seen, "map": heat})
+        found = {"class": name, "image": seen, "map": heat, "warning": self._predictor.map_warning}
+        return JSONResponse(self._identity | found)
 
     async def model(self, _: Request) -> Response:
         about = self._facts.model_dump(mode="json", include={"classes", "thresholds"})
