@@ -16,6 +16,7 @@ from quorate import __version__
 from quorate.infra import cores, memory
 from quorate.infra.terminal.formatting import EditedStream, print_error
 from quorate.infra.terminal.host_commands import HostCommands
+from quorate.infra.terminal.pipes import outliving_reader
 from quorate.schemas.errors import Conflicts, QuorateError
 
 COMMANDS = {
@@ -127,6 +128,7 @@ def program(command: click.Command) -> None:
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")  # print `\u4e00` where the encoding lacks a letter
+    sys.stdout, sys.stderr = outliving_reader(sys.stdout), outliving_reader(sys.stderr)
     name = str(command.name)
     try:
         _show_host_commands()

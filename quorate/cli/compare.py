@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from quorate.cli.options import JSON
+from quorate.cli.options import JSON, promise
 from quorate.infra import settings
 from quorate.infra.settings import require_extra
 from quorate.infra.terminal import formatting
@@ -35,8 +35,9 @@ def compare(names: tuple[str, ...], as_json: bool, html: str | None) -> None:
 
     At a site, show the site's own scores in these runs.
     """
+    promise(page := Path(html) if html else None)
     if not (own := _only_at_site(names)):
-        compare_runs(names, as_json=as_json, page=Path(html) if html else None)
+        compare_runs(names, as_json=as_json, page=page)
     elif html:
         raise ConfigError("a site keeps too little of a run for a page of plots", hint="leave out --html")
     elif as_json:

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import click
 
-from quorate.cli.options import EXPERIMENT, FILE, SET
+from quorate.cli.options import EXPERIMENT, FILE, SET, promise
 from quorate.infra import settings
 from quorate.infra.disk.file_status import exists, is_dir
 from quorate.infra.disk.files import write_whole
@@ -27,7 +27,7 @@ def plot(experiment: Path, out: Path | None, overrides: tuple[str, ...]) -> None
     from quorate.orchestrator.experiment import loader, preflight  # noqa: PLC0415
 
     read = loader.read_experiment(experiment, overrides)
-    out = out or Path(f"{read.name}-data.png")
+    promise(out := out or Path(f"{read.name}-data.png"))
     if out.suffix.lower() not in PICTURES or not is_dir(out.absolute().parent):
         raise ConfigError(f"cannot write a picture to {out}", hint=f"a file in a folder, {', '.join(PICTURES)}")
     try:

@@ -12,7 +12,7 @@ import click
 from quorate.api.starting_message import print_starting
 from quorate.cli._reading_options import READING, take_choices
 from quorate.cli.choosing import echo
-from quorate.cli.options import FILE, JSON, SiteName, as_typed
+from quorate.cli.options import FILE, JSON, SiteName, as_typed, promise
 from quorate.cli.result_options import MODEL, MODEL_NAME, opened_model
 from quorate.infra import logs
 from quorate.infra.disk.file_status import is_dir
@@ -102,6 +102,7 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
 def _check_options(
     images: Path | None, page: Path | None, options: dict[str, Any], *, has_sites: bool, has_overrides: bool
 ) -> None:
+    promise(page)
     if (images is not None) == has_sites:
         raise ConfigError("name either the IMAGES, or the sites to ask with --at SITE")
     if has_overrides and not has_sites:

@@ -9,7 +9,7 @@ import click
 from quorate.api.starting_message import print_starting
 from quorate.cli import choosing
 from quorate.cli._reading_options import READING, take_choices
-from quorate.cli.options import FILE
+from quorate.cli.options import FILE, promise
 from quorate.infra.disk.file_status import exists, is_dir
 from quorate.schemas.errors import ConfigError
 
@@ -81,6 +81,7 @@ def init(
         from quorate.cli._init_for_sites import write_experiment  # noqa: PLC0415
 
         _check_target(target := to or Path("joint.yaml"), force=force)
+        promise(target)
         write_experiment(target, training)
         return
     from quorate.cli.init_for_images import NewFile  # noqa: PLC0415
@@ -89,6 +90,8 @@ def init(
     choices, target = take_choices(options), to or Path("site.yaml" if site else f"{run_name(images)}.yaml")
     only_lists = fields and exists(target) and not force
     _check_target(target, force=force or only_lists)
+    if not only_lists:
+        promise(target)
     file = NewFile(images, target, training, is_site=site)
     proposal = file.propose(choices, choose=choose, fields=fields)
     if only_lists:

@@ -1,5 +1,6 @@
-"""Types and options that several commands share."""
+"""Types and options that several commands share, and what they do with their values."""
 
+import os
 from collections.abc import Callable, Container
 from functools import reduce
 from pathlib import Path
@@ -9,6 +10,7 @@ import click
 from pydantic import TypeAdapter, ValidationError
 
 from quorate.infra import settings
+from quorate.infra.terminal.formatting import path_text, print_warning
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.schemas.base import TypedName
 
@@ -50,6 +52,26 @@ def as_typed(names: Container[str], show: Callable[[object], str] = str) -> list
         for one in value if isinstance(value, tuple) else [value]:
             words += [] if one is None or one is False else flag if one is True else [*flag, show(one)]
     return words
+
+
+def promise(*files: Path | None) -> None:
+    """The running command is to write these files. However it ends, it names each old one that is still there."""
+    before = {file: stamp for file in files if file and (stamp := _stamp(file))}
+
+    def name_old_files() -> None:
+        for file, stamp in before.items():
+            if _stamp(file) == stamp:
+                print_warning(f"{path_text(file)} was not written, so it is still the old file")
+
+    click.get_current_context().call_on_close(name_old_files)
+
+
+def _stamp(file: Path) -> tuple[int, int] | None:
+    """What changes when a file is written or replaced; None if there is no file."""
+    if not os.path.isfile(file):
+        return None
+    status = os.stat(file)
+    return status.st_ino, status.st_mtime_ns
 
 
 def _with_weights_beside(ctx: click.Context, _: click.Parameter | None, site: Path | None) -> Path | None:

@@ -13,6 +13,7 @@ from quorate.cli.options import FILE
 from quorate.cli.result_options import MODEL, MODEL_NAME, check_page, opened_model
 from quorate.infra import logs
 from quorate.infra.formats.text_encoding import text_encoding
+from quorate.infra.terminal import pipes
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.use.predicting.given_images import MAX_NAMED, WIDEST_PATH, GivenImages
 
@@ -31,6 +32,8 @@ def _check_options(*, as_json: bool, as_csv: bool, per: str | None, table: Path 
         raise click.UsageError("--table needs --per with the name of a column")
     if maps:
         check_page(maps, "--maps")
+    else:
+        pipes.end_with_reader(pipes.STDOUT)
 
 
 @click.command(epilog=_EPILOG)
@@ -50,11 +53,12 @@ def _check_options(*, as_json: bool, as_csv: bool, per: str | None, table: Path 
 @click.option("--path-column", default="path", show_default=True, metavar="NAME", help="Its column of file names.")
 @click.option("--encoding", type=text_encoding, metavar="NAME", help="Of a table that is not UTF-8: cp1252.")
 @click.option("--maps", type=FILE, metavar="PAGE.html", help="Also write a page that shows where the model looks.")
+@click.option("-v", "--verbose", is_flag=True, help="Print the notes on the model in full.")
 @MODEL
 def predict(
     adapter: str, images: tuple[Path, ...], top: int, texts: tuple[str, ...], as_json: bool, *,
     as_csv: bool = False, per: str | None = None, table: Path | None = None, path_column: str = "path",
-    encoding: str | None = None, maps: Path | None = None, **choice: Any,
+    encoding: str | None = None, maps: Path | None = None, verbose: bool = False, **choice: Any,
 ) -> None:  # fmt: skip
     """Print the likeliest classes of IMAGES (files or folders) by an ADAPTER (a run, an export or a file).
 
@@ -71,7 +75,7 @@ def predict(
     files = GivenImages(images)
     width = files.width()
     group_of = grouping(files, per, table, path_column, encoding) if per else None
-    with opened_model(Wanted(adapter, **choice)) as opened:
+    with opened_model(Wanted(adapter, **choice), verbose=verbose) as opened:
         model = opened.classifier.among(texts)
     from quorate.use.predicting.maps_page import writing_maps  # noqa: PLC0415
     from quorate.use.predicting.ranking import has_labels  # noqa: PLC0415

@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from quorate.api.functions import load
-from quorate.cli.options import FILE, VERBOSE
+from quorate.cli.options import FILE, VERBOSE, promise
 from quorate.cli.runs import warn_if_incomplete
 from quorate.infra import settings
 from quorate.infra.terminal import formatting
@@ -143,6 +143,7 @@ def _round(timeline: RunTimeline, version: int) -> TimelineRound:
 
 
 def _write_page(catalog: RunCatalog, name: str, path: Path, pictures: str | None) -> None:
+    promise(path)
     events = catalog.events(name)
     if pictures is None:
         write_page(catalog.timeline(name), events, path)

@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from quorate.cli.options import BEST, CLIENT, GROUP, PLUGIN, SITE, WEIGHTS, together
+from quorate.cli.options import BEST, CLIENT, GROUP, PLUGIN, SITE, WEIGHTS, promise, together
 from quorate.infra.libraries import loading_torch
 from quorate.infra.terminal.formatting import print_note
 from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.schemas.background import Background
 from quorate.schemas.errors import ConfigError
 from quorate.use.result_lookup import Found, find_result
 
@@ -34,11 +35,12 @@ MODEL_NAME = click.Path(readable=False)
 
 
 def check_page(file: Path, option: str) -> None:
-    """Refuse at once what would fail after the last image, or would replace an image. Raises ConfigError."""
+    """Promise the page, unless that would fail after the last image, or replace an image. Raises ConfigError."""
     if file.suffix.lower() not in (".html", ".htm"):
         raise ConfigError(f"{option} writes a page, but {file} does not end with .html", hint=f"{option} page.html")
     if os.path.isdir(file) or not (os.path.isdir(file.parent) and os.access(file.parent, os.W_OK)):
         raise ConfigError(f"cannot write {file}", hint="name a file in a folder that exists and that you may write to")
+    promise(file)
 
 
 @contextmanager
@@ -52,11 +54,13 @@ def result_folder(wanted: Wanted) -> Iterator[Found]:
 
 
 @contextmanager
-def opened_model(wanted: Wanted, *, against: "Opened | None" = None, classifies: bool = True) -> Iterator["Opened"]:
+def opened_model(
+    wanted: Wanted, *, against: "Opened | None" = None, classifies: bool = True, verbose: bool = True
+) -> Iterator["Opened"]:
     """The model that the options of MODEL choose. Prints its notes on stderr.
 
     against: the first model, if this is that of --against. The notes then name its options, and omit advice on its use.
-    classifies: if false, they omit that advice too.
+    classifies: if false, they omit that advice too. verbose: if false, all background shares one short line.
     """
     with loading_torch():
         from quorate.compute.device import use_exact_arithmetic  # noqa: PLC0415
@@ -64,6 +68,13 @@ def opened_model(wanted: Wanted, *, against: "Opened | None" = None, classifies:
 
     use_exact_arithmetic()
     with open_other(wanted, against) if against else open_model(wanted) as opened:
-        for note in opened.notes_on_choice if against or not classifies else opened.notes:
+        notes = opened.notes_on_choice if against or not classifies else opened.notes
+        for note in notes if verbose else _in_brief(notes):
             print_note("--against: " + re.sub(r"--(owner|variant)\b", r"--against-\1", note) if against else note)
         yield opened
+
+
+def _in_brief(notes: Sequence[str]) -> Iterator[str]:
+    yield from (note for note in notes if not isinstance(note, Background))
+    if gists := [note.gist for note in notes if isinstance(note, Background)]:
+        yield f"{'; '.join(gists)} (--verbose says more)"

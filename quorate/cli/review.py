@@ -11,7 +11,7 @@ import click
 
 from quorate.api.starting_message import print_starting
 from quorate.cli._reading_options import READING, take_choices
-from quorate.cli.options import FILE, SET, as_typed
+from quorate.cli.options import FILE, SET, as_typed, promise
 from quorate.cli.run import run
 from quorate.infra import logs, settings
 from quorate.infra.disk import files
@@ -61,13 +61,13 @@ def review(images: Path, to: Path | None, force: bool, pictures: int, backbone: 
     from quorate.discovery.show.new_experiment import run_name  # noqa: PLC0415
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
     from quorate.use.labelled.source import read_labelled  # noqa: PLC0415
-    from quorate.use.review import checked, guards  # noqa: PLC0415
+    from quorate.use.review import checked  # noqa: PLC0415
 
     logs.setup("error")
     name, choices = run_name(images), take_choices(options)
     table = _table(to or Path(f"{name}-review"))
-    if not (force or options["apply"]):
-        guards.check_replaceable(table)
+    if not options["apply"]:
+        _promise_review(table, force=force)
     with showing_encoding():
         labelled = read_labelled(images, choices, settings.read().cache)
         progress = checked.progress_of(labelled, None if force else table, settings.read().cache)
@@ -88,6 +88,15 @@ def _table(name: Path) -> Path:
     if not is_dir(table.absolute().parent):
         raise ConfigError(f"there is no folder {table.parent}", hint="create it, or name other files with --to")
     return table
+
+
+def _promise_review(table: Path, *, force: bool) -> None:
+    """Raises ConfigError if the table may not be replaced."""
+    from quorate.use.review import guards  # noqa: PLC0415
+
+    if not force:
+        guards.check_replaceable(table)
+    promise(table.with_suffix(".html"), table)
 
 
 def _with_features(

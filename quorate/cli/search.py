@@ -50,7 +50,7 @@ def search(
     archive = Archive(embedder, files)
     files.print_left_out()
     matches = archive.like(like, top=top) if like else archive.search(text, top=top)
-    if html:  # first, because the reader of a pipe may leave early
+    if html:
         name = f"the untuned backbone of {opened.name}" if embedder.is_zero_shot else opened.name
         _write_page(html, archive=archive, matches=matches, folder=folder, text=text, like=like, model=name)
     if as_json:

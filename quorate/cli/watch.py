@@ -8,6 +8,7 @@ from quorate.cli.actions import coordinator_actions
 from quorate.cli.options import REPORT_JSON, VERBOSE
 from quorate.cli.run import print_result
 from quorate.infra.disk.file_status import exists
+from quorate.infra.terminal import pipes
 from quorate.infra.terminal.formatting import print_error, print_note, stderr
 from quorate.orchestrator.monitoring.progress_display import before_summary
 from quorate.orchestrator.outcome.absences import saved_report
@@ -23,6 +24,7 @@ from quorate.schemas.errors import ConfigError
 @VERBOSE
 def watch(name: str, as_json: bool, verbose: bool) -> None:
     """Show the submitted run NAME until it ends, as `quorate run` does. Ctrl-C leaves it running."""
+    pipes.end_with_reader(pipes.STDOUT, pipes.STDERR)
     spool = Spool()
     job = spool.job(name)
     if job.exists():

@@ -21,6 +21,7 @@ from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.snapshots import is_snapshot
 from quorate.reports.next_steps import owner_option
 from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.background import Background
 from quorate.schemas.base import Frozen
 from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.from_events.measure import owner_scores
@@ -92,15 +93,16 @@ def note_on(adapter: Adapter, source: Source, description: Description) -> str:
     """Return the description in a line, with the way to the owners' models if the run's result is about those."""
     facts = adapter.facts
     if facts.client or (facts.group and description.is_scored):
-        return str(description)
+        return Background(str(description), description.model)
     if facts.group or has_personal_models(facts.method.name, source.wanted.plugins):
         kind = "variants" if facts.group else "personal models"
         advice = f"the run's result is of the owners' {kind}: {_way_to_owners(facts, source)}"
     elif description.is_scored and _has_adapted(source.report):
         advice = f"the owners also have personal models: {_way_to_owners(facts, source)}"
     else:
-        return str(description)
-    return f"{description}; {shortened(advice, read_short_names(source.file.parent))}"
+        advice = ""
+    note = f"{description}; {shortened(advice, read_short_names(source.file.parent))}" if advice else str(description)
+    return Background(note, description.model) if description.is_scored else note
 
 
 def _described(adapter: Adapter, source: Source) -> Description | None:

@@ -17,6 +17,7 @@ from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.background import Background
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
@@ -191,7 +192,8 @@ def _notes(model: Classifier, wanted: Wanted, report: Report | None) -> Iterator
             if facts.objective == "multi_label"
             else "use quorate adapt or --variant visitors"
         )
-        yield f"this model is for the owners that trained it; as a new owner, {cure}"
+        whose = "for the owners that trained it"
+        yield Background(f"this model is {whose}; as a new owner, {cure}", f"meant {whose}")
     if "unfamiliar" not in model._flags.names:
         needs = (
             f"a new logistic run without privacy, on {FEWEST_IMAGES} training images and {FEWEST_DISTANCES} validation "
@@ -204,7 +206,8 @@ def _notes(model: Classifier, wanted: Wanted, report: Report | None) -> Iterator
         elif _may_get_flag(facts, report):
             needs = ""
         why = f"that needs {needs}" if needs else "the run goes on, and its final model may have one"
-        yield f"this model has no flag for unfamiliar images ({why})"
+        lack = "no flag for unfamiliar images"
+        yield Background(f"this model has {lack} ({why})", lack)
     if facts.doubt and facts.doubt.why_no_promise:
         yield f"this model is unsure of every image: {facts.doubt.why_no_promise}"
 

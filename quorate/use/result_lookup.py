@@ -12,6 +12,7 @@ from quorate.orchestrator.outcome.summary import build_report
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.model_lookup import Wanted, find_model
 from quorate.orchestrator.storage.snapshots import Snapshot
+from quorate.schemas.background import Background
 from quorate.schemas.from_events.evaluations import EarlyStart
 
 
@@ -48,6 +49,8 @@ def _written(snapshot: Snapshot, parent: Path) -> Found:
     report = build_report(snapshot.run, snapshot.events, facts.sha256)
     files.write_whole(folder / run_folder.REPORT, (report.model_dump_json(indent=2) + "\n").encode())
     more = "" if facts.early or snapshot.has_ended else "; later ones may follow"
+    using = f"using version {snapshot.version} of run {snapshot.run}"
+    gist = f"{using}{more}"
     if facts.doubt and facts.doubt.calibrating and EarlyStart(snapshot.events).is_own_copy:
         more += "; it is calibrated on this site's images alone, so its probabilities may differ from the coordinator's"
-    return Found(str(folder), note=f"using version {snapshot.version} of run {snapshot.run}, {snapshot.source}{more}")
+    return Found(str(folder), note=Background(f"{using}, {snapshot.source}{more}", gist))

@@ -91,7 +91,9 @@ def test_the_name_of_the_run_stands_for_the_early_model_which_says_what_it_lacks
     assert report.accuracy.final["east"] is not None
     predicted = said("predict", "r", str(image), "--plugin", SLOW_BACKBONE)
     assert predicted.count(str(EARLY)) == said("report", "r").count(str(EARLY)) == 1
-    assert ("calibrated on this site's images alone" in predicted) == bool(site)
+    assert predicted.count("note: ") == 2 and f"using version {version} " in predicted
+    in_full = said("predict", "r", str(image), "--plugin", SLOW_BACKBONE, "--verbose")
+    assert ("calibrated on this site's images alone" in in_full) == bool(site)
     card = model_card.write(model_card.CardData(facts, report, read_journal(found.file.parent), None, 1))
     assert card.count("lacks south") == 1
     assert f"images of 3 {'sites' if site else 'owners'}" in card

@@ -138,7 +138,8 @@ def test_whatever_needs_only_the_embedding_finds_it_in_the_cache_with_the_same_b
 
 
 def test_the_model_for_visitors_is_not_promised_a_flag_by_a_new_run(wide):
-    said = command("predict", str(wide.folder), str(next(Path("images").rglob("*.png"))), "--variant", "visitors")
+    image = next(Path("images").rglob("*.png"))
+    said = command("predict", str(wide.folder), str(image), "--variant", "visitors", "--verbose")
     assert "(that needs the main model; the one for visitors never has it)" in said.stderr
 
 

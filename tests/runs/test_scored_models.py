@@ -161,15 +161,16 @@ def test_all_commands_and_the_card_describe_the_model_alike_and_their_advice_wor
     ran(method)
     model, images = f"{method} --variant heads" if method == "feddf" else method, "images/east/test"
     description = quorate.load(method, variant="heads" if method == "feddf" else None).description
-    said = note(done(f"predict {model} {images}").stderr)
+    said = note(done(f"predict {model} {images} --verbose").stderr)
     assert f"this is {said}".startswith(description)
+    assert description.removeprefix("this is ").partition(";")[0] in done(f"predict {model} {images}").stderr
     assert note(done(f"evaluate {model} {images}").stderr) == said
     served = done(f"serve {model} --port 0")
     assert note(served.stderr) == said and said.startswith(json.loads(served.stdout.splitlines()[-1])["description"])
     assert said in on_one_line(done(f"export {model} --to {method}-export").stdout)
     card = Path(f"{method}-export/README.md").read_text().partition("## Use")[0]
     assert description[1:] in card.replace("*", "") and ("was trained" in card) == (method == "logistic")
-    exported = note(done(f"predict {method}-export {images}").stderr)
+    exported = note(done(f"predict {method}-export {images} --verbose").stderr)
     assert f"this is {exported}".startswith(description)
     assert ("--owner" in said) == (method != "feddf")
     for name, advice in ((method, said), (f"{method}-export", exported)):

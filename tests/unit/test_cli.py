@@ -311,7 +311,7 @@ def test_predict_classifies_what_can_be_read_and_names_what_cannot(quorate: Quor
     (folder / "blue" / "cut.png").write_bytes((folder / "blue" / "000.png").read_bytes()[:40])
     (folder / "blue" / ".hidden.png").write_bytes(b"")
     (folder / "notes.txt").write_text("no image")
-    said = quorate("predict", "seen", "mine", "mine/notes.txt", "--top", "2", *toy)
+    said = quorate("predict", "seen", "mine", "mine/notes.txt", "--top", "2", "--verbose", *toy)
     readable = [f"mine/{colour}/{i:03}.png" for colour in ("amber", "blue", "green") for i in range(5)]
     assert said.code == 1 and [line.split()[0] for line in said.out.splitlines()] == readable
     assert all(re.fullmatch(r"\S+ {2,}(\w+ [0-9.]+ %( {2})?){2}", line) for line in said.out.splitlines())
@@ -330,7 +330,8 @@ def test_predict_classifies_what_can_be_read_and_names_what_cannot(quorate: Quor
         assert {t["class"] for t in image["top"]} == {"amber", "blue", "green"}
         assert sum(t["probability"] for t in image["top"]) == pytest.approx(1, abs=1e-5)
     whole = quorate("predict", "runs/seen/adapter.safetensors", "mine/amber", *toy)
-    assert (whole.code, whole.err, len(whole.out.splitlines())) == (0, f"{no_flag}\n", 5)
+    brief = "note: no flag for unfamiliar images (--verbose says more)\n"
+    assert (whole.code, whole.err, len(whole.out.splitlines())) == (0, brief, 5)
     _mistake(quorate("predict", "seen", "mine"), "tests.support.toys:ToyBackbone", "--plugin")
     _mistake(quorate("export", "seen", "--to", "made", *toy), "ToyBackbone", "open_clip")
     _mistake(quorate("predict", "runs/seen/report.json", "mine", *toy), "runs/seen/report.json is not an adapter")

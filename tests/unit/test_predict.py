@@ -55,7 +55,7 @@ def sizes(done):
 
 
 def warnings_of(done):
-    return [line for line in done.stderr.splitlines() if "this model has no flag" not in line]
+    return [line for line in done.stderr.splitlines() if "no flag for unfamiliar images" not in line]
 
 
 def test_flags_are_in_all_three_forms(predict, monkeypatch):
