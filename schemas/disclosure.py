@@ -6,6 +6,7 @@ tests/runs/test_disclosure.py fails if a message has a field or a metric that is
 
 from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import dataclass, replace
+from enum import StrEnum
 from typing import Any, TypeVar
 
 from pydantic import BaseModel
@@ -29,13 +30,29 @@ ExperimentJson = Mapping[str, Any]
 """An experiment as a journal of any release has it."""
 
 
+class Kind(StrEnum):
+    """The few words with which a first screen covers all that leaves."""
+
+    NAMES = "names and image counts"
+    UPDATES = "updates"
+    FOLDS = "sums that include test images"
+    OWN_MODEL = "an unprotected model of its images"
+    SCORES = "scores"
+    NOISY = "noisy scores"
+    PER_CLASS = "figures per class"
+    HISTOGRAMS = "histograms that can show one image's score"
+    DIGESTS = "keyed digests of its data"
+    STATE = "the state of its policy and workers"
+
+
 @dataclass(frozen=True)
 class Disclosure:
-    """One kind of information that leaves a site.
+    """One piece of information that leaves a site.
 
     fields: those that carry it, separated by spaces, by the name of their class or under one of KEYED.
     when: in words, if not always. is_sent: whether an experiment may ask for it. is_allowed: whether a policy agrees.
     with_captions: `what` for a run on captions, if that differs; empty if such a run computes none of it.
+    kind: what a first screen calls it.
     """
 
     what: str
@@ -44,6 +61,7 @@ class Disclosure:
     is_sent: Callable[[ExperimentJson], object] = lambda _: True
     is_allowed: Callable[[Policy], bool] = lambda _: True
     with_captions: str | None = None
+    kind: Kind | None = None
 
     def __str__(self) -> str:
         return f"{self.what} ({self.when})" if self.when else self.what
@@ -89,12 +107,14 @@ _WITH_SCORES = "unless `privacy.unit` is image or group"
 TRAINING = Disclosure(
     "the loss and other figures of each owner's training",
     {"metrics": "loss personal_loss reconstruction rate density usage validation queries"},
+    kind=Kind.SCORES,
     when="unless the run has `privacy` or `secure_aggregation`",
     is_sent=_is_unprotected,
 )
 PRIVATE_STATE = Disclosure(
     "a random id and the size of each private state, and whether it was lost or used",
     {"ClientResult": "private metrics", "Label": "private metrics", "metrics": "private_lost replaces_share"},
+    kind=Kind.STATE,
 )
 COMPARISONS = Disclosure(
     "how the model compares with an owner's own, those of others, an earlier one and a frozen probe",
@@ -104,12 +124,14 @@ COMPARISONS = Disclosure(
         "Paired": "before after variance cubes images models",
         "Baselines": "zero_shot alone joint personal variance",
     },
+    kind=Kind.SCORES,
     when=_WITH_SCORES,
     is_sent=_sends_scores,
 )
 RARE = Disclosure(
     "how many test images its rare classes have, and their accuracy",
     {"metrics": "tail tail_zero_shot tail_examples"},
+    kind=Kind.PER_CLASS,
     with_captions="",
     when=_WITH_SCORES,
     is_sent=_sends_scores,
@@ -118,6 +140,7 @@ RARE = Disclosure(
 NEAR_COPIES = Disclosure(
     "how many test images have a near-duplicate in training, and the others' accuracy",
     {"metrics": "copies_searched near_copies accuracy_without_copies"},
+    kind=Kind.SCORES,
     when=_WITH_SCORES,
     is_sent=_sends_scores,
 )
@@ -130,6 +153,7 @@ MATRICES = Disclosure(
         "Retrieval": "image_to_text_1 image_to_text_5 text_to_image_1 text_to_image_5",
         "Baselines": "commonest",
     },
+    kind=Kind.PER_CLASS,
     with_captions="recalls with the captions of each image averaged",
     when="with `evaluate.per_class`",
     is_sent=_sends_per_class,
@@ -141,6 +165,7 @@ RANKING = Disclosure(
         "metrics": "auc auc_variance zero_shot_auc",
         "comparisons": "auc_own_images auc_other_owners auc_personal auc_earlier",
     },
+    kind=Kind.SCORES,
     when="with multi-label data and `evaluate.per_class`",
     is_sent=lambda experiment: _has_labels(experiment) and _sends_per_class(experiment),
     is_allowed=lambda policy: policy.per_class,
@@ -148,12 +173,14 @@ RANKING = Disclosure(
 RECALLS = Disclosure(
     "each owner's recalls of images and captions with their variances, and those of zero-shot and of its own model",
     {"ClientResult": "recalls", "ReportedRecalls": "images joint variances zero_shot alone"},
+    kind=Kind.SCORES,
     when=f"with captions, {_WITH_SCORES}",
     is_sent=lambda experiment: _has_captions(experiment) and _sends_scores(experiment),
 )
 CUT_CAPTIONS = Disclosure(
     "how many captions are too long for the text encoder, and how many images have one",
     {"metrics": " ".join(LONG_CAPTIONS)},
+    kind=Kind.NAMES,
     when="with captions, and never with `privacy`",
     is_sent=lambda experiment: _has_captions(experiment) and not experiment.get("privacy"),
 )
@@ -167,6 +194,7 @@ DOUBT = Disclosure(
         "Confidence": "images right sums grouped_pairs",
         "Margins": "right wrong",
     },
+    kind=Kind.HISTOGRAMS,
     with_captions="",
     when="with `evaluate.per_class`, and never with `privacy` or a `min_count`",
     is_sent=lambda experiment: _sends_per_class(experiment) and not experiment.get("privacy"),
@@ -175,6 +203,7 @@ DOUBT = Disclosure(
 VISITOR_COUNTS = Disclosure(
     "how many test and validation images each class has, and how many the main model and that for new owners find",
     {"ClientResult": "visitors", "MixCounts": "images grouped_pairs main mixed"},
+    kind=Kind.PER_CLASS,
     with_captions="",
     when="with a model for new owners and `evaluate.per_class`, and never with `privacy` or a `min_count`",
     is_sent=lambda experiment: _has_visitors(experiment) and DOUBT.is_sent(experiment),
@@ -183,6 +212,7 @@ VISITOR_COUNTS = Disclosure(
 NOISY_COUNTS = Disclosure(
     "noisy counts of the last model's and zero-shot's right and wrong answers, which epsilon covers",
     {"ClientResult": "noisy_counts", "NoisyCounts": "outcomes classes noise"},
+    kind=Kind.NOISY,
     when="with `evaluate.noisy_scores`; per class unless the policy has `per_class: false` or a `min_count`",
     is_sent=lambda experiment: experiment.get("evaluate", {}).get("noisy_scores"),
 )
@@ -196,28 +226,33 @@ DISCLOSURES = (
             "ClientResult": "client weight",
             "Label": "client weight",
         },
+        kind=Kind.NAMES,
         with_captions="the names of the site and its owners, and the numbers of images and of unreadable files",
     ),
     Disclosure(
         "which labels each owner records, and whether the policy has `share_lone_labels`",
         {"Description": "recorded shares_lone_labels"},
+        kind=Kind.NAMES,
         when="with multi-label data",
         is_sent=_has_labels,
     ),
     Disclosure(
         "the names of its domains",
         {"Description": "domains"},
+        kind=Kind.NAMES,
         when="held-out ones; others only with partition `by_domain` or `share_domains: true` in site.yaml",
     ),
     Disclosure(
         "how many images are new or left out of the test, and whether the earlier split is on record",
         {"Description": "split_changes", "SplitChanges": "new not_tested is_complete"},
+        kind=Kind.NAMES,
         when="with `start_from`",
         is_sent=lambda experiment: experiment.get("start_from"),
     ),
     Disclosure(
         "how many tested images a review has changed or left out",
         {"Description": "review", "ReviewCounts": "tested changed left_out uncounted"},
+        kind=Kind.NAMES,
         when="never with `privacy`, a `min_count` or `per_class: false`",
         is_sent=lambda experiment: not experiment.get("privacy"),
         is_allowed=lambda policy: policy.allows_all_counts,
@@ -225,6 +260,7 @@ DISCLOSURES = (
     Disclosure(
         "which classes lack test or training images or are in one fold, and why an owner has no test image",
         {"Description": "gaps", "Gaps": "owners without_test without_training one_fold"},
+        kind=Kind.PER_CLASS,
         with_captions="why an owner has no test image",
         when="with `evaluate.per_class`, and never with `privacy` or a `min_count`",
         is_sent=DOUBT.is_sent,
@@ -233,6 +269,7 @@ DISCLOSURES = (
     Disclosure(
         "the new names of renamed, merged or split classes",
         {"SplitChanges": "relabelled"},
+        kind=Kind.NAMES,
         with_captions="",
         when="with `start_from`, and never with `privacy`, a `min_count` or `per_class: false`",
         is_sent=lambda experiment: experiment.get("start_from") and not experiment.get("privacy"),
@@ -241,11 +278,13 @@ DISCLOSURES = (
     Disclosure(
         "updates, which the method computes from the images and their labels",
         {"ClientResult": "update payload_bytes", "BlobRef": "key sha256 size"},
+        kind=Kind.UPDATES,
         with_captions="updates, which the method computes from the images and their captions",
     ),
     Disclosure(
         "in these updates, the mean and the deviation of each owner's features",
         {},
+        kind=Kind.UPDATES,
         when="with `model.standardise` or FedCLIP's preset `narrow`, and never with `privacy` or the policy "
         "`inner_blocks: false`",
         is_sent=_sends_moments,
@@ -254,6 +293,7 @@ DISCLOSURES = (
     Disclosure(
         "sums for each fifth of the images, test images included, and how many images and folds these are",
         {"Split": "cross_validated empty_folds"},
+        kind=Kind.FOLDS,
         when="with `use_all_labels`, and never with `privacy`, a `min_count` or `cross_validation: false`",
         is_sent=lambda experiment: experiment.get("use_all_labels") and not experiment.get("privacy"),
         is_allowed=lambda policy: policy.allows_folds,
@@ -261,6 +301,7 @@ DISCLOSURES = (
     Disclosure(
         "with method cca, sums of the training and of the validation images with their captions, and its scores",
         {},
+        kind=Kind.UPDATES,
         when="with captions, and never with `privacy` or `cross_validation: false`",
         is_sent=CUT_CAPTIONS.is_sent,
         is_allowed=lambda policy: policy.cross_validation,
@@ -269,6 +310,7 @@ DISCLOSURES = (
     Disclosure(
         "each owner's exact accuracies, and about how many patients or other groups its test images are of",
         {"metrics": f"{' '.join(ACCURACIES)} validation zero_shot examples grouped_pairs"},
+        kind=Kind.SCORES,
         when=f"{_WITH_SCORES}, which also rules out all matrices and histograms",
         is_sent=_sends_scores,
     ),
@@ -288,6 +330,7 @@ DISCLOSURES = (
             "Predictions": "histograms",
             "Histogram": "own others",
         },
+        kind=Kind.HISTOGRAMS,
         with_captions="",
         when="with `evaluate.per_class`, and never with a `min_count`",
         is_sent=_sends_per_class,
@@ -298,6 +341,7 @@ DISCLOSURES = (
     Disclosure(
         "confusion matrices and histograms of the validation images, which show the numbers per class too",
         {"ClientResult": "validation_predictions"},
+        kind=Kind.HISTOGRAMS,
         when="with `evaluate.thresholds: true`, or an `evaluate.score` other than accuracy",
         is_sent=lambda experiment: _counts_validation(experiment) and _sends_scores(experiment),
         is_allowed=lambda policy: policy.allows_all_counts,
@@ -305,6 +349,7 @@ DISCLOSURES = (
     Disclosure(
         "histograms of the scores of the validation images and of each fold, which show the numbers per label too",
         {"ClientResult": "thresholds", "ThresholdTest": "validation test"},
+        kind=Kind.HISTOGRAMS,
         when="with `evaluate.thresholds: auto`, and never with a `min_count`",
         is_sent=lambda experiment: experiment.get("evaluate", {}).get("thresholds") == "auto",
         is_allowed=lambda policy: policy.allows_all_counts,
@@ -314,6 +359,7 @@ DISCLOSURES = (
         "and the other sites that send theirs; they can show which classes the owner has, and whether an image was "
         "used",
         {"ClientResult": "own_model"},
+        kind=Kind.OWN_MODEL,
         with_captions="",
         when="only with `share_own_model: true` in the site's policy, and never with `privacy` or `secure_aggregation`",
         is_sent=_is_unprotected,
@@ -322,6 +368,7 @@ DISCLOSURES = (
     Disclosure(
         "the updates of round 1 twice, if the training starts anew",
         {"Description": "can_halve"},
+        kind=Kind.UPDATES,
         when="with `rounds.restart`, and never with `privacy` or `secure_aggregation`",
         is_sent=lambda experiment: experiment.get("rounds", {}).get("restart") and _is_unprotected(experiment),
     ),
@@ -330,16 +377,19 @@ DISCLOSURES = (
         "the privacy and secure aggregation that its policy demands, the epsilon left, whether it is enrolled, and "
         "whether its images have patients",
         {"Description": "trial_seeds same_members", "SealedSeed": "client task_id sealed"},
+        kind=Kind.STATE,
         when="since release 0.32",
     ),
     Disclosure(
         "the number of its files, and digests of them, of its host's name and of its data settings under a secret "
         "key, by which its workers compare their data",
         {"Claim": "host config digests key_id files"},
+        kind=Kind.DIGESTS,
     ),
     Disclosure(
         "digests of its images, labels and split under a secret key, which show whether these differ in two runs",
         {"Description": "digests", "Digests": "key_id images training validation"},
+        kind=Kind.DIGESTS,
         when="unless the run has `privacy`",
         is_sent=lambda experiment: not experiment.get("privacy"),
     ),
@@ -353,10 +403,12 @@ DISCLOSURES = (
             "metrics": "queries alone_overdue per_class_withheld balanced_withheld comparisons_withheld "
             "auc_withheld thresholds_withheld no_shared_model",
         },
+        kind=Kind.STATE,
     ),
     Disclosure(
         "what a worker is busy with, such as reading features, what percentage of that is done, and the time left",
         {"Activity": "work percent left_s"},
+        kind=Kind.STATE,
     ),
     Disclosure(
         "why a task failed, without paths or anything about the data",
@@ -364,6 +416,7 @@ DISCLOSURES = (
             "TaskFailure": "wire run task_id attempt code message unreadable refused pending",
             "ClientResult": "failed unreadable",
         },
+        kind=Kind.STATE,
     ),
 )
 
@@ -398,10 +451,20 @@ def disclosures(experiment: ExperimentJson, policy: Policy | None = None) -> lis
 
 def in_words(experiment: ExperimentJson, policy: Policy | None = None) -> list[str]:
     """The same in the terms of the run's objective."""
+    return list(map(str, _of_objective(experiment, policy)))
+
+
+def kinds(experiment: ExperimentJson, policy: Policy) -> list[Kind]:
+    """The same in a few words."""
+    sent = {row.kind for row in _of_objective(experiment, policy)}
+    return [kind for kind in Kind if kind in sent]
+
+
+def _of_objective(experiment: ExperimentJson, policy: Policy | None) -> list[Disclosure]:
     rows = disclosures(experiment, policy)
     if experiment.get("objective") == "captions":
-        rows = [replace(row, what=row.with_captions or row.what) for row in rows if row.with_captions != ""]
-    return list(map(str, rows))
+        return [replace(row, what=row.with_captions or row.what) for row in rows if row.with_captions != ""]
+    return rows
 
 
 def listed(groups: Iterable[Mapping[str, str]]) -> Listed:

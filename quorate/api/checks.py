@@ -209,7 +209,7 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         exposure = list(_what_sums_show(site.policy, owners))
         findings.facts += exposure
         _note_weak_units(site.policy, owners, environment.cache, findings)
-        findings.summary += _site_summary(site, exposure)
+        findings.summary += _site_summary(site, owners, exposure)
         is_masked = bool(site.policy.needs_masks or site.key_holder)
         refused = refusals.of_counts(site.policy, (owners.clients | owners.held_out).values(), masked=is_masked)
         findings.warnings += (refusal.message for refusal in refused)
@@ -225,20 +225,26 @@ def _note_weak_units(policy: Policy, owners: Owners, cache: Path, findings: Find
     """A site without a budget may never have a private run, so it gets no warning."""
     if policy.epsilon:
         weak = WeakUnits(owners, Promise(policy.epsilon, policy.delta, policy.unit), cache)
-        findings.warnings[:0] = weak.warnings(at_site=True)
+        findings.warnings[:0] = urgent = list(weak.warnings(at_site=True))
+        findings.urgent = len(urgent)
     else:
         weak = WeakUnits(owners, Promise(USUAL_EPSILON, policy.delta, "image"), cache)
         findings.facts += (f"in a private run, {warning}" for warning in weak.of_copies())
     findings.facts += weak.listing()
 
 
-def _site_summary(site: SiteData, exposure: Sequence[str]) -> Iterator[str]:
+def _site_summary(site: SiteData, owners: Owners, exposure: Sequence[str]) -> Iterator[str]:
     yield f"Policy: {'; '.join(site.policy.lines())}."
-    images = (
-        f"the images themselves can go to {listed([*map(str, site.endpoints)])}" if site.endpoints else "images do not"
-    )
-    yield f"Names, counts, updates and scores can leave this site; {images}."
-    yield " ".join(f"{sentence[0].upper()}{sentence[1:]}." for sentence in exposure[:2])
+    leaving = _exposure.may_leave_in_brief(site, has_captions=not owners.classes)
+    endpoints = listed([*map(str, site.endpoints)])
+    images = f"The images themselves can go to {endpoints}" if endpoints else "Images do not"
+    early = " Class names leave before any run." if owners.classes and _announcement.is_announcing(site.policy) else ""
+    yield f"What can leave this site: {leaving}. {images}.{early}"
+    risks = [*exposure[:2]]
+    if _exposure.MASKS_DO_NOT_HELP in exposure:
+        cure = f"; privacy per image or patient limits it (`policy: {{epsilon: {USUAL_EPSILON}}}`)"
+        risks.append(f"masks do not prevent that{cure if owners.classes else ''}")
+    yield " ".join(f"{sentence[0].upper()}{sentence[1:]}." for sentence in risks)
 
 
 def _what_leaves(site: SiteData, owners: Owners) -> Iterator[str]:

@@ -33,7 +33,7 @@ class Findings:
 
     problems: reasons why this cannot run. warnings: what may go wrong. facts: what else to print. summary: the main
     facts, in sentences. skipped: files that cannot be read and may be left out. complete: whether every step reached
-    its end.
+    its end. urgent: so many of the first warnings are shown even if the screen is full.
     """
 
     def __init__(self, *, quiet: bool = False, holds_facts: bool = False) -> None:
@@ -45,6 +45,7 @@ class Findings:
         self.warnings: list[str] = []
         self.skipped: list[str] = []
         self.complete = True
+        self.urgent = 0
 
     def __repr__(self) -> str:
         lines = [f"{len(self.problems) or 'no'} problem{'' if len(self.problems) == 1 else 's'}"]
@@ -105,7 +106,7 @@ class Findings:
         """Print one screen; the exit code. steps: if there is no problem. again: the command that has checked."""
         console, everything = stdout(), f"{again} --verbose"
         worries = sorted(self.warnings, key=lambda warning: not isinstance(warning, NoEffect))
-        ignored = sum(isinstance(warning, NoEffect) for warning in worries)
+        kept = self.urgent + sum(isinstance(warning, NoEffect) for warning in worries)
         if self.skipped:
             worries.append(
                 f"left out {counted(len(self.skipped), 'file')} that cannot be read, such as {self.skipped[0]}"
@@ -113,7 +114,7 @@ class Findings:
         said = [self._result(subject), *([] if self.problems else self.summary)]
         result = [line for text in said for line in wrapped(plain(text), console.width, "  ")]
         if not self.problems:
-            print_lines(console, "\n".join(screen([result], worries, steps, console.width, everything, kept=ignored)))
+            print_lines(console, "\n".join(screen([result], worries, steps, console.width, everything, kept=kept)))
             return 0
         print_lines(console, "\n".join([*result, ""]))
         used, left = self._print_first_problems(console.width)

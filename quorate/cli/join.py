@@ -24,20 +24,23 @@ from quorate.infra.sites.calls import serve_calls
 from quorate.infra.sites.events import HEARTBEAT_S, EventWriter
 from quorate.infra.sites.invitation import Invitation, join_command, read_invitation
 from quorate.infra.state_store.state import claim_name
-from quorate.infra.terminal.formatting import plain, print_note, print_warning
+from quorate.infra.terminal.formatting import print_note, print_warning
+from quorate.reports.screen import Step
 from quorate.schemas.errors import BusError, ConfigError, DataError, StoreUnavailable
 from quorate.workers import celery_worker
 from quorate.workers.governance.site_file import SITE_FILE
 
 RETRY_S = 2.0
 CLAIM_S = 5 * HEARTBEAT_S
+_LIMITS = f"`policy` in {SITE_FILE} limits what runs may ask"
 
 
 @click.command()
 @click.argument("invitation", type=FILE, required=False)
 @click.argument("images", type=FILE, required=False)
 @click.option("--health", is_flag=True, help="Start nothing; exit with 0 if the coordinator sees this site online.")
-def join(invitation: Path | None, images: Path | None, health: bool) -> None:
+@click.option("-v", "--verbose", is_flag=True, help="At the first start, print all findings, and all that can leave.")
+def join(invitation: Path | None, images: Path | None, health: bool, verbose: bool = False) -> None:
     """Join a federation with an INVITATION and a folder or table of IMAGES, and work until Ctrl-C.
 
     It checks the connection and the images, and writes site.yaml unless there is one. The current folder then holds
@@ -47,7 +50,7 @@ def join(invitation: Path | None, images: Path | None, health: bool) -> None:
     proxy.use(settings.read().proxy)
     if health:
         sys.exit(_print_health(_joined()))
-    credentials = _credentials(invitation, images) if invitation else _joined()
+    credentials = _credentials(invitation, images, verbose=verbose) if invitation else _joined()
     _wait_for_coordinator(credentials)
     os.environ.update(credentials.environment())
     click.echo(f"{credentials.site} is connected to {credentials.address} with TLS. Ctrl-C stops it.")
@@ -74,14 +77,14 @@ def _joined() -> Invitation:
     return credentials
 
 
-def _credentials(file: Path, images: Path | None) -> Invitation:
+def _credentials(file: Path, images: Path | None, *, verbose: bool) -> Invitation:
     """A service names its invitation at every start, even if that was deleted or replaced after the site had joined."""
     earlier = joining.stored_credentials()
     if earlier and not exists(file):
         print_warning(f"there is no file {file}, so {earlier.site} keeps its credentials")
         return earlier
     try:
-        return _accept(read_invitation(file), images)
+        return _accept(read_invitation(file), images, verbose=verbose)
     except joining.KeyRefused:
         if earlier is None:
             raise
@@ -89,7 +92,7 @@ def _credentials(file: Path, images: Path | None) -> Invitation:
         return earlier
 
 
-def _accept(invitation: Invitation, images: Path | None) -> Invitation:
+def _accept(invitation: Invitation, images: Path | None, *, verbose: bool = False) -> Invitation:
     """The site's own credentials. An invitation is used up only after all checks have passed."""
     if (earlier := joining.stored_credentials()) and earlier.site != invitation.site:
         raise ConfigError(f"this folder belongs to {earlier.site}", hint=f"use another folder for {invitation.site}")
@@ -101,7 +104,7 @@ def _accept(invitation: Invitation, images: Path | None) -> Invitation:
         return own
     joining.check_connection(invitation)
     if invitation.role == "site":
-        _check_data(invitation, images)
+        _check_data(invitation, images, verbose=verbose)
     return joining.accept(invitation)
 
 
@@ -114,7 +117,7 @@ def _check_same_images(images: Path) -> None:
         raise ConfigError(f"{SITE_FILE} exists, and names other images than {images}", hint=hint)
 
 
-def _check_data(invitation: Invitation, images: Path | None) -> None:
+def _check_data(invitation: Invitation, images: Path | None, *, verbose: bool) -> None:
     """Print what the site has and what would leave it. Exits if the data have problems."""
     if not (images or exists(SITE_FILE)):
         raise ConfigError("a new site needs its images", hint=f"run {join_command(invitation.site, 'site')}")
@@ -122,15 +125,22 @@ def _check_data(invitation: Invitation, images: Path | None) -> None:
     from quorate.workers.execution.site import read_site  # noqa: PLC0415
 
     logs.setup("error")
+    findings = Findings(holds_facts=not verbose)
     if images and not exists(SITE_FILE):
-        _write_site_file(images)
-    findings = Findings()
+        _write_site_file(images, findings)
     check_site(read_site(SITE_FILE), settings.read(), findings)
-    if status := findings.print_all(f"the images are in order; `policy` in {SITE_FILE} limits what runs may ask"):
+    findings.warnings = list(dict.fromkeys(findings.warnings))  # the check repeats some of the reading's
+    if status := findings.print_all(f"the images are in order; {_LIMITS}") if verbose else _print_screen(findings):
         sys.exit(status)
 
 
-def _write_site_file(images: Path) -> None:
+def _print_screen(findings: Findings) -> int:
+    check = f"quorate check {SITE_FILE}"
+    findings.summary.append(f"{_LIMITS}; restart after a change.")
+    return findings.print_short(str(SITE_FILE), [Step("see all that can leave", f"{check} --verbose")], check)
+
+
+def _write_site_file(images: Path, findings: Findings) -> None:
     from quorate.api.confirmation_page import page_beside, write_confirmation  # noqa: PLC0415
     from quorate.discovery.show.new_experiment import propose_site, run_name  # noqa: PLC0415
 
@@ -144,8 +154,12 @@ def _write_site_file(images: Path) -> None:
     if proposal.confirmation:
         write_confirmation(proposal.confirmation, run_name(images), page)
     write_whole(SITE_FILE, proposal.text.encode())
-    ending = f"wrote {SITE_FILE}; look at {page}, and correct the reading with `quorate init --site --force --role`"
-    click.echo("\n".join(f"# {plain(line)}" for line in (*proposal.found, ending)))
+    click.echo(f"wrote {SITE_FILE}; look at {page}, and correct it with `quorate init --site --force --role`")
+    for line in proposal.found:
+        if line.startswith("warning: "):
+            findings.warnings.append(line.removeprefix("warning: "))
+        else:
+            findings.add_fact(line)
 
 
 def _wait_for_coordinator(credentials: Invitation) -> None:

@@ -19,7 +19,9 @@ from quorate.infra.sites.address import PublicAddress
 from quorate.infra.sites.certificates import check_certificate, private_certificate
 from quorate.infra.sites.invitation import Invitation, read_invitation
 from quorate.schemas.base import digest
+from quorate.schemas.disclosure import DISCLOSURES, MOST_REVEALING, Kind, disclosures
 from quorate.schemas.errors import QuorateError
+from quorate.schemas.policy import Policy
 from tests.support.site_images import write_site_images
 
 BUS, STATE = "redis://127.0.0.1:1/0", "redis://127.0.0.1:1/1"
@@ -178,6 +180,29 @@ def test_a_site_joins_once_with_secrets_of_its_own_and_starts_again_with_them(
     with pytest.raises(joining.KeyRefused, match="used elsewhere or withdrawn"):
         quorate("join", "../north.invitation", "../images")
     assert not os.listdir()
+
+
+def test_the_first_screen_of_join_is_short_and_has_each_kind_that_can_leave(
+    coordinator: Coordinator, worker: MagicMock
+) -> None:
+    before = quorate("join", "north.invitation", "images").output.partition("north is connected")[0]
+    said = " ".join(before.split())
+    assert len(before.splitlines()) <= 24 and len(before.split()) < 250
+    assert all(row.kind and row.kind in said for row in disclosures(MOST_REVEALING, Policy()))
+    assert "whether an image was trained on" in said and "quorate check site.yaml --verbose" in said
+
+
+def test_join_with_verbose_lists_all_that_can_leave(coordinator: Coordinator, worker: MagicMock) -> None:
+    said = quorate("join", "north.invitation", "images", "--verbose").stdout
+    assert all(str(row) in said for row in disclosures(MOST_REVEALING, Policy()))
+
+
+def test_the_first_screen_of_join_follows_the_policy(coordinator: Coordinator, worker: MagicMock) -> None:
+    policy = "{share_own_model: true, cross_validation: false, per_class: false}"
+    Path("site.yaml").write_text(f"data: {{params: {{root: images}}}}\npolicy: {policy}\n")
+    said = " ".join(quorate("join", "north.invitation").stdout.split())
+    assert Kind.OWN_MODEL in said and Kind.UPDATES in said and all(row.kind for row in DISCLOSURES)
+    assert not any(kind in said for kind in (Kind.FOLDS, Kind.PER_CLASS, Kind.HISTOGRAMS))
 
 
 @pytest.mark.parametrize(

@@ -55,7 +55,7 @@ def test_join_says_it_before_the_invitation_is_used(monkeypatch, capsys):
     monkeypatch.setattr(join.joining, "check_connection", lambda _: None)
     monkeypatch.setattr(join.joining, "accept", lambda _: capsys.readouterr().out)
     told = join._accept(SimpleNamespace(site="north", role="site"), None)
-    assert [truth for truth in TRUTHS if truth not in told] == []
+    assert [truth for truth in TRUTHS if truth not in " ".join(told.lower().split())] == []
 
 
 def test_a_site_learns_what_folds_show_and_how_to_refuse_them(tmp_path):

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator
 
-from quorate.schemas.disclosure import MOST_REVEALING, in_words
+from quorate.schemas.disclosure import MOST_REVEALING, ExperimentJson, in_words, kinds
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.objective import DEFAULT_METHODS
 from quorate.schemas.policy import Policy
@@ -24,6 +24,15 @@ LABELS_READ_FROM_FOLDS = 85
 
 def may_leave(site: SiteData, *, has_captions: bool) -> list[str]:
     """What leaves in the most revealing run that the site works for, without what it withholds there."""
+    return in_words(_most_revealing(site, has_captions=has_captions), site.policy)
+
+
+def may_leave_in_brief(site: SiteData, *, has_captions: bool) -> str:
+    """The same by kind."""
+    return ", ".join(kinds(_most_revealing(site, has_captions=has_captions), site.policy))
+
+
+def _most_revealing(site: SiteData, *, has_captions: bool) -> ExperimentJson:
     policy = site.policy
     required = {
         "privacy": {"unit": policy.unit} if policy.epsilon else None,
@@ -31,7 +40,7 @@ def may_leave(site: SiteData, *, has_captions: bool) -> list[str]:
     }
     # Such a site refuses other objectives, and this one allows no thresholds and no other score.
     captions = {"objective": "captions", "evaluate": {"noisy_scores": True}} if has_captions else {}
-    return in_words({**MOST_REVEALING, **required, **captions}, policy)
+    return {**MOST_REVEALING, **required, **captions}
 
 
 def of_policy(policy: Policy, counts: Collection[int]) -> Iterator[str]:
