@@ -1,4 +1,7 @@
-"""Asks Redis Sentinel which server is the primary."""
+"""Asks Redis Sentinel which server is the primary.
+
+It needs only `SENTINEL MASTER` and `SENTINEL REPLICAS`, which the manuals of Redis and Valkey allow a client's user.
+"""
 
 import time
 from contextlib import suppress
@@ -7,6 +10,7 @@ from typing import Any
 
 import redis
 from redis.backoff import NoBackoff
+from redis.exceptions import NoPermissionError
 from redis.retry import Retry
 from redis.sentinel import MasterNotFoundError
 
@@ -49,20 +53,20 @@ class Primary:
     def replicas(self) -> list[Address]:
         """The addresses of its replicas, also of those that are down. Raises RedisError."""
         self.find()
-        found: Any = self._clients[0].sentinel_slaves(self.name)
+        found: Any = self._clients[0].execute_command("SENTINEL REPLICAS", self.name)  # type: ignore[no-untyped-call]
         return [(replica["ip"], replica["port"]) for replica in found]
 
     def check(self, variable: str) -> bool:
         """Whether a Sentinel answers. Raises SettingsError if it shows a mistake in the URL of this variable."""
         for client in self._clients:
             try:
-                names: Any = client.sentinel_masters()
+                client.sentinel_master(self.name)
             except redis.RedisError as e:
+                if str(e).startswith("No such"):
+                    message = f"{variable}: Sentinel knows no primary called {self.name}"
+                    raise SettingsError(message, hint=_ask_for_name(client)) from None
                 _raise_mistake(e, variable)
                 continue
-            if self.name not in names:
-                hint = f"the URL must name one that it watches: {', '.join(sorted(names)) or 'it has none'}"
-                raise SettingsError(f"{variable}: Sentinel knows no primary called {self.name}", hint=hint)
             return True
         return False
 
@@ -89,13 +93,28 @@ def primary_of(sentinels: Sentinels) -> Primary:
 
 def _client(url: str) -> redis.Redis:
     limits = {"socket_timeout": TIMEOUT_S, "socket_connect_timeout": TIMEOUT_S}
-    return with_own_connections(redis.Redis.from_url(url, retry=Retry(NoBackoff(), 0), **limits))
+    client = redis.Redis.from_url(url, retry=Retry(NoBackoff(), 0), **limits)
+    client.set_response_callback("SENTINEL REPLICAS", client.response_callbacks["SENTINEL SLAVES"])  # its older name
+    return with_own_connections(client)
+
+
+def _ask_for_name(client: redis.Redis) -> str:
+    """A hint, with the names of the primaries if this user may list them."""
+    hint = "the URL must name one that it watches"
+    try:
+        names: Any = client.sentinel_masters()
+    except redis.RedisError:
+        return hint
+    return f"{hint}: {', '.join(sorted(names)) or 'it has none'}"
 
 
 def _raise_mistake(error: redis.RedisError, variable: str) -> None:
     if isinstance(error, redis.AuthenticationError):
         hint = "if Sentinel has a login of its own, add ?sentinel_password=… and any &sentinel_username=… to the URL"
         raise SettingsError(f"{variable}: Sentinel refuses the password", hint=hint) from None
+    if isinstance(error, NoPermissionError):
+        hint = "give that user +sentinel|master and +sentinel|replicas"
+        raise SettingsError(f"{variable}: Sentinel does not let this user ask for the primary", hint=hint) from None
     if isinstance(error, redis.ResponseError):
         hint = "name the Sentinels, whose usual port is 26379, or begin the URL with redis://"
         raise SettingsError(f"{variable}: the server does not answer as a Sentinel", hint=hint) from None

@@ -11,6 +11,7 @@ from urllib.parse import quote
 
 import pytest
 
+from quorate.infra.access.permissions import user_name
 from quorate.infra.clock import WallClock
 from quorate.infra.local.child_process import start
 from quorate.infra.local.free_ports import free_port
@@ -22,13 +23,18 @@ from quorate.infra.state_store.redis_state import RedisState, key
 from quorate.infra.state_store.redis_stream import RedisStream
 from quorate.infra.state_store.stream import position
 from quorate.schemas.errors import QuorateError, SettingsError
-from tests.stack.replicas import NAME, PASSWORD, Server, start_sentinel
+from tests.stack.replicas import NAME, PASSWORD, Server, Watched, start_sentinel
 from tests.stack.servers import eventually, needs_haproxy
 from tests.stack.sites import CLI
 from tests.support.fork_server import run
 
 pytestmark = pytest.mark.stack
 NO_INFO = "user default on nopass ~* +@all -info"
+SENTINEL_USER = (
+    "ACL SETUSER client ON >own -@all +auth +client|getname +client|id +client|setname +command +hello +ping +role "
+    "+sentinel|get-master-addr-by-name +sentinel|master +sentinel|myid +sentinel|replicas +sentinel|sentinels"
+)
+"""The user for clients in Valkey's manual. That of Redis may also list the primaries."""
 
 
 @pytest.fixture(scope="module")
@@ -50,6 +56,8 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Serv
         found["locked_sentinel"] = start_sentinel(folder / "locked_sentinel", found["locked"], password="own")
         for name in ("locked", "sentinel", "locked_sentinel"):
             cleanup.callback(found[name].stop)
+        found["sentinel"].client.execute_command(*SENTINEL_USER.split())
+        found["sentinel"].client.execute_command("ACL SETUSER idle ON >own -@all +hello")
         yield found
 
 
@@ -72,6 +80,8 @@ def filled(url: str, servers: dict[str, Server]) -> str:
         ("redis+sentinel://{plain}/main", ["26379", "redis://"]),
         ("redis+sentinel://{sentinel}/other", ["other", NAME]),
         ("redis+sentinel://:wrong@{locked_sentinel}/main", ["sentinel_password"]),
+        ("redis+sentinel://{sentinel}/other?sentinel_username=client&sentinel_password=own", ["no primary", "other"]),
+        ("redis+sentinel://{sentinel}/main?sentinel_username=idle&sentinel_password=own", ["+sentinel|master"]),
     ],
 )
 def test_a_server_that_cannot_work_is_a_mistake_with_a_cure(
@@ -113,6 +123,29 @@ def test_a_site_is_not_added_with_sentinels_that_it_cannot_ask(servers: dict[str
     assert typed([*CLI, "keys", "init"]).returncode == 0
     refused = typed([*CLI, "site", "add", "east"])
     assert refused.returncode == 2 and "quorate gateway" in refused.stderr and not list(tmp_path.rglob("east*"))
+
+
+def test_the_recommended_user_of_sentinel_can_connect_and_remove_a_site(tmp_path: Path) -> None:
+    def typed(url: str, *words: str) -> None:
+        env = {"QUORATE_BUS": url, "QUORATE_STATE": url, "QUORATE_REDIS_PASSWORD": PASSWORD, "QUORATE_KEYS": "keys"}
+        done = run([*CLI, *words], cwd=tmp_path, env=os.environ | env)
+        assert done.returncode == 0, done.stderr
+
+    def has_user() -> list[bool]:
+        return [user_name("east") in server.client.acl_users() for server in (watched.primary, watched.replica)]
+
+    with ExitStack() as cleanup:
+        watched = Watched(tmp_path)
+        cleanup.callback(watched.stop)
+        watched.sentinel.client.execute_command(*SENTINEL_USER.split())
+        url = f"{watched.url}?sentinel_username=client&sentinel_password=own"
+        runtime = connect(Settings(blobs=f"file:{tmp_path}", bus=url, state=url, redis_password=PASSWORD))
+        assert runtime.bus.backlog(None) == 0
+        typed(url, "keys", "init")
+        typed(url, "site", "add", "east")
+        assert has_user() == [True, True]
+        typed(url, "site", "remove", "east")
+        assert has_user() == [False, False]
 
 
 def test_a_start_waits_for_the_primary_and_later_connections_need_no_sentinel(tmp_path: Path) -> None:
