@@ -159,7 +159,7 @@ def _host_and_port(address: str) -> tuple[str, int] | None:
 class Settings(BaseSettings):
     """The settings, validated.
 
-    s3_credentials: the JSON of `aws configure export-credentials`, which replaces the two keys and the session token.
+    s3_credentials: the JSON of `aws sts assume-role`, which replaces the two keys and the session token.
     s3_region: empty for the region in the address, or that AWS names, or else us-east-1.
     s3_public: the S3 endpoint as the workers see it (`http://HOST:PORT`), if it differs; grants are signed for it.
     redis_password: for Redis URLs without a password. log_json: log JSON lines on a terminal too.
