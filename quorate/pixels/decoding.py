@@ -240,6 +240,10 @@ class _LimitedFile:
             raise OSError("too many parts besides its pixels")
         return data
 
+    def fileno(self) -> int:
+        """Like that of a file in memory. With a descriptor, a decoder could read past the limits."""
+        raise io.UnsupportedOperation("fileno")
+
 
 @contextmanager
 def _quiet() -> Iterator[None]:
@@ -348,7 +352,7 @@ def _on_white(image: Image.Image) -> Image.Image:
 
 
 def _scale_transparent_grey(image: ImageFile.ImageFile) -> None:
-    """Scale the grey level that means transparent. With 2 or 4 bits Pillow scales only the pixels to 0 to 255."""
+    """Scale the grey level that means transparent. With 2 or 4 bits, Pillow before 13.1 scales only the pixels."""
     transparent, levels = image.info.get("transparency"), {"L;2": 3, "L;4": 15}.get(bit_depth.raw_mode(image))
-    if levels and isinstance(transparent, int):
+    if levels and isinstance(transparent, int) and transparent <= levels:
         image.info["transparency"] = transparent * 255 // levels

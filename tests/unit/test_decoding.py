@@ -16,7 +16,7 @@ import pytest
 from PIL import Image
 
 from quorate.pixels import image_files
-from quorate.pixels.decoding import decode
+from quorate.pixels.decoding import decode, open_image
 from quorate.use.export import decoding_copy
 from tests.support.odd_images import Pixels, chunk, picture, png, saved, tiff
 
@@ -135,6 +135,13 @@ def test_a_colour_that_stands_for_transparent_shows_white() -> None:
     expected = np.where(np.asarray(palette)[..., None] == 3, 255, np.asarray(palette.convert("RGB")))
     for kind in ("PNG", "GIF"):
         assert differs(saved(palette, kind, transparency=3), expected) == 0
+
+
+def test_pillow_gets_a_file_that_says_it_has_no_descriptor(tmp_path: Path) -> None:
+    """From 13.1 on it asks for one, and accepts no other refusal."""
+    (path := tmp_path / "image.png").write_bytes(saved(Image.fromarray(RGB), "PNG"))
+    with path.open("rb") as file, open_image(file) as image, pytest.raises(io.UnsupportedOperation):
+        image.fp.fileno()
 
 
 def test_a_level_of_grey_that_stands_for_transparent_shows_white_with_few_bits() -> None:
