@@ -92,13 +92,21 @@ def read(weights: Path, *, of_transformers: bool = False) -> Tensors:
     except ConfigError:
         raise
     except Exception as e:  # pickle, zip and torch raise all kinds of errors
-        held = re.search(r"GLOBAL (\S+)", str(e))
-        if held:
-            raise ConfigError(
-                f"weights {weights}: they hold Python objects ({held[1]}), which could run code and are not loaded",
-                hint="if you trust the file, save only its tensors: torch.save(model.state_dict(), FILE)",
-            ) from None
-        raise ConfigError(f"weights {weights}: damaged, or not weights: {one_line(e)}", hint=DOWNLOAD_AGAIN) from None
+        raise _unreadable(weights, e) from None
+
+
+def _unreadable(weights: Path, error: Exception) -> ConfigError:
+    if held := re.search(r"GLOBAL (\S+)", str(error)):
+        return ConfigError(
+            f"weights {weights}: they hold Python objects ({held[1]}), which could run code and are not loaded",
+            hint="if you trust the file, save only its tensors: torch.save(model.state_dict(), FILE)",
+        )
+    if "not in the zipfile format" in str(error):
+        return ConfigError(
+            f"weights {weights}: damaged, or not weights, or in the old format that torch refuses since 2.16",
+            hint="download the file again, or load it with torch 2.15 and write it anew with torch.save",
+        )
+    return ConfigError(f"weights {weights}: damaged, or not weights: {one_line(error)}", hint=DOWNLOAD_AGAIN)
 
 
 def with_whole_table(tensors: Tensors, size: int) -> Tensors:

@@ -61,6 +61,7 @@ def refusal(weights: Path, model: str = "narrow") -> str:
     return str(caught.value)
 
 
+READS_OLD_FORMAT = torch.__version__ < "2.16"  # this class of string compares versions
 WRAPPED = {
     "plain": lambda t: t,
     "state_dict": lambda t: {"epoch": 3, "state_dict": t},
@@ -73,7 +74,7 @@ WRAPPED = {
 }
 
 
-@pytest.mark.parametrize("old", [False, True])
+@pytest.mark.parametrize("old", [False, True] if READS_OLD_FORMAT else [False])
 @pytest.mark.parametrize("wrap", WRAPPED)
 def test_what_wraps_the_weights_is_taken_off(tensors: Tensors, tmp_path: Path, wrap: str, old: bool) -> None:
     torch.save(WRAPPED[wrap](tensors), tmp_path / "w.pt", _use_new_zipfile_serialization=not old)
@@ -83,6 +84,14 @@ def test_what_wraps_the_weights_is_taken_off(tensors: Tensors, tmp_path: Path, w
     exact = wrap != "half"
     assert loaded.keys() == tensors.keys()
     assert all(torch.equal(loaded[k], v if exact else v.half().float()) for k, v in tensors.items())
+
+
+def test_the_old_format_is_read_or_refused_with_a_torch_that_reads_it(tensors: Tensors, tmp_path: Path) -> None:
+    torch.save(tensors, tmp_path / "w.pt", _use_new_zipfile_serialization=False)
+    if READS_OLD_FORMAT:
+        backbone(tmp_path / "w.pt").check_weights()
+    else:
+        assert "torch 2.15" in refusal(tmp_path / "w.pt")
 
 
 def test_safetensors_under_another_ending_are_read(tensors: Tensors, tmp_path: Path) -> None:
@@ -137,7 +146,7 @@ UNUSABLE: dict[str, tuple[Any, str]] = {
 }
 
 
-@pytest.mark.parametrize("old", [False, True])
+@pytest.mark.parametrize("old", [False, True] if READS_OLD_FORMAT else [False])
 @pytest.mark.parametrize("what", UNUSABLE)
 def test_checkpoints_that_cannot_be_used_say_what_they_are(tmp_path: Path, what: str, old: bool) -> None:
     content, says = UNUSABLE[what]
