@@ -4,7 +4,7 @@ import json
 import logging
 import os
 import sys
-import warnings
+import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -531,14 +531,11 @@ def test_pickled_code_in_a_folder_is_not_run(mini: Path, tmp_path: Path) -> None
     assert not (tmp_path / "run").exists()
 
 
+@pytest.mark.usefixtures("mini")
 def test_torchscript_is_refused_because_it_holds_code(tmp_path: Path) -> None:
-    class Doubled(torch.nn.Module):
-        def forward(self, x: torch.Tensor) -> torch.Tensor:
-            return 2 * x
-
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")
-        torch.jit.save(torch.jit.script(Doubled()), tmp_path / "ViT-B-32.pt")
+    with zipfile.ZipFile(tmp_path / "ViT-B-32.pt", "w") as archive:  # torch 2.16 has lost `jit.save`, which wrote these
+        for name in ("data.pkl", "code/__torch__.py", "constants.pkl", "version"):
+            archive.writestr(f"ViT-B-32/{name}", "")
     assert "TorchScript, which holds code" in why(of_file(tmp_path / "ViT-B-32.pt"))
 
 

@@ -252,7 +252,13 @@ class Server(socketserver.ThreadingTCPServer):
     ("answers", "version"),
     [
         ({b"HELLO": b"%1\r\n$5\r\nproto\r\n:3\r\n", b"INFO": b"$20\r\nredis_version:6.2.14\r\n"}, r"6\.2\.14"),
-        ({b"HELLO": b"-ERR unknown command `HELLO`, with args beginning with: `3`, \r\n"}, "5"),
+        (
+            {
+                b"HELLO": b"-ERR unknown command `HELLO`, with args beginning with: `3`, \r\n",
+                b"INFO": b"$20\r\nredis_version:5.0.14\r\n",  # from 8.2 on, the client goes on without HELLO
+            },
+            r"5(\.0\.14)?",
+        ),
     ],
 )
 def test_a_redis_that_is_too_old_is_one_line(answers: dict[bytes, bytes], version: str) -> None:
