@@ -69,6 +69,22 @@ jobs:
         with: {python-version: "3.11"}
       - run: make test-exhaustive
 
+  newest:  # what `pip install .` gets today
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 40
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.14"]
+    env: {CI: "true"}
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
+        with: {python-version: "${{ matrix.python }}"}
+      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends prometheus faketime haproxy redis-server
+      - run: make test-newest
+
   cpu-build:  # what a user without a GPU gets; the only job that asks PyTorch's own index
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
