@@ -4,6 +4,7 @@ Uses the workers' own code, so it refuses nothing that a worker would accept.
 """
 
 from collections.abc import Iterator
+from functools import partial
 from itertools import chain
 from math import ceil
 from pathlib import Path
@@ -15,8 +16,10 @@ from quorate.data.image_copies import with_copies
 from quorate.data.images import UNREADABLE_HINT, Images
 from quorate.data.public_images import public_warnings, read_public, require_enough
 from quorate.data.splitting import owners as data_owners
+from quorate.data.splitting.label_records import relabelled_since
 from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.run_split import Splitter, as_in_0_3
+from quorate.data.splitting.split_records import require_known
 from quorate.infra.disk.file_status import exists
 from quorate.infra.object_store.blobs import BlobStore
 from quorate.infra.plugins import load, path_fields, plugin_class, with_defaults
@@ -31,13 +34,15 @@ from quorate.learning.setting import agree
 from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import capacity, loader, starting_model
 from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.storage.places import moved_setting
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.experiment import Experiment, Setting
+from quorate.schemas.experiment import Experiment, Setting, with_values
 from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.names import unknown_names
 from quorate.schemas.objective import FEWEST_CLASSES
 from quorate.schemas.run_records import Commit
+from quorate.schemas.splits import SplitRecord
 from quorate.workers.execution.run_data import RunData
 
 POOL_NEEDED = "sites do not distil: a worker of the pool must read the public images (`quorate up --workers 1`)"
@@ -151,8 +156,10 @@ def pool_warnings(plan: Plan, environment: Settings) -> Iterator[str]:
 
 
 def check_same_split(experiment: Experiment, last: Commit, blobs: BlobStore, environment: Settings) -> None:
-    """Raises ConfigError if a run of Quorate 0.3 would go on with another split, because its data have changed."""
-    setting = Setting.model_validate_json(blobs.get(last.setting))
+    """Raises DataError if a run would go on with other images, and ConfigError if one of 0.3 would split them anew."""
+    setting = moved_setting(Setting.model_validate_json(blobs.get(last.setting)), experiment)
+    if setting.split and (data := experiment.data):
+        require_known(data_owners.read_images(data, environment.cache), setting.split, data)
     if setting.split or RunData(setting, last.run, environment.cache, None).list_id():
         return
     now = {name: len(own.parts.train) for name, own in read_owners(experiment, environment).clients.items()}
@@ -162,6 +169,26 @@ def check_same_split(experiment: Experiment, last: Commit, blobs: BlobStore, env
             "on images that it has trained on",
             hint="restore the data, or start a new run",
         )
+
+
+def check_moved_data(experiment: Experiment, last: Commit, blobs: BlobStore, environment: Settings) -> None:
+    """Raise DataError unless the experiment's data, at another place, have all images of the run with their labels."""
+    setting = Setting.model_validate_json(blobs.get(last.setting))
+    setting = with_values(setting, {"experiment.data": experiment.data})
+    RunData(setting, last.run, environment.cache, None).list_again(partial(_check_owners, setting.split, last))
+
+
+def _check_owners(record: SplitRecord | None, last: Commit, owners: Owners) -> None:
+    """Without one of the images, a partition would deal out all others anew."""
+    before = {name: split.images for d in last.descriptions for name, split in (d.clients | d.held_out).items()}
+    everyone = owners.clients | owners.held_out
+    now = {name: len(owner.images) for name, owner in everyone.items()}
+    if lacking := sum(max(0, count - now.get(name, 0)) for name, count in before.items()):
+        raise DataError(f"its owners lack {lacking:,} of their {sum(before.values()):,} images")
+    if record is None and now != before:
+        raise DataError("there are more images, and its split is not on record")
+    if record and (count := sum(relabelled_since(record, owner.images) for owner in everyone.values())):
+        raise DataError(f"the labels of {counted(count, 'image')} have changed")
 
 
 def usable_owners(experiment: Experiment, environment: Settings) -> Owners:

@@ -16,14 +16,15 @@ from quorate.infra.object_store.blobs import BlobStore
 from quorate.infra.settings import Settings
 from quorate.infra.terminal.formatting import counted
 from quorate.orchestrator.storage.commits import Commits
+from quorate.orchestrator.storage.places import moved_setting
 from quorate.schemas.errors import BlobError, ConfigError, DataError
-from quorate.schemas.experiment import Setting
+from quorate.schemas.experiment import Experiment, Setting
 from quorate.workers.execution.run_data import RunData
 
 CURE = "start a new run with another name"
 
 
-def label_warning(run: str, blobs: BlobStore, environment: Settings) -> str:
+def label_warning(run: str, experiment: Experiment, blobs: BlobStore, environment: Settings) -> str:
     """The warning for a run that goes on. Empty for a new run, or if this process can see that no label has changed."""
     last = Commits(run, blobs).last()
     if last is None:
@@ -31,7 +32,8 @@ def label_warning(run: str, blobs: BlobStore, environment: Settings) -> str:
     if not environment.bus.startswith("local:"):  # only the workers know
         return f"run {run} goes on with the labels that it began with; if some were corrected since, {CURE}"
     with suppress(BlobError, ConfigError, DataError, ValidationError):  # the run reports it
-        if count := _changes(Setting.model_validate_json(blobs.get(last.setting)), run, environment.cache):
+        setting = moved_setting(Setting.model_validate_json(blobs.get(last.setting)), experiment)
+        if count := _changes(setting, run, environment.cache):
             return (
                 f"warning: the labels of {counted(count, 'image')} have changed since run {run} began; it goes on "
                 f"with the old ones, for training and for testing (to use the new ones, {CURE})"

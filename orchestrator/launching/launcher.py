@@ -23,7 +23,7 @@ from quorate.orchestrator.experiment import preflight
 from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.defaults import with_defaults
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.launching import run_names
+from quorate.orchestrator.launching import moves, run_names
 from quorate.orchestrator.launching._corrected_labels import label_warning
 from quorate.orchestrator.launching.progress import Progress, Reporter
 from quorate.orchestrator.launching.signals import Interrupts
@@ -90,7 +90,7 @@ def launch(
     environment, interrupts, console = settings.read(), Interrupts(), _console(quiet=quiet)
     runtime = _connect(environment, interrupts, is_stored=experiment is None)
     with ExitStack() as stack:
-        choose = partial(_choose, runtime, resolved.experiment if resolved else None, name, resume, stack, quiet=quiet)
+        choose = partial(_choose, runtime, resolved, name, resume, stack, quiet=quiet, is_submitted=is_submitted)
         experiment, name, reopen = outages.with_retries(choose, environment.patience_s)  # the stores have answered
         plan = _checked_plan(experiment, name, runtime, environment, console, is_submitted=is_submitted)
         _announce(resolved, runtime, name, experiment)
@@ -175,17 +175,19 @@ def _on_gpu_or_cpu(work: Callable[[], T], experiment: Experiment) -> T:
 
 def _choose(
     runtime: Runtime,
-    experiment: Experiment | None,
+    given: Resolved | None,
     name: str | None,
     resume: str | None,
     stack: ExitStack,
     *,
     quiet: bool,
+    is_submitted: bool,
 ) -> tuple[Experiment, str, bool]:
     """The experiment to run, from the store if none is given; the name of its run; and whether that is reopened.
 
     A new name is reserved until the stack ends.
     """
+    experiment = given.experiment if given else None
     if experiment is None or resume:
         chosen, message = valid_run_name(resume or name or ""), ""
     elif name is None:
@@ -193,16 +195,18 @@ def _choose(
     else:
         chosen, message = run_names.next_attempt(runtime, experiment, valid_run_name(name))
     if experiment is None or name is None:
+        run_names.refuse_renamed(runtime, chosen)
         stored = runs.stored_experiment(runtime, chosen)
-        experiment = experiment.continuing(stored) if experiment else stored
-    else:
-        experiment = runs.continued(experiment, runtime, chosen)
+        experiment = experiment or stored
+    experiment = moves.follow(runtime, chosen, experiment, settings.read(), is_given=bool(given) and not is_submitted)
+    experiment = runs.continued(experiment, runtime, chosen) if given else experiment
     reopen = run_names.can_reopen(runtime, chosen, experiment)
     ended = "" if reopen else _ended(runtime, chosen, experiment)
     message = f"run {chosen} has failed before, and goes on" if reopen else ended or message
     if not quiet:
         message = message or _without_more_budget(runtime, chosen, experiment)
-        for line in filter(None, (message, "" if ended else label_warning(chosen, runtime.blobs, settings.read()))):
+        labels = "" if ended else label_warning(chosen, experiment, runtime.blobs, settings.read())
+        for line in filter(None, (message, labels)):
             print_note(line)
     return experiment, chosen, reopen
 
@@ -224,6 +228,7 @@ def _ended(runtime: Runtime, name: str, experiment: Experiment) -> str:
             hint += ", but only while its owners have privacy budget left"
         return f"run {name} has already ended ({status}), so there is nothing to do; {hint}"
     if ending and not runs.exists(runtime, name):
+        run_names.refuse_renamed(runtime, name)
         where, hint = run_folder.FOLDER / name, "choose another name, or move the folder away"
         raise ConfigError(f"{where} holds the result of a run that is not in the store any more", hint=hint)
     return ""

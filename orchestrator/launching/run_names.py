@@ -16,7 +16,8 @@ from quorate.orchestrator import run as runs
 from quorate.orchestrator.storage import _used_names
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.more_versions import is_resumable
-from quorate.orchestrator.storage.run_folder import FOLDER, read_report
+from quorate.orchestrator.storage.places import in_project
+from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report, stored_report
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError, NameClash, StoreError
 from quorate.schemas.experiment import Experiment
@@ -83,15 +84,23 @@ def can_reopen(runtime: Runtime, name: str, experiment: Experiment) -> bool:
     final = Commits(name, runtime.blobs).final() if experiment.sites else None
     if final is None or not is_resumable(final.status, final.reason, final.code):
         return False
-    return runs.continues(runs.stored_experiment(runtime, name), experiment)
+    return runs.continues(in_project(runs.stored_experiment(runtime, name), experiment), experiment)
 
 
 def holds(runtime: Runtime, name: str, experiment: Experiment) -> bool:
     """Whether the store has a run of this name with exactly this experiment. Raises ConfigError."""
     if not runs.exists(runtime, name):
         return False
-    stored = runs.stored_experiment(runtime, name)
+    stored = in_project(runs.stored_experiment(runtime, name), experiment)
     return canonical(stored) == canonical(experiment.continuing(stored))
+
+
+def refuse_renamed(runtime: Runtime, name: str) -> None:
+    """Raise ConfigError if this is only the new name of a folder in `runs/`, because the store keeps the first one."""
+    path = FOLDER / name / REPORT
+    if exists(path) and (began_as := stored_report(path).run) != name and not runs.exists(runtime, name):
+        message = f"{path.parent} is a renamed or copied result of run {began_as}, so it cannot go on under this name"
+        raise ConfigError(message, hint=f"train on from its model with another --name and --set start_from={name}")
 
 
 def numbered(name: str) -> Iterator[str]:

@@ -17,6 +17,7 @@ from quorate.orchestrator.experiment.refused_changes import cost_of_repeating
 from quorate.orchestrator.launching.run_names import numbered
 from quorate.orchestrator.service.spool import Job, Need, Service, Spool, Submission
 from quorate.orchestrator.storage import _used_names, more_versions
+from quorate.orchestrator.storage.places import in_project
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
@@ -66,6 +67,7 @@ def _hand_over(job: Job, plan: Plan, need: Need | None) -> str:
     experiment, is_first = plan.experiment, not job.exists()
     outcome = "is submitted" if is_first else "is submitted again"
     if known := None if is_first else _experiment(job):
+        known = in_project(known, experiment)
         progress, continued = job.progress(), experiment.continuing(known)
         if experiment.has_method_defaults:
             experiment, plan = continued, replace(plan, experiment=continued)
@@ -110,6 +112,7 @@ def _choose(spool: Spool, experiment: Experiment, name: str | None, need: Need |
             return job
         status, is_named = _status(job, experiment), job.name == name
         known = _experiment(job) if job.exists() else None
+        known = known and in_project(known, experiment)  # its loop checks that the files are the same
         if known and runs.continues(known, experiment):
             if status in ("open", "stopped") or (is_named and status == "finished"):
                 return job

@@ -6,6 +6,7 @@ run would remove clients, or let them train on their test images. So these runs 
 
 from quorate.data.reading.part_names import part_named
 from quorate.orchestrator.storage.commits import Commits
+from quorate.orchestrator.storage.places import moved_setting
 from quorate.schemas.base import canonical
 from quorate.schemas.experiment import Experiment, Setting, with_values
 from quorate.schemas.run_records import Commit
@@ -24,9 +25,9 @@ def as_begun(experiment: Experiment, last: Commit | None) -> Experiment:
 
 
 def migrated(last: Commit, commits: Commits, experiment: Experiment) -> Commit:
-    """The last commit of a run, with a setting that makes workers read the data as they were when the run began."""
-    begun = as_begun(experiment, last)
-    if begun == experiment:
-        return last
-    setting = Setting.model_validate_json(commits.blobs.get(last.setting)).model_copy(update={"experiment": begun})
-    return last.model_copy(update={"setting": commits.put_setting(canonical(setting))})
+    """The last commit of a run, with a setting that makes workers read the data as at first, but where they are now."""
+    stored, begun = Setting.model_validate_json(commits.blobs.get(last.setting)), as_begun(experiment, last)
+    setting = moved_setting(stored, experiment)
+    if begun != experiment:
+        setting = stored.model_copy(update={"experiment": begun})
+    return last if setting == stored else last.model_copy(update={"setting": commits.put_setting(canonical(setting))})

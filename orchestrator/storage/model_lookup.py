@@ -196,7 +196,7 @@ def _version_at(file: Path, wanted: Wanted) -> Path | Snapshot:
     if not is_of_run_folder(file):
         facts = run_folder.checked_adapter(file).facts
         if facts.version != wanted.version:
-            hint = f"name the run instead: {FOLDER}/{facts.run}"
+            hint = f"name the run instead: {FOLDER}/{run_folder.present_name(facts, file)}"
             raise ConfigError(f"{wanted.run} holds only version {facts.version}", hint=hint)
         return file
     if wanted.version is None:
@@ -205,7 +205,7 @@ def _version_at(file: Path, wanted: Wanted) -> Path | Snapshot:
 
 
 def _version_of_folder(folder: Path, version: int, client: str | None) -> Path | Snapshot:
-    report = run_folder.read_report(folder / run_folder.REPORT)
+    report = run_folder.stored_report(folder / run_folder.REPORT)
     here = {report.best.version: folder / BEST} if report.best else {}
     here[report.version] = folder / ADAPTER
     if version in here:
@@ -215,7 +215,8 @@ def _version_of_folder(folder: Path, version: int, client: str | None) -> Path |
         stored = None  # another run of this name
     if found := (stored and stored.snapshot(version, client)) or _copy(report.run, version, start):
         return found
-    raise snapshots.not_stored(report.run, version, {*here, *(stored.versions() if stored else ())})
+    name = run_folder.read_report(folder / run_folder.REPORT).run
+    raise snapshots.not_stored(name, version, {*here, *(stored.versions() if stored else ())})
 
 
 def _copy(run: str, version: int | None, start: object = None) -> Path | None:

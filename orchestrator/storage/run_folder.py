@@ -3,9 +3,10 @@
 Loading this module must not load torch: commands that only look at runs have to be quick.
 """
 
+import json
 import os
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -15,13 +16,17 @@ from pydantic import ValidationError
 
 from quorate.infra.disk import files
 from quorate.infra.disk.file_status import exists, is_file
+from quorate.infra.formats.safetensors_header import read_metadata
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.storage.commits import LARGEST
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
 from quorate.orchestrator.storage.journal import read_beginning, read_ends
+from quorate.orchestrator.storage.keys import is_run_name
+from quorate.orchestrator.storage.places import BACKBONE, places_of
+from quorate.orchestrator.storage.run_listing import runs_with
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import canonical
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.events import DescribedEvent, StartedEvent, facts_of, first
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events._reliability import ReportedDoubt
@@ -168,21 +173,57 @@ def _chosen_in(experiment: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _adapter(outcome: Outcome, experiment: Experiment, version: Version) -> bytes:
-    """The file names the group of each client, unless there is one model for all."""
+    """The file names the group of each client, unless there is one model for all. Its paths are the journal's."""
     descriptions = outcome.commit.descriptions if outcome.commit and len(version.tensors) > 1 else ()
     groups = {c: home(c, version.assignment, version.tensors) for d in descriptions for c in d.clients}
-    stored = experiment.model_dump(mode="json")
+    stored, began = experiment.model_dump(mode="json"), first(outcome.events, StartedEvent).experiment
+    if places_of(experiment, BACKBONE):
+        stored["model"]["backbone"] = began["model"]["backbone"]
     return adapter_file(outcome.report.run, stored, outcome.events, replace(version, assignment=groups))[1]
 
 
 def read_report(path: Path) -> Report:
-    """A report.json. Raises ConfigError."""
+    """A report.json, with the present name of its run. Raises ConfigError."""
+    report = stored_report(path)
+    return report.model_copy(update={"run": _name_of(path.parent) or report.run})
+
+
+def stored_report(path: Path) -> Report:
+    """The same with the name that the run began with, by which the store and the sites know it."""
     try:
         return Report.model_validate_json(files.read_whole(path, LARGEST))
     except FileNotFoundError:
         raise ConfigError(f"there is no {path}", hint="quorate runs lists what there is") from None
     except (OSError, ValidationError) as e:
         raise ConfigError(f"{path} is not a report: {str(e).splitlines()[0]}") from None
+
+
+def present_name(facts: AdapterFacts, file: Path) -> str:
+    """What commands call the run of an adapter. The folder of an export's run is found by its model."""
+    if is_of_run_folder(file):
+        return _name_of(file.parent) or facts.run
+    sha256 = facts.adaptations[0].file_sha256 if facts.adaptations else facts.sha256
+    names = (name for name in (facts.run, *runs_with(REPORT, FOLDER)) if _holds(FOLDER / name, facts.run, sha256))
+    return next(names, facts.run)
+
+
+def _holds(folder: Path, run: str, sha256: str) -> bool:
+    for name in (ADAPTER, BEST):
+        with suppress(OSError, CodecError, KeyError, ValueError):
+            facts = read_metadata(folder / name)
+            if (json.loads(facts["run"]), json.loads(facts["sha256"])) == (run, sha256):
+                return True
+    return False
+
+
+def project_of(folder: Path) -> Path:
+    """The folder that has this result in its `runs/`, or else the current one."""
+    return folder.absolute().parent.parent if folder.parent.name == FOLDER.name else Path.cwd()
+
+
+def _name_of(folder: Path) -> str:
+    """The name by which commands find a folder; empty unless it is in `runs/`."""
+    return folder.name if folder.parent.name == FOLDER.name and is_run_name(folder.name) else ""
 
 
 def read_split(folder: Path) -> SplitRecord | None:
@@ -238,7 +279,7 @@ def _expected_facts(file: Path) -> dict[str, Any]:
     folder = file.parent
     if not is_file(folder / REPORT):
         return {}
-    report, found = read_report(folder / REPORT), dict[str, Any]()
+    report, found = stored_report(folder / REPORT), dict[str, Any]()
     for facts in map(facts_of, read_beginning(folder)):
         if isinstance(facts, StartedEvent):
             found |= _chosen_in(facts.experiment)

@@ -380,8 +380,7 @@ class Result:
 
         if isinstance(source, bool):
             experiment = Experiment.from_stored(first(self._events, StartedEvent).experiment)
-            split = run_folder.read_split(self.folder)
-            folds = pictures.tested_images(experiment, settings.read().cache, self._wanted.plugins, split)
+            folds = pictures.of_run(self.folder, experiment, settings.read().cache, self._wanted.plugins)
         else:
             folds = dict.fromkeys(pictures.of_folder(Path(source).expanduser(), self._classifier.facts.classes))
         with standard_settings():
@@ -402,7 +401,8 @@ class Result:
     def _require_report(self) -> Report:
         if isinstance(self._stored, Report):
             return self._stored
-        hint = f"load its run, {run_folder.FOLDER}/{self.name}, or score it with quorate.evaluate"
+        run = run_folder.present_name(self._stored, self._file)
+        hint = f"load its run, {run_folder.FOLDER}/{run}, or score it with quorate.evaluate"
         raise ConfigError(f"{self._file} has the model of its run, but not the scores", hint=hint)
 
     @property

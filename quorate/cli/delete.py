@@ -27,6 +27,7 @@ from quorate.orchestrator.storage import _deletion, _used_names, keys, run_folde
 from quorate.orchestrator.storage._deletion import Files
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
 from quorate.orchestrator.storage.outages import warn_once
+from quorate.orchestrator.storage.places import START, guesses
 from quorate.reports import _descent
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.errors import BlobError, ConfigError, QuorateError, SettingsError, StoreError
@@ -150,7 +151,8 @@ def _refuse_if_in_use(found: _Found, runtime: Runtime | None) -> None:
         _run_files.refuse_if_working(found.private, found.run)
     places = {part.place.absolute() for part in _deletion.result_folders(found.run)}  # also if only the sums go
     for other, start in _starting_points(runtime):
-        if other != found.run and Path(start).parent in places:
+        now = guesses({START: start}, Path.cwd())[0][START]
+        if other != found.run and Path(now).parent in places:
             message = f"run {other} starts from the model of {found.run}, and needs it until it has ended"
             raise ConfigError(message, hint=f"let {other} end, or delete it first")
 

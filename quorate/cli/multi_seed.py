@@ -22,6 +22,7 @@ from quorate.orchestrator.launching import launcher, run_names
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.more_versions import is_extension
+from quorate.orchestrator.storage.places import in_project
 from quorate.orchestrator.storage.run_folder import FOLDER, read_report
 from quorate.reports import short_report
 from quorate.reports.screen import screen
@@ -108,6 +109,7 @@ def parse_seeds(text: str) -> tuple[int, ...]:
 def _refuse_other_experiment(experiment: Experiment, folder: Path) -> None:
     """Raises ConfigError if the folder has the result of another experiment. A failed one may have been changed."""
     known = _known(folder)
+    known = known and in_project(known, experiment)
     if known is not None and known != normalised(experiment.continuing(known)) and _is_done(experiment, folder):
         if known.privacy:
             raise refusal(folder.name, known, experiment, read_report(folder / "report.json").privacy)
@@ -125,7 +127,7 @@ def _is_done(experiment: Experiment, folder: Path) -> bool:
     if not exists(folder / "report.json") or read_report(folder / "report.json").status != "finished":
         return False
     known = _known(folder)
-    return known is None or not is_extension(known, experiment.continuing(known))
+    return known is None or not is_extension(in_project(known, experiment), experiment.continuing(known))
 
 
 def _run_seed(experiment: Experiment, name: str, *, quiet: bool, verbose: bool) -> int:

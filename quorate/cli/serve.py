@@ -62,6 +62,6 @@ def serve(
                 print_warning("images and the token travel unencrypted: put a proxy with TLS in front of this server")
             facts = classifier.facts
             adapted = ", adapted" if facts.adaptations else ""
-            click.echo(f"serving {facts.run}, version {facts.version}{adapted}, at {url_of(bound)}")
+            click.echo(f"serving {opened.run}, version {facts.version}{adapted}, at {url_of(bound)}")
             click.echo(f"{counted(len(facts.classes), 'class')}; flags: {', '.join(predictor.flags) or 'none'}")
             server.run([bound])

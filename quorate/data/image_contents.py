@@ -35,7 +35,7 @@ def with_contents(images: Images) -> Images:
     stamps = tuple(map(_stamp, images.paths))  # first, so that a file that changes meanwhile is read again
     batches = (images.paths[start : start + BATCH] for start in range(0, len(images), BATCH))
     with ThreadPoolExecutor(THREADS) as pool:
-        hashed = chain.from_iterable(pool.map(lambda paths: [_content(path) for path in paths], batches))
+        hashed = chain.from_iterable(pool.map(lambda paths: [content_of(path) for path in paths], batches))
         return replace(images, stamps=stamps, contents=tuple(activity.counting("hashing files", hashed, len(images))))
 
 
@@ -57,7 +57,7 @@ class ImageTracker:
     def _refresh(self, paths: Iterable[Path]) -> bool:
         """Hash those files again whose stamps have changed. Returns whether there were any."""
         changed = {path: stamp for path in paths if (stamp := _stamp(path)) != self._stamps.get(str(path))}
-        self._new_contents |= {path: _content(path) for path in changed}
+        self._new_contents |= {path: content_of(path) for path in changed}
         self._stamps |= {str(path): stamp for path, stamp in changed.items()}
         return bool(changed)
 
@@ -85,7 +85,8 @@ def _stamp(path: Path) -> str:
     return f"{status.st_ino} {status.st_size} {status.st_mtime_ns} {status.st_ctime_ns}"
 
 
-def _content(path: Path) -> str:
+def content_of(path: Path) -> str:
+    """The key of a file's content."""
     try:
         return short_hash(image_files.read(path))
     except DataError:  # the task that needs the image reports it

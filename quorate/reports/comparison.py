@@ -19,6 +19,7 @@ from quorate.infra.terminal.formatting import dotted
 from quorate.orchestrator.outcome import absences, overall, private_scores, reviews
 from quorate.orchestrator.outcome.confidence_intervals import mean_interval
 from quorate.orchestrator.outcome.retrieval import retrieval_at
+from quorate.orchestrator.storage.places import in_project
 from quorate.reports import retrieval
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
@@ -101,7 +102,7 @@ def _read(name: str, events: Sequence[Event]) -> _Run:
     if not totals.counts["started"]:
         raise ConfigError(f"run {name} has no version 0 yet", hint="quorate runs shows its status")
     try:
-        experiment = Experiment.from_stored(totals.started.experiment)
+        experiment = in_project(Experiment.from_stored(totals.started.experiment))
     except ValidationError:
         raise ConfigError(f"run {name} was made by another version of quorate and cannot be compared") from None
     closes = [e for e in events if e.event == "closed"]

@@ -14,7 +14,7 @@ from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.outcome.private_scores import is_doubtful
 from quorate.orchestrator.storage.more_versions import is_resumable
-from quorate.orchestrator.storage.run_folder import ADAPTER
+from quorate.orchestrator.storage.run_folder import ADAPTER, REPORT, stored_report
 from quorate.reports.screen import Step
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.exposure import FEW
@@ -31,7 +31,8 @@ def after_run(report: Report, folder: Path, experiment: Mapping[str, Any], file:
     run = report.run
     if report.status != "finished":
         yield Step("see what happened", f"quorate report {run} --verbose")
-        if experiment.get("sites") and is_resumable(report.status, report.reason, report.code):
+        may_go_on = experiment.get("sites") and is_resumable(report.status, report.reason, report.code)
+        if may_go_on and _has_own_name(folder):
             yield Step("try again", f"quorate run --resume {run}")
         return
     yield from _with_missing_sites(report, folder / "experiment.yaml", experiment)
@@ -130,6 +131,11 @@ def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sam
         has_two = "zero_shot_for_visitors" in facts or ("inner_blocks" in facts and "standardised" not in facts)
         if has_two and "visitors_get" not in facts:
             yield Step("for a new owner", f"quorate predict {run} NEW_IMAGES --variant visitors{plugins}")
+
+
+def _has_own_name(folder: Path) -> bool:
+    """Whether the store knows the run by the name of this folder."""
+    return not is_file(folder / REPORT) or stored_report(folder / REPORT).run == folder.name
 
 
 def _name(choice: object) -> str:

@@ -197,9 +197,10 @@ def _has_adapted(report: Report | None) -> bool:
 def _way_to_owners(facts: AdapterFacts, source: Source) -> str:
     """How to get one of the owners' models. It names an option only if this file takes it."""
     folder, report = source.file.parent, source.report
+    in_run = f"they are in run {run_folder.present_name(facts, source.file)}"
     if report is None:
         exported = matching(folder / CLIENTS, "*")
-        return f"--owner {exported[0].name} takes one" if exported else f"they are in run {facts.run}"
+        return f"--owner {exported[0].name} takes one" if exported else in_run
     if has_personal_models(facts.method.name, source.wanted.plugins) and not _is_last(facts.version, folder):
         return "only the last version keeps them"
     if source.started.site and not any(event.event == "evaluated" for event in read_journal(folder)):
@@ -209,7 +210,7 @@ def _way_to_owners(facts: AdapterFacts, source: Source) -> str:
     if is_elsewhere and not facts.group:
         return "each site keeps its own"
     option = owner_option(report, groups if is_elsewhere else {})
-    return f"{option} takes one" if option else f"they are in run {facts.run}"
+    return f"{option} takes one" if option else in_run
 
 
 def _is_last(version: int, folder: Path) -> bool:

@@ -16,6 +16,7 @@ from quorate.models._unavailable import WeightsUnavailable
 from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.orchestrator.storage.places import guesses, is_there
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.background import Background
 from quorate.schemas.errors import ConfigError
@@ -58,11 +59,16 @@ class Opened:
         return (*self.notes_on_choice, *self.notes_on_use)
 
     @property
+    def run(self) -> str:
+        """The present name of its run."""
+        return run_folder.present_name(self.adapter.facts, self.file)
+
+    @property
     def name(self) -> str:
         """Its run and version, and whose model it is."""
         facts = self.adapter.facts
         whose = "adapted" if facts.adaptations else facts.client or facts.group or self.wanted.group
-        return f"{facts.run}@{facts.version}" + (f" ({whose})" if whose else "")
+        return f"{self.run}@{facts.version}" + (f" ({whose})" if whose else "")
 
     def without(self, fold: int) -> Classifier:
         """The model of its cross-validated run that has not learned from this fold."""
@@ -113,7 +119,7 @@ def open_other(wanted: Wanted, first: Opened) -> Iterator[Opened]:
 
 def open_file(file: Path, wanted: Wanted, check: Check | None = None) -> Opened:
     """The model in the adapter file that `find_result` has found. Raises ConfigError."""
-    adapter = _with_error_rate(adapter_for(file, wanted), wanted.error_rate, file.parent)
+    adapter = _with_error_rate(adapter_for(file, wanted), wanted.error_rate, file)
     if check:
         check(adapter.facts)
     with site_weights(wanted):
@@ -135,9 +141,9 @@ def site_weights(wanted: Wanted) -> AbstractContextManager[None]:
 
 def _classifier(adapter: Adapter, folder: Path, wanted: Wanted) -> Classifier:
     """With the weights of the run, or else with the copy in the export, or in one that has the name of the run."""
-    cache = settings.read().cache
+    cache, weights = settings.read().cache, wanted.weights or _moved_weights(adapter, folder)
     try:
-        return classifier(with_weights(adapter, wanted.weights), cache, wanted.plugins)
+        return classifier(with_weights(adapter, weights), cache, wanted.plugins)
     except WeightsUnavailable:
         namesake = Path(snapshots.split_version(folder.name)[0])
         on_copy = backbone_copy.on_copy(adapter, folder) or backbone_copy.on_copy(adapter, namesake)
@@ -146,9 +152,18 @@ def _classifier(adapter: Adapter, folder: Path, wanted: Wanted) -> Classifier:
         return classifier(on_copy, cache, wanted.plugins)
 
 
-def _with_error_rate(adapter: Adapter, error_rate: float | None, folder: Path) -> Adapter:
-    """The adapter with another error rate, by the journal in its folder. None keeps its own. Raises ConfigError."""
-    facts = adapter.facts
+def _moved_weights(adapter: Adapter, folder: Path) -> Path | None:
+    """Where the project has the backbone's weights now, if they are no longer at the run's path."""
+    path = adapter.facts.backbone.params.get("weights")
+    if not isinstance(path, str) or is_there(path):
+        return None
+    found = guesses({"weights": path}, run_folder.project_of(folder))[0]["weights"]
+    return None if found == path else Path(found)
+
+
+def _with_error_rate(adapter: Adapter, error_rate: float | None, file: Path) -> Adapter:
+    """The adapter with another error rate, by the journal beside it. None keeps its own. Raises ConfigError."""
+    facts, folder = adapter.facts, file.parent
     if error_rate is None or (facts.doubt and facts.doubt.error_rate == error_rate):
         return adapter
     if not 0 < error_rate < 1:
@@ -160,7 +175,7 @@ def _with_error_rate(adapter: Adapter, error_rate: float | None, folder: Path) -
         hint = f"train with evaluate.error_rate: {error_rate:g}, and name neither an owner nor visitors"
         raise ConfigError("no images were set aside to certify an error rate of this model", hint=hint)
     if not (is_file(folder / run_folder.REPORT) and (events := read_journal(folder))):
-        hint = f"name the folder of run {facts.run}, or export it again with --error-rate"
+        hint = f"name the folder of run {run_folder.present_name(facts, file)}, or export it again with --error-rate"
         raise ConfigError(f"this copy of the model has only the error rate {facts.doubt.error_rate:g}", hint=hint)
     return adapter.with_facts(doubt=ReportedDoubt(Evaluations(events), facts.version).for_model(error_rate))
 

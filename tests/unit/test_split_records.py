@@ -17,7 +17,7 @@ from quorate.data.images import ListedImage, build_images
 from quorate.data.splitting.owners import read_owners
 from quorate.data.splitting.run_split import Splitter
 from quorate.data.train_test_split import PARTS
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data, Setting, SiteData
 from quorate.schemas.splits import EarlierRun
 from quorate.workers.execution.run_data import RunData
@@ -216,3 +216,19 @@ def test_scaled_copies_in_a_folder_of_another_name_keep_their_parts(tmp_path: Pa
         Image.new("L", (1, 1), _number(path)).save(path)
     lineage.begin(seed=1, folder="small")
     assert lineage.parts() == before
+
+
+def test_a_site_that_has_moved_keeps_its_split_and_refuses_other_images_of_the_same_names(tmp_path: Path) -> None:
+    lineage = Lineage(tmp_path / "old", is_site=True)
+    lineage.begin()
+    before = lineage.parts()
+    for place in ("same", "other"):
+        lineage.root = shutil.copytree(tmp_path / "old", tmp_path / place)
+        data = Data(params={"root": str(lineage.root / "images")})
+        lineage.site = Site("clinic", SiteData(data=data, private=lineage.root / "private"))
+        if place == "same":
+            assert lineage.parts() == before
+    for path in lineage.root.glob("images/*/*/*.png"):
+        Image.new("L", (2, 2), 100 + _number(path)).save(path)
+    with pytest.raises(DataError, match="none of the images"):
+        lineage.parts()

@@ -1,5 +1,6 @@
 """The images of one run on this machine: listed and split when the run begins, and read back by later tasks."""
 
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -15,6 +16,7 @@ from quorate.data.splitting._scoring_split import ScoringSplitter
 from quorate.data.splitting.label_records import with_labels, with_relabelled
 from quorate.data.splitting.owners import Owners, read_images
 from quorate.data.splitting.run_split import SiteRecords, Splitter, as_in_0_3
+from quorate.data.splitting.split_records import require_known
 from quorate.data.splitting.train_test_overlap import find_overlap, find_shared_groups
 from quorate.infra.disk.files import store_errors
 from quorate.learning.privacy.units import check_units
@@ -105,10 +107,20 @@ class RunData:
             hint = "give all workers of the site the same folder `private`"
             raise ConfigError(f"this worker lacks the record of the split of run {self._run}", hint=hint)
         images = self._listed(refresh=False)
+        if self._site and record and not self._setting.experiment.evaluate.all_images:  # that scores new images
+            require_known(images, record, self._splitter.data)
         owners = replace(self._splitter.owners(images, record), warnings=images.warnings)
         owners.check_objective(self._setting.experiment.objective)
         check_units(self._setting.experiment, owners, self._site)
         return owners, ImageTracker(images, self._read)
+
+    def list_again(self, check: Callable[[Owners], None]) -> None:
+        """List the pool's images at their new place. check: raises an error for other owners, and nothing is kept."""
+        images, record = with_contents(self._read()), self._setting.split
+        if record:
+            require_known(images, record, self._splitter.data)
+        check(self._splitter.owners(images, record))
+        self._lists.get(self.key, lambda: images, refresh=True)  # another run of this name may have been here
 
     def _beside(self, namesake: SplitRecord, images: Images, earlier: list[SplitRecord]) -> SplitRecord:
         """The record at a site that has one of this name. A site knows runs only by name, so it holds for both."""

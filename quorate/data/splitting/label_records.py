@@ -115,6 +115,15 @@ def changed_labels(before: Images, now: Images) -> int:
     return sum(labels != new[content] for content, labels in old.items() if content in new)
 
 
+def relabelled_since(record: SplitRecord, images: Images) -> int:
+    """How many images have a class that the record does not give them, or have lost one; 0 if it has no classes."""
+    before, now = {name: key_set(keys) for name, keys in record.labels.items()}, _members(images)
+    changed = [contents - before.get(name, set()) for name, contents in now.items()] if before else []
+    if images.objective == "multi_label":  # otherwise a copy elsewhere may have the other class
+        changed += [(keys & set(images.contents)) - now.get(name, set()) for name, keys in before.items()]
+    return len(set[str]().union(*changed))
+
+
 def labels_by_content(images: Images) -> dict[str, set[str]]:
     """The labels or captions of each image, together with those of its copies."""
     found: dict[str, set[str]] = defaultdict(set)

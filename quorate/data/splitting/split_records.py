@@ -19,17 +19,19 @@ from typing import get_args
 import numpy as np
 
 from quorate.data.disjoint_sets import DisjointSets
-from quorate.data.image_contents import short_hash
+from quorate.data.image_contents import content_of, short_hash
 from quorate.data.images import Images
 from quorate.data.multimaps import lists_by_key
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.data.train_test_split import PARTS, Parts
 from quorate.schemas.errors import DataError
+from quorate.schemas.experiment import Data
 from quorate.schemas.splits import KEY_LENGTH, SplitChanges, SplitRecord, Use
 
 USES: tuple[Use, ...] = get_args(Use)
 """In a conflict the first one wins: a copy of a training image is a training image."""
 LEARNED_FROM = ("train", "val")
+_NONE_KNOWN = "the data hold none of the images that the run began with"
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,8 +125,18 @@ def recorded_images(images: Images, record: SplitRecord) -> Images:
     if not len(kept):  # the copy on this machine was saved anew
         kept = np.flatnonzero([bool(known.of(_name(images, i))) for i in range(len(images))])
     if not len(kept):
-        raise DataError("the data hold none of the images that the run began with", hint="start a new run")
+        raise DataError(_NONE_KNOWN, hint="start a new run")
     return images if len(kept) == len(images) else replace(images.take(kept), splits=images.splits)
+
+
+def require_known(images: Images, record: SplitRecord, data: Data) -> None:
+    """Raise DataError if the user's files only have the names of the recorded ones. Stops at the first known content.
+
+    Other data sets write their files themselves, and each machine may give them other bytes.
+    """
+    known = _Uses(record)
+    if data.name in ("folder", "csv") and not any(map(known.of, images.contents or map(content_of, images.paths))):
+        raise DataError(_NONE_KNOWN, hint="restore them, or start a new run")
 
 
 def as_recorded(owners: Owners, record: SplitRecord) -> Owners:

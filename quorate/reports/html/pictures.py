@@ -3,6 +3,7 @@
 import base64
 import io
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from math import prod
 from pathlib import Path
@@ -14,11 +15,15 @@ from PIL import Image
 from quorate.data.images import Images
 from quorate.data.splitting.owners import read_images
 from quorate.data.splitting.run_split import Splitter, as_in_0_3
+from quorate.data.splitting.split_records import require_known
+from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.plugins import plugin_class
 from quorate.old_paths import keep_released_names
+from quorate.orchestrator.storage.places import DATA, at_places_of, guesses, places_of
+from quorate.orchestrator.storage.run_folder import project_of, read_split
 from quorate.pixels.decoding import FORMAT_NAMES, decode, find_images
 from quorate.schemas.errors import ConfigError, DataError
-from quorate.schemas.experiment import Experiment
+from quorate.schemas.experiment import Experiment, with_values
 from quorate.schemas.names import reading
 from quorate.schemas.splits import SplitRecord
 
@@ -68,6 +73,21 @@ class Picture:
         return reading(self.label) == reading(self.predicted)
 
 
+def of_run(
+    folder: Path, experiment: Experiment, cache: Path, plugins: Collection[str] | None
+) -> dict[Labelled, int | None]:
+    """The `tested_images` of the result in a folder, wherever they are now. experiment: as the run began."""
+    with suppress(ConfigError, ValueError):  # it has the paths with which the run went on last
+        experiment = at_places_of(Experiment.from_stored(read_mapping(folder / "experiment.yaml")), experiment)
+    errors = []
+    for places in guesses(places_of(experiment, DATA), project_of(folder)):
+        try:
+            return tested_images(with_values(experiment, places), cache, plugins, read_split(folder))
+        except DataError as e:
+            errors.append(e)
+    raise errors[0]
+
+
 def tested_images(
     experiment: Experiment, cache: Path, plugins: Collection[str] | None, split: SplitRecord | None = None
 ) -> dict[Labelled, int | None]:
@@ -83,6 +103,8 @@ def tested_images(
         if choice:
             plugin_class(f"quorate.data.{family}", choice.name, allowed=plugins)
     images = read_images(experiment.data, cache)
+    if split:
+        require_known(images, split, experiment.data)
     splitter = Splitter(experiment.data, experiment.seed)
     owners = splitter.owners(images if split else as_in_0_3(images), split).clients.values()
 

@@ -228,7 +228,8 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
     for name, own in clients.items():
         if own.facts.backbone != adapter.facts.backbone:  # an export holds only one
             raise ConfigError(f"{name} has its own backbone", hint="export one owner at a time, with --owner")
-    lineage = [run.model_dump(mode="json") for run in _lineage.lineage(report.run, adapter.facts.version, events)]
+    ancestors = _lineage.lineage(adapter.facts.run, adapter.facts.version, events)
+    lineage = [run.model_dump(mode="json") for run in ancestors]
     with new_export(opened, to, lineage, clients) as part:
         difference = write_onnx(opened, part, single_output=single_output) if onnx else None
         card = model_card.CardData(

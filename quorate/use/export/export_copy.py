@@ -38,7 +38,7 @@ def copy_export(opened: Opened, to: Path, *, onnx: bool, single_output: bool) ->
     source, facts = opened.file.parent, opened.adapter.facts
     is_export = opened.file.name == run_folder.ADAPTER and all(is_file(source / name) for name in (CARD, "load.py"))
     if not is_export or facts != run_folder.checked_adapter(opened.file).facts:
-        hint = f"export its run, {run_folder.FOLDER}/{facts.run}"
+        hint = f"export its run, {run_folder.FOLDER}/{opened.run}"
         raise ConfigError(f"a new model card needs the report of the run, which is not beside {opened.file}", hint=hint)
     if resolve(to).is_relative_to(resolve(source)):
         raise ConfigError(f"{to} is inside the export", hint="name a folder beside it")
@@ -53,7 +53,7 @@ def copy_export(opened: Opened, to: Path, *, onnx: bool, single_output: bool) ->
             _add_row(part / CARD, f"{ONNX_ROW} {onnx_content(facts, flags, difference)} |")
     notes = [EXACT_AT_SITE] if EXACT_AT_SITE.encode() in (to / CARD).read_bytes() else []
     if opened.classifier.tuned_tower and not exists(to / _folder.WEIGHTS):
-        notes.append(f"{source} has no files for open_clip or PEFT; to get them, export its run, {facts.run}")
+        notes.append(f"{source} has no files for open_clip or PEFT; to get them, export its run, {opened.run}")
     return "\n".join(notes)
 
 

@@ -1,0 +1,217 @@
+"""A project can be moved or copied, and a run's folder can be renamed."""
+
+import json
+import re
+import shutil
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+import yaml
+from click.testing import CliRunner
+from PIL import Image
+
+import quorate
+from quorate.cli.app import quorate as cli
+from quorate.orchestrator.engine.startup import Startup
+from quorate.orchestrator.storage.places import guesses
+from quorate.schemas.errors import ConfigError, DataError
+from tests.support.api_experiments import asked
+from tests.support.objectives import command
+from tests.support.toys import paint, table
+
+FILE = "mine.yaml"
+EXPERIMENT = asked(method="fedavg", model="tiny", evaluate={"alone": False, "every": 0})
+EXPERIMENT["rounds"]["versions"] = 3
+
+
+def interrupt(progress):
+    if progress.version >= 1:
+        raise KeyboardInterrupt
+
+
+def begin(name="long", **changes):
+    Path(FILE).write_text(yaml.safe_dump(EXPERIMENT | changes))
+    with suppress(KeyboardInterrupt):
+        quorate.run(FILE, name=name, callback=interrupt, verbose=False)
+
+
+def sha256(*arguments):
+    return json.loads(command("run", *arguments, "--json"))["adapter_sha256"]
+
+
+def refusal(*arguments):
+    done = CliRunner().invoke(cli, arguments)
+    assert isinstance(done.exception, ConfigError | DataError), done.output
+    return str(done.exception)
+
+
+def repaint(folder, pattern="*/*/*.png"):
+    """Other images under the same names."""
+    for file in folder.glob(pattern):
+        with Image.open(file) as image:
+            other = image.rotate(90)
+        other.save(file)
+
+
+class Project:
+    def __init__(self, root, patch):
+        self.root, self.patch, self.folder = root, patch, root / "project"
+        paint(self.folder / "images", per_class=5)
+        patch.chdir(self.folder)
+        patch.setenv("QUORATE_CACHE", str(root / "cache"))
+
+    def move(self, how=shutil.move, *, has_cache=True):
+        self.patch.chdir(self.root)
+        how(self.folder, self.root / "else/where")
+        self.patch.chdir(self.root / "else/where")
+        if not has_cache:
+            shutil.rmtree(self.root / "cache")
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    (tmp_path / "else").mkdir()
+    return Project(tmp_path, monkeypatch)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "old_place", "has_cache"),
+    [
+        ("--resume long", "gone", True),
+        pytest.param(f"{FILE} --name long", "gone", False, marks=pytest.mark.slow),
+        pytest.param(f"{FILE} --resume long", "other", True, marks=pytest.mark.slow),
+        pytest.param("--resume long", "other", False, marks=pytest.mark.slow),
+        pytest.param("--resume long", "same", True, marks=pytest.mark.slow),
+    ],
+)
+def test_an_interrupted_run_ends_as_if_it_had_stayed(project, arguments, old_place, has_cache):
+    begin()
+    undisturbed = sha256(FILE, "--name", "whole")
+    project.move(shutil.move if old_place == "gone" else shutil.copytree, has_cache=has_cache)
+    if old_place == "other":
+        repaint(project.folder / "images")
+    Image.new("RGB", (8, 8)).save("images/flat/blue/added.png")
+    assert sha256(*arguments.split()) == undisturbed
+    assert "none missing" in command("audit", "long")
+    assert str(Path("images").absolute()) in Path("runs/long/experiment.yaml").read_text()
+
+
+@pytest.mark.slow
+def test_a_run_that_had_no_version_yet_starts_at_the_new_place(project, monkeypatch):
+    def stop(*_):
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Startup, "init", stop)
+        begin()
+    undisturbed = sha256(FILE, "--name", "whole")
+    project.move(has_cache=False)
+    assert sha256("--resume", "long") == undisturbed
+
+
+@pytest.mark.slow
+def test_a_finished_run_gets_its_pictures_and_more_versions(project):
+    table(Path("images"))
+    data = {"name": "csv", "params": {"file": "images/images.csv"}, "partition": "by_domain"}
+    Path(FILE).write_text(yaml.safe_dump(EXPERIMENT | {"data": data}))
+    more = (FILE, "--set", "rounds.versions=4")
+    sha256(FILE, "--name", "short")
+    longer = sha256(*more, "--name", "long")
+    command("report", "short", "--html", "--pictures")
+    pictures = re.findall(r"image/jpeg[^\"]+", Path("short.html").read_text())
+    project.move(shutil.copytree, has_cache=False)
+    repaint(project.folder / "images")
+    command("report", "short", "--html", "new.html", "--pictures")
+    assert re.findall(r"image/jpeg[^\"]+", Path("new.html").read_text()) == pictures != []
+    assert sha256(*more, "--name", "short") == longer
+    repaint(Path("images"))
+    with pytest.raises(DataError, match="none of the images"):
+        quorate.load("short").report(pictures=True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("change", "cause"),
+    [
+        (repaint, "none of the images"),
+        (lambda images: repaint(images, "flat/blue/001.png"), "lack 1 of their 45 images"),
+        (lambda images: (images / "flat/blue/001.png").rename(images / "flat/green/9.png"), "labels of 1 image"),
+    ],
+)
+def test_other_images_are_refused_and_the_run_can_still_go_on(project, change, cause):
+    begin()
+    project.move()
+    shutil.copytree("images", "../kept")
+    change(Path("images"))
+    for arguments in (["--resume", "long"], [FILE, "--name", "long"]):
+        said = refusal("run", *arguments)
+        assert cause in said and "data.params.root" in said
+    assert sha256(FILE, "--name", "long", "--set", "data.params.root=../kept")
+
+
+@pytest.mark.slow
+def test_other_images_at_the_same_path_are_refused_on_another_machine(project):
+    begin()
+    shutil.rmtree(project.root / "cache")
+    repaint(Path("images"))
+    assert "none of the images" in refusal("run", "--resume", "long")
+
+
+@pytest.mark.slow
+def test_a_run_finds_the_model_that_it_started_from_and_no_other(project):
+    Path(FILE).write_text(yaml.safe_dump(EXPERIMENT))
+    sha256(FILE, "--name", "first")
+    sha256(FILE, "--name", "other", "--set", "seed=1")
+    begin(start_from="first")
+    undisturbed = sha256(FILE, "--name", "whole")
+    project.move()
+    assert "another model" in refusal("run", FILE, "--name", "long", "--set", "start_from=other")
+    assert "needs it" in refusal("delete", "first", "--yes")
+    assert sha256("--resume", "long") == undisturbed
+
+
+@pytest.mark.slow
+def test_weights_in_the_project_move_with_it(project):
+    Path(FILE).write_text(yaml.safe_dump(EXPERIMENT))
+    sha256(FILE, "--name", "first")
+    command("export", "first", "--to", "export")
+    own = ("--set", "model={backbone: {name: open_clip, params: {weights: export/backbone}}}", "--name", "own")
+    sha256(FILE, *own)
+    answers = quorate.load("own").predict_proba("images/flat/blue/000.png")
+    project.move()
+    assert (quorate.load("own").predict_proba("images/flat/blue/000.png") == answers).all()
+    sha256(FILE, *own, "--set", "rounds.versions=4")
+    assert quorate.load("own").predict("images/flat/blue/000.png")
+
+
+@pytest.mark.slow
+def test_seeds_from_before_and_after_a_move_are_one_group(project):
+    Path(FILE).write_text(yaml.safe_dump(EXPERIMENT))
+    command("run", FILE, "--seeds", "0")
+    project.move()
+    assert len(json.loads(command("run", FILE, "--seeds", "0..1", "--json"))["groups"]) == 1
+
+
+def test_a_renamed_run_is_called_by_its_present_name(project):
+    Path(FILE).write_text(yaml.safe_dump(EXPERIMENT))
+    sha256(FILE, "--name", "first")
+    command("export", "first", "--to", "export")
+    Path("runs/first").rename("runs/kept")
+    for said in (command("report", "kept"), command("report", "kept", "--verbose"), command("runs")):
+        assert "kept" in said and not re.search(r"quorate \w+ first", said)
+    assert "quorate export kept" in command("report", "kept")
+    assert quorate.load("kept").name == "kept"
+    assert json.loads(command("evaluate", "kept", "images", "--json"))["model"] == "kept@3"
+    with pytest.raises(ConfigError, match="runs/kept"):
+        _ = quorate.load("export").accuracy
+    for arguments in (["--resume", "kept"], [FILE, "--name", "kept"]):
+        assert "start_from=kept" in refusal("run", *arguments)
+
+
+@pytest.mark.parametrize("stored", ["/gone/project/data/images", r"C:\Users\me\project\data\images"])
+def test_the_longest_part_of_a_path_that_is_in_the_project_comes_first(tmp_path, stored):
+    for folder in ("data/images", "images"):
+        (tmp_path / folder).mkdir(parents=True)
+    found = [places["root"] for places in guesses({"root": stored}, tmp_path)]
+    assert found == [str(tmp_path / "data/images"), str(tmp_path / "images"), stored, str(tmp_path)]
