@@ -45,11 +45,18 @@ exact_arithmetic = _ProcessSettings()
 
 
 @contextmanager
-def standard_settings() -> Iterator[None]:
-    """`exact_arithmetic`, and in this thread gradients, no autocast, and new tensors on the CPU."""
-    with exact_arithmetic, torch.inference_mode(False), torch.enable_grad(), ExitStack() as undo:
+def without_autocast() -> Iterator[None]:
+    """In this context the thread computes in the types of its tensors, also if a caller has turned autocast on."""
+    with ExitStack() as undo:
         for kind in filter(torch.is_autocast_enabled, ("cpu", "cuda", "mps")):
             undo.enter_context(torch.autocast(kind, enabled=False))
+        yield
+
+
+@contextmanager
+def standard_settings() -> Iterator[None]:
+    """`exact_arithmetic`, and in this thread gradients, no autocast, and new tensors on the CPU."""
+    with exact_arithmetic, torch.inference_mode(False), torch.enable_grad(), without_autocast(), ExitStack() as undo:
         if torch.empty(0).device != CPU:
             undo.enter_context(torch.device("cpu"))
         is_fork = os.getpid() != _IMPORTED_BY  # after a fork, OpenMP waits forever for the threads of the parent

@@ -29,7 +29,7 @@ _PRODUCTS: WeakKeyDictionary[nn.Linear, dict[tuple[int, torch.dtype], Product | 
 def packed(tower: nn.Module, dtype: torch.dtype = torch.float32) -> nn.Module:
     """A frozen tower on the CPU, for inputs of one shape, on one thread and without gradients.
 
-    Each layer is packed when it is first used. dtype: of the products, float32 or bfloat16.
+    Each layer is packed when it is first used. dtype: of the products; bfloat16 under autocast, else float32.
     """
     tower = with_fewer_copies(tower)
     weights = sum(layer.weight.numel() for layer in tower.modules() if type(layer) is nn.Linear)

@@ -12,7 +12,7 @@ import torch
 
 from quorate.compute.gpu_errors import may_lack_memory, require_finite
 from quorate.compute.lasting_threads import run_all
-from quorate.compute.standard_settings import exact_arithmetic
+from quorate.compute.standard_settings import exact_arithmetic, without_autocast
 from quorate.infra import activity
 from quorate.models._any_batch import AnyBatch
 from quorate.schemas.base import set_to
@@ -126,8 +126,8 @@ def _padded(rows: torch.Tensor, size: int) -> torch.Tensor:
 
 @contextmanager
 def deterministic() -> Iterator[int]:
-    """Keep other batches out, and compute with one torch thread and exact kernels. Yields the old count."""
-    with _THREAD_SETTING, exact_arithmetic:
+    """Keep other batches out, and compute with one thread, exact kernels and no autocast. Yields the old count."""
+    with _THREAD_SETTING, exact_arithmetic, without_autocast():
         threads = torch.get_num_threads()
         torch.set_num_threads(1)
         try:

@@ -22,6 +22,7 @@ from quorate.compute.tensors import generator
 from quorate.data.encoding import tensor_cache
 from quorate.data.encoding.features import Features
 from quorate.data.encoding.tensor_cache import TensorCache
+from quorate.learning.adapters import _image_tower
 from quorate.learning.adapters._frozen_blocks import block_names
 from quorate.learning.adapters.lora import Lora
 from quorate.learning.method import Examples
@@ -82,6 +83,20 @@ def test_each_image_passes_the_frozen_blocks_once_in_all_epochs_and_rounds(tower
         fit(copy.deepcopy(model(tower, tmp_path, blocks=1)), examples, Recipe(batch=4, epochs=2), generator(0))
     assert sizes == [1] * len(PIXELS)
     assert not [path for path in tmp_path.rglob("*") if path.is_file()]
+
+
+def test_the_frozen_blocks_stay_in_fp32_while_the_others_train_in_bf16(
+    tower: nn.Module, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_image_tower, "has_fast_bf16", lambda _: True)
+    exact = model(tower, tmp_path / "alone", blocks=1)(PIXELS)
+    lora = model(tower, tmp_path, blocks=1)
+    lora.precision = "auto"
+    rounded = lora(PIXELS)
+    rounded.square().mean().backward()
+    assert 0 < (rounded - exact).norm() < 0.05 * exact.norm()
+    assert all(parameter.grad.isfinite().all() for parameter in lora.parameters())
+    assert torch.equal(model(tower, tmp_path, blocks=1)(PIXELS), exact)  # from the outputs that `lora` has cached
 
 
 def test_a_full_cache_changes_no_bit(tower: nn.Module, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

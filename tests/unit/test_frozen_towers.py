@@ -131,6 +131,19 @@ def test_in_bf16_an_image_has_the_same_bits_in_any_batch(
     assert torch.equal(backbone.encode_images(PIXELS[3:]), backbone.encode_images(PIXELS)[3:])
 
 
+@pytest.mark.parametrize("precision", ["fp32", "int8"])
+@pytest.mark.parametrize("vision", ["B/32", "B/16", "ResNet"])
+def test_the_autocast_of_a_caller_changes_no_feature(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, vision: str, precision: str
+) -> None:
+    monkeypatch.setattr(device, "has_fast_bf16", lambda _: False)
+    backbone = clip(tmp_path, vision, precision)
+    with torch.autocast("cpu", torch.bfloat16):
+        images, texts = backbone.encode_images(PIXELS[:1]), backbone.encode_texts(["boat"])
+    plain = clip(tmp_path, vision, precision)
+    assert torch.equal(images, plain.encode_images(PIXELS[:1])) and torch.equal(texts, plain.encode_texts(["boat"]))
+
+
 @pytest.mark.parametrize(("features", "fast"), [("avx512_f", False), ("avx512_bf16", True), ("amx_bf16", True)])
 def test_bf16_needs_instructions_for_it(monkeypatch: pytest.MonkeyPatch, features: str, fast: bool) -> None:
     monkeypatch.setattr(torch.cpu, "get_capabilities", lambda: {features: True}, raising=False)

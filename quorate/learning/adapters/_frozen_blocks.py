@@ -11,6 +11,7 @@ import torch
 from torch import nn
 from torch.func import functional_call
 
+from quorate.compute.standard_settings import without_autocast
 from quorate.compute.tensors import Tensors
 from quorate.data.encoding.tensor_cache import cache_of
 from quorate.learning.setting import Setting
@@ -58,8 +59,9 @@ class FrozenBlocks:
 
     @torch.no_grad()
     @one_thread()
+    @without_autocast()
     def _compute(self, image: torch.Tensor) -> torch.Tensor:
-        """One image at a time, so that the bits do not depend on the batch in which it came first."""
+        """One image at a time and in fp32, so that the bits do not depend on the batch or the model that came first."""
         try:
             packed(replaced(self._tower, {self._next: _Stop()}))(image[None])
         except _Stopped as stopped:
