@@ -3,6 +3,7 @@
 import base64
 import io
 import re
+import shutil
 import socket
 from collections.abc import Callable, Iterator
 from functools import cache
@@ -18,7 +19,7 @@ import quorate
 from benchmarks.photos import resnet_maps
 from benchmarks.photos.maps import hottest_hidden, with_random_head
 from quorate.cli.app import quorate as cli
-from quorate.learning.inference.heat_maps import NOISY, HeatMap, Mapper, median_of
+from quorate.learning.inference.heat_maps import NOISY, ONE_SIDED, HeatMap, Mapper, median_of
 from quorate.reports.html.map_pictures import pictures_of
 from quorate.use.predicting import maps_page
 from tests.support.marked_images import GRID, draw, marked, train
@@ -121,6 +122,14 @@ def test_only_a_tuned_transformer_warns_wherever_its_map_appears(name, tmp_path)
     assert ("Do not trust" in page.read_text()) == bool(warning)
     with served(model(name)._classifier) as client:
         assert client.post("/map?class=red", content=saved(marked(0), "PNG")).json()["warning"] == warning
+
+
+def test_a_small_resnet_warns_that_one_of_two_classes_may_miss_its_evidence(tmp_path):
+    shutil.copytree("images", tmp_path / "two", ignore=shutil.ignore_patterns("plain"))
+    data = {"name": "folder", "params": {"root": str(tmp_path / "two")}, "partition": "by_domain"}
+    two = train("two", model={"backbone": {"name": "small"}}, data=data)
+    three = train("three", model={"backbone": {"name": "small"}})
+    assert [result.maps(marked(0, red=5))[0]["warning"] for result in (two, three)] == [ONE_SIDED, None]
 
 
 def test_the_maps_of_lora_come_from_the_tuned_tower():

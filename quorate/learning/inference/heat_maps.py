@@ -36,6 +36,11 @@ NOISY = (
     "Those of the method logistic are more reliable."
 )
 
+ONE_SIDED = (
+    "The maps of one class may miss its evidence: a small ResNet can take one of two classes for the absence of the "
+    "other. The heat of that class then lies on the background."
+)
+
 
 @dataclass(frozen=True)
 class HeatMap:
@@ -73,7 +78,10 @@ class Mapper:
     @property
     def warning(self) -> str | None:
         """Why the maps of this model cannot be trusted, if that is known. Show it wherever a map is shown."""
-        return None if self.model.module.cached or is_coarse(self.clip) else NOISY
+        if not is_coarse(self.clip):
+            return None if self.model.module.cached else NOISY
+        is_either_or = len(self.model.facts.classes) == 2 and self.model.module.objective != "multi_label"
+        return ONE_SIDED if is_either_or else None
 
     def __call__(self, pixels: torch.Tensor, name: str) -> HeatMap:
         """The map of a preprocessed image (3, H, W) for one of the model's classes."""
