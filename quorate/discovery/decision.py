@@ -1,7 +1,7 @@
 """Takes the reading that the user has chosen, or the preselected one. Asks if that one is doubtful.
 
-Only grave doubts (see `check.doubts`) and columns that fit equally lead to a question; other doubts are warnings. The
-question shows one reading in full, so that one more command can settle the classes, the groups and the split.
+Only grave doubts (see `check.doubts`) lead to a question; the others are warnings. The question shows one reading in
+full, so that one more command can settle the classes, the groups and the split.
 """
 
 from collections import Counter
@@ -15,7 +15,6 @@ from quorate.data.findings import Finding, note
 from quorate.data.reading.fields import MAIN
 from quorate.data.reading.old_keys import TARGETS
 from quorate.data.reading.path_patterns import literal
-from quorate.data.reading.recipe import OBJECTIVES
 from quorate.discovery.check.doubts import STRAY, other_spellings
 from quorate.discovery.check.trial import Trial, try_reading
 from quorate.discovery.options import Answer, Option, Question, either
@@ -24,6 +23,7 @@ from quorate.discovery.propose.columns import MOST_OPTIONS, divide_alike
 from quorate.discovery.propose.fields import ColumnField, Field, PathField, class_candidates
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.search import readings_of
+from quorate.discovery.propose.titles import title_of
 from quorate.discovery.reading import COLUMN_OF, Choices, Reading
 from quorate.discovery.twins import signature
 from quorate.infra.formats.tables import WrongEncoding
@@ -35,11 +35,15 @@ WINDOWS = "cp1252"
 
 @dataclass(frozen=True)
 class Decision:
-    """The reading to write down, and others that were not tried."""
+    """The reading to write down, and others that were not tried.
+
+    question: what to ask if somebody can answer. The reading has a warning that says the same.
+    """
 
     trial: Trial
     others: Sequence[Reading]
     files: Files
+    question: Question | None = None
 
 
 class DoubtfulReading(Question):
@@ -76,24 +80,35 @@ def _decide(files: Files, cache: Path, *, is_site: bool) -> Decision:
         answers.append((confirming_option(decision.trial.reading), "the same reading, in spite of this"))
         distinct = {str(option): (option, gives) for option, gives in answers}
         raise DoubtfulReading(decision, doubts[0].text, list(distinct.values()))
-    _ask_between_columns(decision)
+    for role, what in {"owner": "owners", "labels": "labels", "class": "classes"}.items():
+        decision = _with_rivals(decision, role, what)
     return decision
 
 
-def _ask_between_columns(decision: Decision) -> None:
-    """Raise DoubtfulReading if the titles of several columns fit the classes or the owners equally well."""
+def _with_rivals(decision: Decision, role: str, what: str) -> Decision:
+    """Add a warning and a question if the titles of other columns fit a role as well as the guessed one.
+
+    Scripts rely on the guess, unless a group such as `Pathology` speaks for a rival. Then it raises that Question.
+    """
     recipe, files = decision.trial.reading.recipe, decision.files
-    if not (family := files.family_of(recipe)):
-        return
+    key, name = COLUMN_OF.get(role, role), "class" if role == "labels" else role
+    if name in files.choices.roles or not (recipe.main_column(role) and (family := files.family_of(recipe))):
+        return decision
     columns = family.members[0][0]
-    for role, what in {"class": "classes", "labels": "labels", "owner": "owners"}.items():
-        key, is_chosen = (
-            COLUMN_OF.get(role, role),
-            files.choices.roles.keys() & {"class" if role in OBJECTIVES else role},
-        )
-        if recipe.main_column(role) and not is_chosen and (rivals := columns.rivals(key)):
-            answers = [columns.answer(key, place) for place in (columns.roles[key], *rivals)]
-            raise DoubtfulReading(decision, f"which column has the {what}?", answers[:MOST_OPTIONS])
+    if not (rivals := columns.rivals(key)[: MOST_OPTIONS - 1]):
+        return decision
+    doubt, sheet, place = f"which column has the {what}?", columns.sheet, columns.roles[key]
+    answers = [columns.answer(key, own) for own in (place, *rivals)]
+    if name == "class" and any(title_of(sheet, own).is_of_image for own in rivals):
+        raise Question(f"{files.source}: {doubt}", answers)
+    names = {own.title: own.name for own in files.fields if isinstance(own, ColumnField) and own.table == family.file}
+    titles = [family.column(sheet, own) for own in rivals]
+    others = either([(Option(roles={name: (names.get(title, title),)}), "") for title in titles])
+    text = (
+        f"the {what} come from the column {sheet.header[place]!r}, but {' or '.join(map(repr, titles))} may have them"
+    )
+    warning = Finding("other column", text, option=f"if so, add {others}", role=name)
+    return replace(_with_note(decision, warning), question=DoubtfulReading(decision, doubt, answers))
 
 
 def _try_best(files: Files, cache: Path, *, is_site: bool) -> Decision:

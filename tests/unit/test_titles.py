@@ -1,7 +1,7 @@
 """The titles of a table are read as a person reads them, in a workbook and as CSV."""
 
 import shlex
-from itertools import groupby
+from itertools import groupby, product
 from pathlib import Path
 
 import pytest
@@ -96,16 +96,12 @@ def test_the_headers_of_pandas_are_read(header, form):
 @pytest.mark.parametrize(
     ("header", "columns"),
     [
-        ("file,Reader 1,,Reader 2,/,Diagnosis,Date,Diagnosis,Date", "file kind date other date"),
         ("file,Diagnosis,/,Histology,Clinical", "file kind other"),
         ("file,Image quality,,Pathology/,Class,Date,Result", "file quality date kind"),
         ("file,Scanner,,Pathology/,Class,Date,Result", "file quality date kind"),
-        ("file,image_quality_class,histology", "file quality kind"),
-        ("file,class,diagnosis", "file quality kind"),
-        ("file,first diagnosis,diagnosis of the panel", "file other kind"),
     ],
 )
-def test_init_asks_if_two_columns_fit_or_none_does(header, columns):
+def test_init_stops_if_a_group_speaks_against_the_guess(header, columns):
     file = write(header, columns)
     results = [labels(found(file, *words)) for words in answers(file)]
     assert len(results) > 1 and results.count(TRUTH) == 1
@@ -130,11 +126,80 @@ def test_init_does_not_ask_if_one_column_fits_best(header, columns):
     assert labels(found(write(header, columns))) == TRUTH
 
 
-def test_init_asks_which_of_two_columns_has_the_owners():
-    file = write("file,label,site,hospital", "file kind limb town")
-    owners = [set(found(file, *words).images.clients) for words in answers(file)]
-    assert owners == [{"arm", "leg"}, {"north", "south"}]
-    assert set(found(file, "--role", "owner=hospital").images.clients) == {"north", "south"}
+@pytest.mark.parametrize(
+    ("header", "columns", "guess"),
+    [
+        ("file,Reader 1,,Reader 2,/,Diagnosis,Date,Diagnosis,Date", "file other date kind date", "other"),
+        ("file,image_quality_class,histology", "file quality kind", "quality"),
+        ("file,class,diagnosis", "file quality kind", "quality"),
+        ("file,first diagnosis,diagnosis of the panel", "file other kind", "other"),
+    ],
+)
+def test_a_script_keeps_its_column_and_is_warned_of_the_other(header, columns, guess):
+    result = found(write(header, columns))
+    assert labels(result) == dict(zip(VALUES["file"], VALUES[guess], strict=True))
+    assert "other column" in result.warnings and "--role" in result.said
+    corrected = result.following("other column")
+    assert labels(corrected) == TRUTH and "other column" not in corrected.kinds
+
+
+def test_a_script_keeps_its_owners_and_is_warned_of_the_others():
+    result = found(write("file,label,site,hospital", "file kind limb town"))
+    assert set(result.images.clients) == {"arm", "leg"} and "--role owner=hospital" in result.said
+    assert set(result.following("other column").images.clients) == {"north", "south"}
+
+
+def test_a_terminal_asks_for_the_classes_and_the_owners(monkeypatch):
+    monkeypatch.setattr("quorate.cli.choosing.is_terminal", lambda: True)
+    monkeypatch.setattr("click.prompt", lambda *_, **__: 2)
+    result = found(write("file,class,diagnosis,site,hospital", "file quality kind limb town"))
+    assert labels(result) == TRUTH and set(result.images.clients) == {"north", "south"}
+    assert "other column" not in result.kinds
+
+
+@pytest.mark.parametrize(
+    "header",
+    [
+        "Author,Jane,/file,class,site",
+        "Study A,,Exported/file,label,site",
+        "file,Clinical data,/,Class,Site",
+        "file,diagnosis confirmed,site",
+    ],
+)
+def test_a_remark_or_a_harmless_group_changes_no_role(header):
+    result = found(write(header, "file kind town"))
+    assert labels(result) == TRUTH and set(result.images.clients) == {"north", "south"} and not result.warnings
+
+
+def test_the_zeros_and_ones_of_two_readers_are_no_labels_of_their_own():
+    result = found(write("file,label_ann,label_bob", [VALUES["file"], "01" * 12, "0111" * 6]))
+    assert result.images.classes == ("0", "1") and "other column" in result.warnings
+
+
+def test_the_dummies_of_pandas_give_one_class():
+    assert len(found(write("file,class_box,class_disc,class_wedge", marked("1", "0"))).images.classes) == 3
+
+
+REMARKS = [["x" * (i % 6 == first) for i in NUMBERS] for first in (0, 1)]
+
+
+def test_crosses_for_remarks_do_not_replace_the_classes():
+    assert labels(found(write("file,box,disc,wedge,blurred,repeat", [*marked("1", "0"), *REMARKS]))) == TRUTH
+    result = found(write("file,histology,blurred,repeat", [VALUES["file"], VALUES["kind"], *REMARKS]))
+    assert labels(result.following("other classes")) == TRUTH
+
+
+def test_crosses_for_remarks_do_not_replace_the_captions():
+    texts = [f"a {kind} on the {limb} of {chr(97 + i) * 3}" for i, (kind, limb) in enumerate(product(KINDS * 4, "ab"))]
+    result = found(write("file,description,blurred,repeat", [VALUES["file"], texts, *REMARKS]))
+    assert result.images.objective == "captions"
+
+
+def test_a_row_without_a_cross_is_named():
+    columns = marked("x", "")
+    columns[1][7] = ""
+    result = found(write("file,box,disc,wedge", columns))
+    assert "rare lists" in result.warnings and "s7.png" in result.finding("rare lists").text
 
 
 def marked(yes, no):

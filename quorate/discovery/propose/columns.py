@@ -159,15 +159,17 @@ class Columns:
     def rivals(self, role: str) -> list[int]:
         """The other columns whose titles fit `client` or the labels as well as the guessed one, but which disagree.
 
-        A column with many rare values is none.
+        Beside a weak title, any column may have the labels. A column with many rare values is no rival.
         """
         if (column := self.roles.get(role)) is None or self._chosen.keys() & (TARGETS if role in TARGETS else {role}):
             return []
         if plain(self.sheet.header[self.sheet.path]) == "path" and self._title(column).names[0] == role:
             return []  # the short form of an experiment reads just this column
-        fitting = (
-            [i for i in self.candidates if self._fits(role, i)] if role == "client" else self._named_labels(column)
-        )
+        fitting = self.candidates
+        if role == "client":
+            fitting = [i for i in fitting if self._fits(role, i)]
+        elif self._title(column).fit != Fit.WEAK:
+            fitting = self._named_labels(column)
         values = self.sheet.values(column)
         usable = (i for i in fitting if i in self.candidates and self._distinct(i) <= max(_FEW_VALUES, len(values) / 5))
         return [i for i in usable if not divide_alike(self.sheet.values(i), values)]
@@ -261,18 +263,26 @@ class Columns:
         """The titles of those columns that have 0 or 1 for a label, or marks. A group such as `Findings` has all."""
         sheet = self.whole
         named = [i for i in columns if sheet.has_header and plain(sheet.header[i]) not in NO_LABEL_NAMES]
-        grouped = self._flag_columns([i for i in named if Title(self._title(i).group).fit < Fit.DOUBTFUL])
+        grouped = self._flag_columns([i for i in named if Title(self._title(i).group).fit < Fit.WEAK])
         return [sheet.header[i] for i in (grouped if len(grouped) > 1 else self._flag_columns(named))]
 
     def _flag_columns(self, columns: Sequence[int]) -> list[int]:
-        """Those with 0 or 1, unless others have a mark for one class each. A single column of marks does not count."""
+        """Those with 0 or 1, or else with marks. To beat these or captions, marks must give each row one class."""
         cells = {i: self.whole.values(i) for i in columns}
         flags = [i for i, own in cells.items() if are_flags(own)]
         marked = {i: own for i, own in cells.items() if i not in flags and are_flags(own, ANY_MARK)}
         marks = marks_in(set[str]().union(*marked.values()))
         marked = {i: own for i, own in marked.items() if are_flags(own, marks)}
-        are_meant = len(flags) < 2 or mark_one_each(list(marked.values()))
-        return list(marked) if len(marked) > 1 and are_meant else flags
+        if len(marked) < 2 or self._give_one_class(flags):
+            return flags
+        return list(marked) if self._give_one_class(marked) or not (flags[1:] or self.caption_title) else flags
+
+    def _give_one_class(self, columns: Collection[int]) -> bool:
+        """Whether nearly every row says yes in just one of several columns."""
+        cells = [[cell.lower() for cell in self.whole.values(i)] for i in columns]
+        marks = marks_in(set[str]().union(*cells))
+        counts = [sum(marks.get(cell, False) for cell in row) for row in zip(*cells, strict=True)]
+        return len(cells) > 1 and len(counts) - counts.count(1) <= max(1, SLIPS * len(counts))
 
     def _title(self, column: int) -> Title:
         return title_of(self.whole, column)
@@ -334,7 +344,8 @@ class Columns:
             return found
         qualified = [i for i in found if Title(titles[i].own).fit != Fit.EXACT]
         are_marks = mark_one_each([self.whole.values(self.whole.index_of(name)) for name in flags])
-        return found if are_marks else qualified if len(qualified) > 1 else []
+        are_classes = any(titles[i].group for i in qualified) or self._give_one_class(qualified)
+        return found if are_marks else qualified if are_classes and len(qualified) > 1 else []
 
     def _kind_of_target(self, column: int) -> str:
         if plain(self.sheet.header[column]) in CAPTION_NAMES:

@@ -17,13 +17,20 @@ RELATIVE = re.compile(
     r"(class(es|ification)?|categor(y|ies)|target|choice|site|cent(er|re)|owner|domain|group|part|serial)"
     r"( (id|name|no|number|code))?"
 )
-"""A title that means something else below another group: `Lesion / Site`, `Age / Group`."""
+"""A title that may mean something else below a group: `Lesion / Site`, `Age / Group`."""
 
 NEUTRAL = re.compile(
     r"((data|metadata|meta|info|information|details|general|other|image|images|ground|truth|annotations?|reading"
-    r"|results?|origin|source|provenance|acquisition|study|trial|recruiting|hospital|clinic|institution) ?)*"
+    r"|results?|origin|source|provenance|acquisition|study|trial|recruiting|hospital|clinic|institution"
+    r"|clinical|expert|reader|reference|consensus|final) ?)*"
 )
 """A group that leaves such a title as it is."""
+
+FOREIGN = re.compile(
+    r"\b(lesion|tumou?r|disease|patholog|histolog|diagnos|finding|defect|tissue|specimen|sampl|biops|anatom|body|skin"
+    r"|wound|fracture|surg|age\b|blood|risk|treatment|camera|scanner|device)"
+)
+"""A group below which it names no owner or patient. Any other may be a mere remark above the table."""
 
 SHOWN = re.compile("lesion|tumou?r|disease|pathology|histology|cell|tissue|object|product|sample|specimen")
 """A group whose class is what an image shows."""
@@ -39,8 +46,9 @@ class Fit(IntEnum):
 
     EXACT = 1
     QUALIFIED = 2
-    DOUBTFUL = 3
-    NONE = 4
+    WEAK = 3
+    DOUBTFUL = 4
+    NONE = 5
 
 
 class Title(NamedTuple):
@@ -55,22 +63,32 @@ class Title(NamedTuple):
     @property
     def names(self) -> list[str]:
         """The plain texts by which the column may have a role."""
-        return [plain(str(self)), *([] if self._needs_group else [plain(self.own)])]
+        needs_group = self._is_relative and FOREIGN.search(_text(self.group))
+        return [plain(str(self)), *([] if needs_group else [plain(self.own)])]
 
     @property
     def fit(self) -> Fit:
-        """`diagnosis` and `Diagnosis / Histology` fit exactly, and `diagnosis type` is qualified."""
+        """`diagnosis` and `Diagnosis / Histology` fit exactly, and `diagnosis type` is qualified.
+
+        `label checked` and `Scanner / Class` are weak, and `Image quality / Class` is doubtful.
+        """
         ranks = list(filter(None, map(label_rank, self)))
         if not ranks:
             return Fit.NONE
-        is_of_image = label_rank(self.group) or SHOWN.fullmatch(_text(self.group))
-        if ASIDE.search(_text(str(self))) or (self._needs_group and not is_of_image):
-            return Fit.DOUBTFUL
+        if ASIDE.search(_text(str(self))):
+            return Fit.DOUBTFUL if self.group else Fit.WEAK
+        if self._is_relative and not (self.is_of_image or NEUTRAL.fullmatch(_text(self.group))):
+            return Fit.WEAK
         return Fit.EXACT if min(ranks)[0] == 1 else Fit.QUALIFIED
 
     @property
-    def _needs_group(self) -> bool:
-        return bool(RELATIVE.fullmatch(_text(self.own)) and not NEUTRAL.fullmatch(_text(self.group)))
+    def is_of_image(self) -> bool:
+        """Whether its group is about what an image shows."""
+        return bool(label_rank(self.group) or SHOWN.fullmatch(_text(self.group)))
+
+    @property
+    def _is_relative(self) -> bool:
+        return bool(RELATIVE.fullmatch(_text(self.own)))
 
 
 def title_of(sheet: Sheet, column: int) -> Title:
