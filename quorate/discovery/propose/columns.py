@@ -11,6 +11,7 @@ from quorate.data.reading.caption_files import IMAGE, are_phrases
 from quorate.data.reading.cells import (
     ANY_MARK,
     CHOICES,
+    FLAGS,
     NO_LABEL,
     SLIPS,
     are_flags,
@@ -338,7 +339,8 @@ class Columns:
 
     def _for_one_class(self, titles: Mapping[int, Title]) -> list[int]:
         """Of some columns that are called like labels, those that are one class each, as `No Finding` is."""
-        flags = self._flags_among(self._free) if titles else []
+        may_be_flags = any(are_flags(self.whole.values(i), {*FLAGS, *ANY_MARK}) for i in titles)
+        flags = self._flags_among(self._free) if may_be_flags else []
         found = [i for i in titles if self.sheet.header[i] in flags and len(flags) > 1]
         if any(NO_FINDING.fullmatch(plain(title.own)) for title in titles.values()):
             return found
