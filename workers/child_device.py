@@ -43,7 +43,7 @@ class ChildDevice:
             yield
         finally:
             if self._idle:
-                self._idle = IdleGpu(self.device, worker.unload_backbones)
+                self._idle = IdleGpu(self.device, worker.unload_backbones, worker.has_head_start)
 
 
 def prepare(gpu: str | None, *, is_only_gpu: bool) -> ChildDevice | None:

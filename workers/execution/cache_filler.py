@@ -58,16 +58,26 @@ def encode_before_joining(task: Task, owners: Owners, resources: Resources) -> N
     if not is_late or unknown_names(owners.classes, agreed.classes or ()):
         return
     with contextlib.suppress(ConfigError, DataError):  # the rounds report it
-        method = load_method(agreed.experiment, resources.allowed)
-        needs = [need for need in needs_of(task, method, resources) if need.features.backbone.is_slow]
-        progress = Progress(_size(needs))
-        for done, need in enumerate(needs, 1):
-            if not need.features.cache.has_failed:
-                with as_part_of(progress, _size(needs[done:])):
-                    need.encode()
+        needs = slow_needs(task, resources)
+        encode_all(needs, Progress(size_of(needs)))
 
 
-def _size(needs: list[Need]) -> int:
+def slow_needs(task: Task, resources: Resources) -> list[Need]:
+    """Return the needs that are worth meeting before the rounds. Raises ConfigError, DataError."""
+    method = load_method(resources.read_setting(task.setting).experiment, resources.allowed)
+    return [need for need in needs_of(task, method, resources) if need.features.backbone.is_slow]
+
+
+def encode_all(needs: list[Need], progress: Progress) -> None:
+    """Meet the needs whose caches work. Raises DataError."""
+    for done, need in enumerate(needs, 1):
+        if not need.features.cache.has_failed:
+            with as_part_of(progress, size_of(needs[done:])):
+                need.encode()
+
+
+def size_of(needs: list[Need]) -> int:
+    """Return the number of images."""
     return sum(need.size for need in needs)
 
 
@@ -93,7 +103,7 @@ class CacheFiller:
         """
         if needs != self._needs:
             self._needs, self._left, self._position, self._rate = needs, list(needs), 0, EncodingRate()
-            self._progress = Progress(_size(needs))
+            self._progress = Progress(size_of(needs))
         elif self._left and self._progress.left_s is not None:
             self._progress.show()
         steps: list[Step] = []
@@ -109,7 +119,7 @@ class CacheFiller:
 
         with contextlib.suppress(_TimeIsUp), reporting_to(note):
             while self._left:
-                with as_part_of(self._progress, _size(self._left[1:])):
+                with as_part_of(self._progress, size_of(self._left[1:])):
                     if self._position:
                         self._left[0].encode(self._position)
                     self._left[0].encode()  # also those that another process had claimed when its time was up

@@ -15,10 +15,13 @@ WEIGHTS_S = 600.0
 
 
 class IdleGpu:
-    """One pause between two tasks, from now until `end`. unload: drops all references to the weights."""
+    """One pause between two tasks, from now until `end`. unload: drops all references to the weights.
 
-    def __init__(self, device: torch.device, unload: Callable[[], None]) -> None:
-        self._device, self._unload, self._ended = device, unload, threading.Event()
+    is_busy: whether the worker still uses the GPU without a task. The pause begins after that.
+    """
+
+    def __init__(self, device: torch.device, unload: Callable[[], None], is_busy: Callable[[], bool] = bool) -> None:
+        self._device, self._unload, self._is_busy, self._ended = device, unload, is_busy, threading.Event()
         self._thread = threading.Thread(target=self._release, name="idle gpu", daemon=True)
         self._thread.start()
 
@@ -28,6 +31,8 @@ class IdleGpu:
         self._thread.join()
 
     def _release(self) -> None:
+        while self._is_busy() and not self._ended.is_set():
+            self._ended.wait(BATCHES_S)
         if not self._ended.wait(BATCHES_S):
             self._empty_cache()
         if not self._ended.wait(WEIGHTS_S):

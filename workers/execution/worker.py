@@ -53,12 +53,13 @@ from quorate.schemas.messages import (
 from quorate.schemas.validation_errors import error_text
 from quorate.schemas.withdrawals import Withdrawn, mark_id
 from quorate.workers.execution.blob_client import BlobClient, FutureUpload
-from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, within_deadline
+from quorate.workers.execution.cache_filler import CacheFiller, encode_before_joining, slow_needs, within_deadline
 from quorate.workers.execution.client_tasks import ClientTask
 from quorate.workers.execution.description import describe, with_trial_seeds
 from quorate.workers.execution.failures import machine_fault, redact_urls, task_failure, version_mismatch
 from quorate.workers.execution.freed_memory import returning_freed_memory
 from quorate.workers.execution.gpu_watch import GpuWatch
+from quorate.workers.execution.head_start import HeadStart
 from quorate.workers.execution.heartbeat import StallDetector, beating, report
 from quorate.workers.execution.needed_features import needs_of
 from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, PrivateStore
@@ -71,6 +72,7 @@ from quorate.workers.execution.task_inputs import client_models
 from quorate.workers.execution.task_inputs import fetch_task as fetch_task  # noqa: PLC0414
 from quorate.workers.execution.withdrawal import Withdrawal
 from quorate.workers.governance.gate import Gate
+from quorate.workers.governance.run_states import is_running
 from quorate.workers.governance.site_file import own_model_hint
 from quorate.workers.governance.withheld_scores import Message
 
@@ -115,6 +117,7 @@ class Worker:
     stopped = ""  # why the last task was stopped without an answer
     end_process: Callable[[], None] | None = None  # as in Withdrawal
     on_hung_gpu: Callable[[str], None] | None = None  # as `give_up` in GpuWatch; None if no GPU is watched
+    head_start: HeadStart | None = None  # from a site's description until its next task
     _ready_for = ""  # the last run for which this site has said that it is ready
     _needs_gpu = False  # the experiment of the last task has `device: cuda`
 
@@ -160,6 +163,10 @@ class Worker:
             self._withdrawal.record()
         if self.error_type is ConnectionTooSlow and self.shared:
             self._pause(task, started)
+
+    def has_head_start(self) -> bool:
+        """Whether it encodes although it has no task."""
+        return bool((work := self.head_start) and work.thread.is_alive())
 
     def unload_backbones(self) -> None:
         """Free their weights, between two tasks."""
@@ -208,6 +215,7 @@ class Worker:
             time.sleep(until - now)
 
     def _attempt(self, message: Task | TaskReference, started: float, sender: str | None) -> tuple[Author, str]:
+        early_encodes = self._end_head_start(message.run)
         try:
             task = fetch_task(message, self._blobs)
             if self._gate:
@@ -221,16 +229,33 @@ class Worker:
             self._withdrawal.check()  # a run that has ended deletes the inputs of its tasks
             return "failure", to_loop(self._allowed(self._failure(message, e, sender)), sender)
         activity.check()
-        seconds = time.monotonic() - started
+        seconds, encodes = time.monotonic() - started, output.encodes + sum(r.encodes for r in output.results)
         manifest = Manifest(
             run=task.run, task_id=task.task_id, attempt=task.attempt, worker=self.name, results=output.results,
-            outputs=output.outputs, encodes=output.encodes + sum(r.encodes for r in output.results), seconds=seconds,
-            device=output.device_name,
+            outputs=output.outputs, encodes=early_encodes + encodes, seconds=seconds, device=output.device_name,
         )  # fmt: skip
         body = to_loop(self._allowed(manifest), sender)
         sent = self._gate.summary(body) if self._gate else {}
         log.info("task done", kind=task.kind, clients=len(task.clients), seconds=round(seconds, 3), **sent)
+        if task.kind == "describe":
+            self._begin_head_start(task)
         return "manifest", body
+
+    def _begin_head_start(self, task: Task) -> None:
+        """A site that joins later has encoded before its description."""
+        site, gate, setting = self.site, self._gate, self._resources.read_setting(task.setting)
+        if site and gate and not setting.fingerprint:
+
+            def goes_on() -> bool:
+                return is_running(self.state, site.name, task.run) and gate.still_agrees(task.run, setting.experiment)
+
+            self.head_start = HeadStart(task.run, partial(slow_needs, task, self._resources), goes_on)
+
+    def _end_head_start(self, run: str) -> int:
+        """Return how many images it has encoded for this run."""
+        ended, self.head_start = self.head_start, None
+        encodes = ended.end() if ended else 0
+        return encodes if ended and ended.run == run else 0
 
     def _encoding_in_time(self, task: Task) -> contextlib.AbstractContextManager[None]:
         listener = within_deadline(self._blobs.started, task.deadline_s)

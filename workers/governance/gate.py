@@ -99,6 +99,11 @@ class Gate:
             require_extra("privacy", "dp_accounting")  # before other sites are charged
         self._admitted, self._task = experiment, task
 
+    def still_agrees(self, run: str, experiment: Experiment) -> bool:
+        """Whether the owner has neither refused an admitted experiment since, nor revoked its approval."""
+        asked = self._approvals.as_asked(experiment, run)
+        return not self._approvals.refuses(asked) and (not self.site.policy.approve or self._approvals.covers(asked))
+
     def admit_owners(self, owners: Iterable["Owner"], training: Iterable[str]) -> None:
         """Check the owners that the task is about. training: the names of those that will train. Raises Refused."""
         owners = list(owners)

@@ -1,4 +1,4 @@
-"""What the coordinator has told a site about its runs (see `schemas.withdrawals`). It is only shown, never trusted."""
+"""What the coordinator has told a site about its runs (see `schemas.withdrawals`). No permission rests on it."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -14,7 +14,7 @@ INTERVAL_S = 5.0
 
 def copy_states(store: StateStore, site: str, private: Path) -> None:
     """Keep the site's notice in its private folder, where commands need no connection. Raises StoreError."""
-    notice = "".join(store.notes(MARKS, [states_id(site)]).values()).encode()[-STATES_BYTES:]
+    notice = _notice(store, site)
     if notice and notice != _kept(private):
         with suppress(OSError):  # the next look tries again
             write_whole(private / FILE, notice)
@@ -22,9 +22,22 @@ def copy_states(store: StateStore, site: str, private: Path) -> None:
 
 def ending_of(private: Path, run: str) -> str:
     """How a run has ended, such as `failed`. Empty if it goes on, or if the site was not told."""
-    _, is_named, rest = _kept(private).decode(errors="replace").rpartition(state_line(run, ""))
-    state = rest.partition("\n")[0]
-    return state if is_named and state in REASONS else ""
+    state = _state_in(_kept(private), run)
+    return state if state in REASONS else ""
+
+
+def is_running(store: StateStore, site: str, run: str) -> bool:
+    """Whether the coordinator says now that the run goes on. One of an older release never does. Raises StoreError."""
+    return _state_in(_notice(store, site), run) == "running"
+
+
+def _notice(store: StateStore, site: str) -> bytes:
+    return "".join(store.notes(MARKS, [states_id(site)]).values()).encode()[-STATES_BYTES:]
+
+
+def _state_in(notice: bytes, run: str) -> str:
+    _, is_named, rest = notice.decode(errors="replace").rpartition(state_line(run, ""))
+    return rest.partition("\n")[0] if is_named else ""
 
 
 def _kept(private: Path) -> bytes:
