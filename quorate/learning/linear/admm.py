@@ -71,12 +71,18 @@ class Penalty:
 
         standardised: the plain penalty acts as if each number of the feature had the same variance.
         """
-        mean, covariance = mean_and_covariance(gram)
-        variance = covariance.trace().clamp(min=MIN_VARIANCE)
+        return self.matrix_for(mean_and_covariance(gram)[1], gram[-1, -1], standardised=standardised)
+
+    def matrix_for(self, covariance: torch.Tensor, images: torch.Tensor, *, standardised: bool) -> torch.Tensor:
+        """As `matrix`, from the covariance (D, D) of so many images."""
+        width, variance = len(covariance), covariance.trace().clamp(min=MIN_VARIANCE)
         if standardised:
-            variance = len(mean) * covariance.diagonal().clamp(min=0) + VARIANCE_FLOOR * variance
-        ridge = self.plain * variance + self.rho * ROUNDING * gram[-1, -1]
-        return functional.pad(self.whitened * covariance + torch.diag(ridge.expand(len(mean))), (0, 1, 0, 1))
+            variance = width * covariance.diagonal().clamp(min=0) + VARIANCE_FLOOR * variance
+        found = covariance.new_zeros(width + 1, width + 1)
+        if self.whitened:
+            found[:-1, :-1] = self.whitened * covariance
+        found.diagonal()[:-1] += self.plain * variance + self.rho * ROUNDING * images
+        return found
 
 
 class Regression:
@@ -91,10 +97,11 @@ class Regression:
         *, standardised: bool, step: float = 1.0,
     ) -> None:  # fmt: skip
         self.gram, self.start, self.step, self._systems = gram, start, step, []
-        mean = gram[-1] / gram[-1, -1]
+        images, (_, covariance) = gram[-1, -1], mean_and_covariance(gram)
+        on_bias = BIAS_PENALTY * torch.outer(gram[-1] / images, gram[-1] / images)
         for penalty in penalties:
-            rho, pull = penalty.rho / step, penalty.matrix(gram, standardised=standardised)
-            matrix = rho * gram + pull + BIAS_PENALTY * torch.outer(mean, mean)
+            rho, pull = penalty.rho / step, penalty.matrix_for(covariance, images, standardised=standardised)
+            matrix = (rho * gram).add_(pull).add_(on_bias)
             self._systems.append((rho, start @ pull, _factored(matrix)))
 
     def heads(self, products: torch.Tensor, priors: Sequence[float]) -> torch.Tensor:
@@ -237,14 +244,18 @@ def turned(before: Parts, after: Parts, grams: Parts, *, are_labels: bool = Fals
     are_labels: the logits are those of several labels. Each label's mean over the images is then taken out instead.
     It is large for a rare label, and would hide how the order of the images changes.
     """
-    products = torch.zeros(before[0].shape[1], 2, 2, dtype=torch.float64)
-    for old, new, gram in zip(before, after, grams, strict=False):
+
+    def of_part(old: torch.Tensor, new: torch.Tensor, gram: torch.Tensor) -> torch.Tensor:
         heads = torch.stack([old, new]).double()
         if are_labels:
             heads[..., -1] -= heads @ gram[-1] / gram[-1, -1]
         else:
             heads -= heads.mean(dim=1, keepdim=True)
-        products += torch.einsum("akcd,bkcd->cab", heads @ gram, heads)
+        return torch.einsum("akcd,bkcd->cab", heads @ gram, heads)
+
+    products = torch.zeros(before[0].shape[1], 2, 2, dtype=torch.float64)
+    for more in side_by_side(partial(of_part, *part) for part in zip(before, after, grams, strict=False)):
+        products += more
     squared_cosine = products[:, 0, 1].square() / (products[:, 0, 0] * products[:, 1, 1]).clamp(min=1e-30)
     return (1 - squared_cosine).clamp(min=0).sqrt()
 
