@@ -45,17 +45,24 @@ class Pace(Frozen):
     """An owner's speed in its last task. steps_s: for the steps of a whole task. other_s: for the rest of the work.
 
     position: where its next short task begins, as `Portion.start`. weight: its number of training images.
+    earlier_s: `whole_s` of the task before, if the run judges by two tasks.
     """
 
     steps_s: float = 0.0
     other_s: float = 0.0
     position: float = 0.0
     weight: float = 1.0
+    earlier_s: float | None = Field(default=None, exclude_if=lambda seconds: seconds is None)
 
     @property
     def whole_s(self) -> float:
         """The seconds of a whole task."""
         return self.steps_s + self.other_s
+
+    @property
+    def usual_s(self) -> float:
+        """The shorter of its last two whole tasks, because any task may be slow by chance."""
+        return min(self.whole_s, self.earlier_s or self.whole_s)
 
 
 class Accepted(Frozen):
@@ -221,6 +228,7 @@ class Commit(Frozen):
     at, began: when this version and version 0 were committed, by the run's clock.
     cursor: the last entry of the stream that the commit takes into account.
     models: of this version, and of the earlier ones that tasks or admissible updates start from.
+    server: the server's tensors. constants: those of them that sum what owners send once, so versions can share them.
     counted: updates in this version. accepted: updates admitted for a later one. refining: rounds
     of other groups that are closed, but not in this version yet. without: clients that were asked and
     not waited for. table: the last counted update of each client, if the aggregator or the method needs them.
@@ -249,6 +257,7 @@ class Commit(Frozen):
     descriptions: tuple[Description, ...]
     models: dict[int, dict[str, BlobRef]]
     server: BlobRef | None = None
+    constants: BlobRef | None = Field(default=None, exclude_if=lambda constants: constants is None)
     private: dict[Name, BlobRef] = {}
     counted: tuple[Accepted, ...] = ()
     table: dict[Name, Accepted] = {}
@@ -280,6 +289,11 @@ class Commit(Frozen):
     seq: NonNegativeInt = 0
     journal: BlobRef
     since: NonNegativeInt | None = None
+
+    @property
+    def server_blobs(self) -> list[BlobRef]:
+        """The blobs with the server's tensors."""
+        return [blob for blob in (self.server, self.constants) if blob]
 
     @property
     def has_folds(self) -> bool:

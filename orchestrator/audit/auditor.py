@@ -123,7 +123,7 @@ def _check_end(commits: Commits, final: Final, history: History, last: Commit | 
 def _missing_blobs(commits: Commits, last: Commit, kept: list[BlobRef], *, ended: bool) -> list[str]:
     """Blobs that this commit needs and that are missing or damaged."""
     needed = [blob for models in last.models.values() for blob in models.values()]
-    needed += [last.setting, *last.private.values(), *([last.server] if last.server else []), *kept]
+    needed += [last.setting, *last.private.values(), *last.server_blobs, *kept]
     needed += [*last.validation.blobs, *([last.restart.server] if last.restart and last.restart.server else [])]
     if not ended:
         needed += [a.update for a in last.accepted]

@@ -47,7 +47,7 @@ class Versions:
 
     def load(self, commit: Commit) -> None:
         """Load the state of a commit. Raises BlobError."""
-        self.state.load(commit, self._read_model(commit.models[commit.version], commit.server, commit.assignment))
+        self.state.load(commit, self._read_model(commit))
         self.plan.selector.load(commit.selector)
         self.state.garbage.mark(temporary(commit))
         self.introduce_clients()
@@ -96,7 +96,7 @@ class Versions:
         if self.protected:
             self.protected.void_unusable(at)
         self._keep_models(stored)
-        state.adopt(self.commits.write(self._snapshot(counted, closed, at)))
+        state.adopt(self.commits.write(self._snapshot(before, counted, closed, at)))
         spent = {"fold_s": merged - began, "commit_s": time.perf_counter() - merged}
         self.state.journal.record("committed", at, state.version, **spent)
 
@@ -107,7 +107,7 @@ class Versions:
         facts = {"changed": [closed.group], "seconds": at - state.rounds[closed.group].since, "starts_anew": True}
         counted = state.take_counted(closed)
         first = self.commits.read(keys.version(self.commits.run, 0))
-        state.model = self._read_model(first.models[0], restart.server, first.assignment)
+        state.model = self._read_model(first.model_copy(update={"server": restart.server}))
         stored = self._store_models(before, closed)
         self._record_closing(counted, closed, at, facts)
         self._open_round(closed, stored, {closed.group}, at)
@@ -116,7 +116,7 @@ class Versions:
             state.garbage.mark(keys.task_uploads(self.commits.run, task))
         state.start_anew(self._put_setting(first_version=state.version))
         self._keep_models(stored)
-        state.adopt(self.commits.write(self._snapshot(counted, closed, at)))
+        state.adopt(self.commits.write(self._snapshot(before, counted, closed, at)))
         state.journal.record("committed", at, state.version)
 
     def stop(self, reason: str, at: float) -> None:
@@ -157,9 +157,9 @@ class Versions:
     def _put_setting(self, **changes: object) -> BlobRef:
         return self.commits.put_setting(canonical(self.setting().model_copy(update=changes)))
 
-    def _read_model(self, models: dict[str, BlobRef], server: BlobRef | None, assignment: dict[str, str]) -> State:
-        tensors = {group: self.commits.get_model(blob) for group, blob in models.items()}
-        return State(tensors=tensors, server=self.commits.get_model(server) if server else {}, assignment=assignment)
+    def _read_model(self, commit: Commit) -> State:
+        tensors = {group: self.commits.get_model(blob) for group, blob in commit.models[commit.version].items()}
+        return State(tensors=tensors, server=self.commits.get_server(commit), assignment=commit.assignment)
 
     def _renew_latest(self, counted: list[Accepted]) -> dict[str, list[str]]:
         """Keep the clients' last updates, if the run needs them. Returns who had a stand-in, for the journal.
@@ -261,13 +261,23 @@ class Versions:
         kept = {n: {g: ref for g, ref in blobs.items() if (n, g) in needed} for n, blobs in known.items()}
         state.model_blobs = {n: blobs for n, blobs in kept.items() if blobs}
 
-    def _snapshot(self, counted: list[Accepted], closed: Closed, at: float) -> Commit:
+    def _store_server(self, before: State) -> tuple[BlobRef | None, BlobRef | None]:
+        """Store the server's tensors, and apart from them its constants. Those are large, and seldom change."""
+        state, once = self.state, self.plan.method.traits.once
+        changing = {name: t for name, t in state.model.server.items() if name not in once}
+        constants = {name: t for name, t in state.model.server.items() if name in once}
+        server = self.commits.put_model(state.version, changing) if changing else None
+        if state.commit.constants and all(state.model.server.get(name) is before.server.get(name) for name in once):
+            return server, state.commit.constants
+        return server, self.commits.put_model(state.version, constants) if constants else None
+
+    def _snapshot(self, before: State, counted: list[Accepted], closed: Closed, at: float) -> Commit:
         state, last = self.state, self.state.commit
+        server, constants = self._store_server(before)
         return Commit(
             **state.dump(),
             run=last.run, at=at, began=last.began, setting=last.setting, descriptions=last.descriptions,
-            assignment=dict(state.model.assignment), models=state.model_blobs,
-            server=self.commits.put_model(state.version, state.model.server) if state.model.server else None,
+            assignment=dict(state.model.assignment), models=state.model_blobs, server=server, constants=constants,
             counted=tuple(counted), table=state.latest, without=closed.without,
             selector=self.plan.selector.dump(), cursor=state.cursor,
             journal=self.commits.put_journal(state.version, self.state.journal.events),

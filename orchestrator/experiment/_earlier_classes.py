@@ -43,7 +43,7 @@ def stored_state(facts: AdapterFacts, experiment: Experiment, method: Method, bl
         last = commits.last()
         if last and last.server and _has_made(commits, facts):
             tensors = {group: commits.get_model(blob) for group, blob in last.models[last.version].items()}
-            return State(tensors=tensors, server=commits.get_model(last.server))
+            return State(tensors=tensors, server=commits.get_server(last))
     return None
 
 

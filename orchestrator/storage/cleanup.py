@@ -25,7 +25,7 @@ def temporary(commit: Commit) -> set[str]:
 
 def _server_tensors(commit: Commit) -> list[BlobRef]:
     """The present ones, and those with which the training will start anew."""
-    return list(filter(None, (commit.server, commit.restart.server if commit.restart else None)))
+    return [*commit.server_blobs, *([commit.restart.server] if commit.restart and commit.restart.server else [])]
 
 
 def referenced(commit: Commit) -> set[str]:

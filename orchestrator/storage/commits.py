@@ -152,6 +152,10 @@ class Commits:
 
         return unpack(self.blobs.get(blob))
 
+    def get_server(self, commit: Commit) -> "Tensors":
+        """The server's tensors at a version. Raises BlobError."""
+        return {name: tensor for blob in commit.server_blobs for name, tensor in self.get_model(blob).items()}
+
     def put_earlier_model(self, data: bytes) -> BlobRef:
         """Store the model of `start_from` under its digest."""
         return put_once(self.blobs, keys.earlier_model(self.run, digest(data)), data)

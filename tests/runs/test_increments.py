@@ -33,7 +33,7 @@ def assert_sums_match_clients(root, clients=4):
     """The last element of each row z is 1, so the last column of Z^T T is the sum of all targets."""
     commits = Commits("r", FileBlobs(root / "blobs"))
     last = commits.last()
-    sums, kept = commits.get_model(last.server), [commits.get_model(ref) for ref in last.private.values()]
+    sums, kept = commits.get_server(last), [commits.get_model(ref) for ref in last.private.values()]
     targets = torch.cat([state["targets"] for state in kept]).double()
     assert (len(kept), float(sums["gram"][-1])) == (clients, pytest.approx(len(targets)))
     torch.testing.assert_close(sums["products"][..., -1], targets.sum(dim=0).T, atol=1e-3, rtol=0)
@@ -48,6 +48,19 @@ def test_late_answers_count_and_a_change_that_is_sent_twice_counts_once(images, 
     refusal = "counted" if masked else "has made this change"  # masked rounds wait, so both answers have one base
     assert any(refusal in str(e.facts) for e in events(outcome.events, "rejected"))
     assert_sums_match_clients(tmp_path)
+
+
+def test_versions_share_the_stored_constants_until_another_owner_adds_its_own(images, tmp_path):
+    run(logistic(images, {"versions": 6, "in_flight": 2, "quorum": 2, "floor": 2}), tmp_path)
+    commits = Commits("r", FileBlobs(tmp_path / "blobs"))
+    known, before = set(), None
+    for commit in commits.all()[1:]:
+        counted = {update.client for update in commit.counted}
+        assert (commit.constants == before) == (counted <= known)
+        known, before = known | counted, commit.constants
+    assert 1 < len({commit.constants for commit in commits.all()[1:]}) < 6
+    assert "gram" not in commits.get_model(commit.server)
+    assert_sums_match_clients(tmp_path, clients=len(known))
 
 
 def from_a_file(images, clients_per_domain, **changes):
