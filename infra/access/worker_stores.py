@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterable
+from typing import Any
 
 from quorate.infra.access.permissions import inbox
 from quorate.infra.access.signatures import WorkerKey
@@ -9,6 +10,8 @@ from quorate.infra.state_store.redis_state import RedisState, connect, key, stor
 from quorate.infra.state_store.redis_stream import STRAY_S
 from quorate.infra.state_store.state import site_beat
 from quorate.infra.state_store.stream import Author, Entry
+
+ATTACHMENT = "attachment"
 
 
 class Inbox:
@@ -18,12 +21,13 @@ class Inbox:
         """Raises StoreError, SettingsError."""
         self._redis, self._current_key = connect(url), current_key
 
-    def append(self, run: str, author: Author, body: str) -> Entry:
-        """As StreamWriter, with a signature."""
+    def append(self, run: str, author: Author, body: str, *, attachment: bytes = b"") -> Entry:
+        """As StreamWriter, with a signature. That does not cover the attachment, so the body must name its digest."""
         own = self._current_key()
         name = inbox(own.member, run)
+        fields: dict[Any, Any] = {"author": author, "body": body, "signature": own.sign(run, author, body)}
         with store_errors("append"), self._redis.pipeline(transaction=False) as pipeline:
-            pipeline.xadd(name, {"author": author, "body": body, "signature": own.sign(run, author, body)})
+            pipeline.xadd(name, fields | ({ATTACHMENT: attachment} if attachment else {}))
             pipeline.expire(name, STRAY_S)
             id, _ = pipeline.execute()
         return Entry(str(id), time.time(), author, body)

@@ -14,16 +14,18 @@ from typing import Any, NoReturn
 
 import structlog
 from pydantic import BaseModel, Field, ValidationError
+from redis.client import NEVER_DECODE
 
 from quorate.infra.access.keyring import LiveKeyring
 from quorate.infra.access.permissions import inbox
 from quorate.infra.access.signatures import WorkerKey
-from quorate.infra.access.worker_stores import Inbox
+from quorate.infra.access.worker_stores import ATTACHMENT, Inbox
 from quorate.infra.queues.bus import KEYS, queue
 from quorate.infra.settings import Settings
 from quorate.infra.state_store.redis_state import client, connect, key, store_errors
 from quorate.infra.state_store.state import claim_name
 from quorate.infra.state_store.stream import START
+from quorate.schemas.base import digest
 from quorate.schemas.errors import KeyHolderUnavailable, SettingsError, StoreError, StoreUnavailable
 
 MAX_BYTES = 64 * 2**20
@@ -31,6 +33,7 @@ MAX_BYTES = 64 * 2**20
 PATIENCE_S = 120.0
 _SLOWEST = 50_000
 """Bytes of an answer per second that a caller waits beyond PATIENCE_S: about 0.5 Mbit/s on the line."""
+_DIGEST = "sha256:"
 
 Answer = tuple[int, bytes]
 """An HTTP status and a body."""
@@ -39,11 +42,12 @@ log = structlog.get_logger()
 
 
 class Request(BaseModel):
-    """inbox: where the answer goes."""
+    """inbox: where the answer goes. takes_bytes: its body may be attached as it is. Before 0.38 it was in base64."""
 
     inbox: str = Field(pattern=r"^@[0-9a-f]{32}$")
     path: str
     body: str
+    takes_bytes: bool = False
 
 
 class Caller:
@@ -62,7 +66,7 @@ class Caller:
 
     def call(self, path: str, body: bytes, size: int = 0) -> Answer:
         """The site's answer. size: its expected bytes. It fails at once if the site is offline."""
-        request = Request(inbox=f"@{secrets.token_hex(16)}", path=path, body=body.decode())
+        request = Request(inbox=f"@{secrets.token_hex(16)}", path=path, body=body.decode(), takes_bytes=True)
         text, requests = request.model_dump_json(), KEYS + queue(self._site)
         message = f"{self._keys.current().sign_task(self._site, text)}\n{text}"
         with store_errors("key holder"):
@@ -73,17 +77,18 @@ class Caller:
             finally:
                 self._bus.lrem(requests, 0, message)
                 self._state.delete(inbox(self._site, request.inbox))
-        author, answer, signature = (fields.get(name, "") for name in ("author", "body", "signature"))
+        texts = (fields.get(name, b"").decode(errors="replace") for name in (b"author", b"body", b"signature"))
+        author, answer, signature = texts
         if self._keys.current().accepts_answer(self._site, request.inbox, author, answer, signature):
             with contextlib.suppress(ValueError):
-                status, _, data = answer.partition(" ")
-                return int(status), base64.b64decode(data)
+                return _read_answer(answer, fields.get(ATTACHMENT.encode(), b""))
         raise StoreUnavailable(f"an answer of the key holder {self._site} is not valid", hint="is its key retired?")
 
-    def _wait(self, stream: str, patience_s: float) -> dict[str, str]:
+    def _wait(self, stream: str, patience_s: float) -> dict[bytes, bytes]:
         until = time.monotonic() + patience_s
         while time.monotonic() < until:
-            for entries in dict(self._state.xread({stream: START}, count=1, block=1000) or ()).values():
+            read = ("XREAD", "COUNT", 1, "BLOCK", 1000, "STREAMS", stream, START)
+            for entries in dict(self._state.execute_command(*read, **{NEVER_DECODE: True}) or ()).values():
                 return dict(entries[0][1])
             self._bus.ping()  # fails if the request has gone to a server that is no longer the primary
             self._check_online()
@@ -104,13 +109,30 @@ def serve_calls(settings: Settings, own: WorkerKey, answer: Callable[[str, bytes
                 popped = requests.brpop([KEYS + queue(own.member)], timeout=2)
             is_connected = True
             if request := popped and _signed_request(popped[1], own):
-                status, body = answer(request.path, request.body.encode())
-                answers.append(request.inbox, "manifest", f"{status} {base64.b64encode(body).decode()}")
+                _send_answer(answers, request, *answer(request.path, request.body.encode()))
         except StoreError as e:
             if is_connected:
                 log.warning("no connection to the coordinator, trying again", error=e.message)
             is_connected = False
             time.sleep(1)
+
+
+def _send_answer(answers: Inbox, request: Request, status: int, body: bytes) -> None:
+    """The signature covers attached bytes by their digest. To encode and sign megabytes would take a second."""
+    if request.takes_bytes:
+        answers.append(request.inbox, "manifest", f"{status} {_DIGEST}{digest(body)}", attachment=body)
+    else:
+        answers.append(request.inbox, "manifest", f"{status} {base64.b64encode(body).decode()}")
+
+
+def _read_answer(signed: str, attachment: bytes) -> Answer:
+    """Raises ValueError."""
+    status, _, data = signed.partition(" ")
+    if not data.startswith(_DIGEST):
+        return int(status), base64.b64decode(data)
+    if data != _DIGEST + digest(attachment):
+        raise ValueError("other bytes were signed")
+    return int(status), attachment
 
 
 def _signed_request(message: str, own: WorkerKey) -> Request | None:

@@ -23,6 +23,6 @@ def checked_estimate(plan: Plan, state: State, descriptions: Iterable[Descriptio
         return ""
     machines = [list((found.clients | found.held_out).values()) for found in descriptions]
     try:
-        return estimate(plan, shapes, tower_at_sites(plan, state), machines, key_holder).line(plan)
+        return estimate(plan, shapes, tower_at_sites(plan, state), machines).line(plan)
     except Exception:  # a plugin's codec may not take the made-up update, and must run without an estimate
         return ""

@@ -50,7 +50,7 @@ def of_simulation(plan: Plan, owners: Owners, environment: Settings) -> Fit:
         plan = replace(plan, experiment=plan.experiment.with_all_labels(False))
     try:
         shapes = Shapes.for_classes(plan, classes, tower)
-        needs = estimate(plan, shapes, tower, [splits], environment.key_holder)
+        needs = estimate(plan, shapes, tower, [splits])
     except Exception:  # a plugin may need the real classes or the backbone, and must run without an estimate
         return Fit()
     fit = Fit(needs.line(plan))

@@ -36,7 +36,6 @@ from quorate.learning.setting import Setting
 from quorate.models._clip import Clip
 from quorate.models._inner_blocks import inner_blocks
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.privacy.key_holder_client import answer_bytes
 from quorate.orchestrator.privacy.masked_sum import WIDTH
 from quorate.orchestrator.privacy.packing_rule import PACKING
 from quorate.orchestrator.storage.commits import KEEP_EVERY
@@ -198,10 +197,8 @@ def tower_at_sites(plan: Plan, state: State) -> Tower:
     return replace(tower, dim=dim, statistics=tuple(statistics))
 
 
-def estimate(
-    plan: Plan, shapes: Shapes, tower: Tower, machines: Sequence[Sequence[Split]], key_holder: str = ""
-) -> Estimate:
-    """What a run needs. machines: the owners of each site, or a list of all simulated owners. key_holder: its URL."""
+def estimate(plan: Plan, shapes: Shapes, tower: Tower, machines: Sequence[Sequence[Split]]) -> Estimate:
+    """What a run needs. machines: the owners of each site, or a list of all simulated owners."""
     experiment, width = plan.experiment, tower.used_by(plan).width
     owners = sum(split.train > 0 for machine in machines for split in machine)
     asked = min(owners, experiment.rounds.in_flight) if plan.versions else 0
@@ -225,9 +222,9 @@ def estimate(
         store=models * shapes.model + sums + asked * first,
         up=updates * later + min(owners, updates) * (first - later),
         down=updates * shapes.model + asked * shapes.once,
-        per_round=each_round * (later + shapes.model) + (answer_bytes(key_holder, later) if has_sums else 0),
+        per_round=each_round * (later + shapes.model) + (later if has_sums else 0),
         rounds=rounds,
-        key_holder=answer_bytes(key_holder, first + (rounds - 1) * later) if has_sums else 0,
+        key_holder=first + (rounds - 1) * later if has_sums else 0,
     )
 
 

@@ -4,7 +4,6 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 from http import HTTPStatus
-from math import ceil
 
 import urllib3
 
@@ -127,11 +126,6 @@ def invited_limit(bits: int) -> int:
     from quorate.infra.sites.calls import MAX_BYTES  # noqa: PLC0415  it imports the Redis client
 
     return MAX_BYTES * bits // 32
-
-
-def answer_bytes(url: str, size: int) -> int:
-    """What an answer of this size takes on the line of the key holder at a URL. An invited one sends base64."""
-    return 4 * ceil(size / 3) if url.startswith("site:") else size
 
 
 def connect(url: str) -> KeyHolder | RemoteKeyHolder:

@@ -48,7 +48,7 @@ class Mechanism:
         self.client_noise = client_noise(experiment, self.noise_multiplier)
         self.server_noise = 0.0 if self.client_noise else self.noise_multiplier
         self.key_holder = key_holder_client.connect(key_holder) if experiment.secure_aggregation else None
-        self._url, self.received = key_holder, 0
+        self.received = 0
 
     @cached_property
     def public_key(self) -> str:
@@ -118,7 +118,7 @@ class Mechanism:
     def _unmasked(self, updates: Iterable[Sent], terms: Terms) -> Summand:
         assert self.key_holder is not None, "only a run with secure aggregation has masks"
         words = unmasked_sum(updates, terms, self.key_holder)
-        self.received += key_holder_client.answer_bytes(self._url, words.nbytes)
+        self.received += words.nbytes
         return words
 
     def _noisy_sum(self, updates: Iterable[Sent], count: float, length: int) -> torch.Tensor:

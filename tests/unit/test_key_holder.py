@@ -115,6 +115,19 @@ def test_only_a_key_holder_that_cannot_read_the_width_counts_as_older(served, mo
         served[0].adds_64_bits()
 
 
+@pytest.mark.parametrize("takes_bytes", [True, False])
+def test_an_answer_has_its_bytes_attached_unless_the_loop_is_older(takes_bytes):
+    inbox, data = MagicMock(), bytes(range(256))
+    calls._send_answer(
+        inbox, calls.Request(inbox="@" + 32 * "0", path="sum", body="", takes_bytes=takes_bytes), 200, data
+    )
+    signed, attachment = inbox.append.call_args.args[2], inbox.append.call_args.kwargs.get("attachment", b"")
+    assert calls._read_answer(signed, attachment) == (200, data) and bool(attachment) == takes_bytes
+    if takes_bytes:
+        with pytest.raises(ValueError, match="other bytes"):
+            calls._read_answer(signed, data[::-1])
+
+
 def test_the_wait_for_an_invited_key_holder_grows_with_the_sum(monkeypatch):
     caller = calls.Caller.__new__(calls.Caller)
     caller._site, caller._keys, caller._bus, caller._state = "keys", MagicMock(), MagicMock(), MagicMock()
