@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, BinaryIO
 
 from quorate.infra import logs, settings
 from quorate.infra.libraries import loading_torch
+from quorate.infra.local import warm_start
 from quorate.infra.runtime import connect_state
 from quorate.infra.terminal.formatting import one_line
 from quorate.orchestrator.monitoring.time_left import versions_after
@@ -35,7 +36,10 @@ POLL_S = 0.5
 FINAL = (ConfigError, DataError, BlobCorrupt, BlobMissing)
 """Errors that no restart mends. But a run that has begun outlasts wrong settings: an operator can correct them."""
 
-_SLOW_TO_IMPORT = ("orchestrator.launching.launcher", "infra.queues.celery_bus", "infra.object_store.s3_blobs")
+_SLOW_TO_IMPORT = (
+    "orchestrator.launching.launcher", "infra.queues.celery_bus", "infra.object_store.s3_blobs",
+    "orchestrator.service.submission", "cli.app", "cli.submit", "cli.exposure_forecast",
+)  # fmt: skip
 
 
 class Feed:
@@ -140,10 +144,14 @@ def main(folder: str) -> int:
 
 
 def _be_spare() -> int:
-    """Load what a loop needs, and then be the loop of the job whose folder arrives on stdin; the exit code."""
+    """Load what a loop needs, and then be the loop of the job whose folder arrives on stdin; the exit code.
+
+    Until then it runs `quorate submit`, whose checks need the same libraries.
+    """
     with loading_torch():
         for module in _SLOW_TO_IMPORT:
             importlib.import_module(f"quorate.{module}")
+    warm_start.serve_until_input()
     if not (folder := os.fsdecode(sys.stdin.buffer.readline().removesuffix(b"\n"))):
         return 0
     with Job(Path(folder)).log.open("ab") as log:

@@ -15,7 +15,7 @@ import os
 import secrets
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
@@ -154,6 +154,8 @@ class Job:
             (files.move_once if is_first else os.replace)(temporary, path)
 
         files.write_whole(self.folder / "submission.json", canonical(submission), move)
+        with suppress(OSError):  # the service then finds it a little later
+            os.utime(self.folder.parent)
 
     def submission(self) -> Submission:
         """What was submitted last."""
@@ -237,6 +239,13 @@ class Spool:
     def jobs(self) -> list[Job]:
         """All submitted runs, by name."""
         return [self.job(name) for name in runs_with("submission.json", self.folder / "runs")]
+
+    def changed_at(self) -> int:
+        """A number that changes with each submission, and is quicker to get than `jobs`."""
+        try:
+            return (self.folder / "runs").stat().st_mtime_ns
+        except OSError:
+            return 0
 
     def service(self) -> Service | None:
         """The service of this folder, or None if it does not run."""

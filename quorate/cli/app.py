@@ -131,6 +131,7 @@ def program(command: click.Command) -> None:
     sys.stdout, sys.stderr = outliving_reader(sys.stdout), outliving_reader(sys.stderr)
     name = str(command.name)
     try:
+        _submit_warm(command)
         _show_host_commands()
         command(prog_name=name, standalone_mode=False)
     except click.exceptions.Exit as e:
@@ -161,6 +162,15 @@ def program(command: click.Command) -> None:
             raise
         print_error(problem, name)
         sys.exit(1)
+
+
+def _submit_warm(command: click.Command) -> None:
+    """Let the service's spare loop run `submit` if it can, and exit. It has loaded torch already."""
+    if command is quorate and sys.argv[1:2] == ["submit"] and "torch" not in sys.modules:
+        from quorate.infra.local.warm_start import run_warm  # noqa: PLC0415  other commands start without it
+
+        if (code := run_warm()) is not None:
+            sys.exit(code)
 
 
 def _machine_problem(error: Exception) -> str:

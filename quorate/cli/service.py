@@ -15,6 +15,8 @@ from quorate.orchestrator.service.spool import Service, Spool
 from quorate.orchestrator.service.supervisor import Supervisor
 
 POLL_S = 0.5
+GLANCES = 10
+"""How often the service looks for a new submission between two steps."""
 
 log = structlog.get_logger()
 
@@ -57,10 +59,14 @@ def _serving_metrics(spool: Spool, environment: settings.Settings) -> contextlib
 
 
 def _step(supervisor: Supervisor) -> None:
+    changed_at = supervisor.spool.changed_at()
     try:
         supervisor.step(time.monotonic())
         supervisor.prepare()
     except OSError as e:  # a full disk must not stop the loops that run
         log.error("the spool cannot be used", error=str(e))
         time.sleep(10 * POLL_S)
-    time.sleep(POLL_S)
+    for _ in range(GLANCES):
+        time.sleep(POLL_S / GLANCES)
+        if supervisor.spool.changed_at() != changed_at:
+            return

@@ -1,6 +1,7 @@
 """The service, its spool and the commands around it. Loops run in this process, or are stand-ins without torch."""
 
 import json
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -223,6 +224,14 @@ def test_a_spare_loop_writes_to_the_log_of_its_job_and_ends_with_the_service(spo
     )
     assert said.stdout == b""
     assert job.log.read_text() == f"{job.folder}\n" if has_job else not job.log.exists()
+
+
+def test_each_submission_tells_the_service_to_look(spool):
+    assert spool.changed_at() == 0
+    (job,) = submitted(spool, "r")
+    os.utime(job.folder.parent, ns=(1, 1))
+    job.submit(Submission(), is_first=False)
+    assert spool.changed_at() > 1
 
 
 def test_a_new_submission_replaces_the_loop_and_a_damaged_one_stops_no_other(spool):
