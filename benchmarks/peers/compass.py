@@ -13,7 +13,7 @@ from contextlib import ExitStack, chdir, closing
 from itertools import groupby
 from pathlib import Path
 from statistics import fmean
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, mkdtemp
 
 import click
 import numpy as np
@@ -46,20 +46,24 @@ from quorate.schemas.errors import BlobMissing
 from quorate.schemas.names import reading
 
 TEST_EVERY, POLL_S, LIMIT_S = 4, 0.1, 600.0
-FEATURES, IMAGES, OURS = "features.pt", "images", "quorate"
-"""In the scratch folder, beside a file of versions for each product."""
+FEATURES, IMAGES, VERSIONS = "features.pt", "images", ".versions"
+"""In the scratch folder, beside a file of versions for each run."""
+FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path)
 
 
 @click.command(help=__doc__)
-@click.argument("images", type=click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path))
+@click.argument("images", type=FOLDER)
 @split_option
 @click.option("--tune", is_flag=True, help="Only search for APPFL's best settings, and print them.")
-@click.option("--more", is_flag=True, help="Keep the runs that are there, and add others.")
+@click.option("--repeats", type=click.IntRange(1), default=5, help="Runs of each product, in turns.")
+@click.option("--beside", type=FOLDER, help="A checkout of another release, which takes turns with this one.")
 @click.option("--to", type=click.Path(path_type=Path), help="Another file of results; the page then stays as it is.")
 @click.option("--alone", type=Path, hidden=True, help="APPFL's Python. Run here; IMAGES is the scratch folder.")
-def main(*, images: Path, split: bool, tune: bool, more: bool, to: Path | None, alone: Path | None) -> None:
+def main(
+    *, images: Path, split: bool, tune: bool, repeats: int, beside: Path | None, to: Path | None, alone: Path | None
+) -> None:
     if alone:
-        return _run_products(images, alone, tune=tune)
+        return _run_products(images, alone, repeats, beside, tune=tune)
     logs.set_up_library()
     images, where, path = split_copy(images) if split else images, here(), to or page.RESULTS / "peers.json"
     if len(sites_in(images)) != 4:
@@ -68,15 +72,15 @@ def main(*, images: Path, split: bool, tune: bool, more: bool, to: Path | None, 
     with TemporaryDirectory(prefix="quorate-bench-") as folder:
         task = Task(images, Path(folder))
         command = [sys.executable, "-m", "benchmarks.peers.compass", folder, "--alone", str(python)]
+        command += [f"--repeats={repeats}", *([f"--beside={beside}"] if beside else [])]
         said = environments.ran_alone([*command, *(["--tune"] if tune else [])])
         if tune:
             return click.echo(said)
-        runs = [task.of_appfl(), *map(task.of_quorate, METHODS)]
+        runs = [task.scored(file) for file in sorted(Path(folder).glob(f"*{VERSIONS}"))]
     stored = measurement.read(path)
     found = SlowSite(
         where=where.model_copy(update={"versions": where.versions | {"appfl": environments.APPFL.version}}),
-        images=images.name, tested=len(task.test), slower_by=SLOWER_BY,
-        runs=(*(stored.slow_site.runs if more and stored.slow_site else ()), *runs),
+        images=images.name, tested=len(task.test), slower_by=SLOWER_BY, runs=tuple(runs),
     )  # fmt: skip
     measurement.write(path, stored.model_copy(update={"slow_site": found}))
     if not to:
@@ -100,41 +104,41 @@ class Task:
         sites = {site: self._examples(list(own)) for site, own in groupby(training, _site)}
         torch.save({"classes": self.classes, "sites": sites}, folder / FEATURES)
 
-    def of_appfl(self) -> Run:
-        x, _ = self._examples(self.test)
-        return self._scored(APPFL, lambda model: torch.nn.functional.linear(x, **model), self.classes)
-
-    def of_quorate(self, method: str) -> Run:
-        facts = run_folder.checked_adapter(self.folder / f"{method}.safetensors").facts
+    def scored(self, file: Path) -> Run:
+        """The run whose versions are in this file."""
+        if file.name.startswith(APPFL):
+            x, _ = self._examples(self.test)
+            return self._scored(file, lambda model: torch.nn.functional.linear(x, **model), self.classes)
+        facts = run_folder.checked_adapter(file.with_suffix(".safetensors")).facts
         if facts.backbone_fingerprint != self.features.backbone.fingerprint:
-            raise click.ClickException(f"APPFL had other features than {method}")
+            raise click.ClickException(f"APPFL had other features than {file.stem}")
 
         def scores(model: Tensors) -> torch.Tensor:
             answers = attached(Adapter(facts, model), self.features).classify(self.test)
             return torch.stack([torch.as_tensor(answer) for answer in answers])
 
-        return self._scored(method, scores, facts.classes)
+        return self._scored(file, scores, facts.classes)
 
     def _examples(self, files: Sequence[Path]) -> tuple[torch.Tensor, torch.Tensor]:
         x = torch.from_numpy(unit_features(files, self.experiment, self.features)).float()
         return x, torch.tensor([self.classes.index(file.parent.name) for file in files])
 
-    def _scored(self, product: str, scores: Callable[[Tensors], torch.Tensor], classes: Sequence[str]) -> Run:
-        points = []
-        for seconds, model in torch.load(self.folder / f"{product}.pt"):
+    def _scored(self, file: Path, scores: Callable[[Tensors], torch.Tensor], classes: Sequence[str]) -> Run:
+        points, (product, release, _) = [], file.stem.split("-")
+        for seconds, model in torch.load(file):
             answers = dict(zip(self.test, scores(model).argmax(dim=1).tolist(), strict=True))
             sites = (own for _, own in groupby(self.test, _site))
             right = (fmean(reading(classes[answers[f]]) == reading(f.parent.name) for f in own) for own in sites)
             points.append((round(seconds, 2), round(fmean(right), 4)))
         changes = [next(same) for _, same in groupby(points[:-1], lambda point: point[1])]
-        return Run(product=product, curve=(*changes, points[-1]))
+        return Run(product=product, release=release, curve=(*changes, points[-1]))
 
 
 def _site(file: Path) -> str:
     return file.parents[1].name
 
 
-def _run_products(folder: Path, python: Path, *, tune: bool) -> None:
+def _run_products(folder: Path, python: Path, repeats: int, beside: Path | None, *, tune: bool) -> None:
     links = subprocess.run(["ip", "-brief", "link", "show", "up"], capture_output=True, encoding="utf-8", check=True)
     if [line.split()[0] for line in links.stdout.splitlines()] != ["lo"]:
         raise click.UsageError("APPFL may run only where there is nothing but loopback: leave out --alone")
@@ -142,21 +146,36 @@ def _run_products(folder: Path, python: Path, *, tune: bool) -> None:
         job = ("-m", "benchmarks.peers.appfl_tuning", folder / FEATURES, str(SLOWER_BY))
         click.echo(environments.ran(python, *job, env={"HOME": str(folder)}))
         return
-    _run_appfl(folder, python)
-    federation = Federation(ROOT.resolve(), folder / IMAGES, folder / OURS, ["secure_aggregation=false"], LIMIT_S)
-    with closing(federation):
-        federation.env["HF_HUB_OFFLINE"] = "1"
-        for method in METHODS:
-            _run_quorate(federation, method, folder)
+    with ExitStack() as cleanup:
+        federations = [cleanup.enter_context(closing(_federation(at, folder))) for at in (ROOT.resolve(), beside) if at]
+        for number in range(repeats):
+            _run_appfl(folder, python, _file(folder, APPFL, "", number))
+            for federation, release in zip(federations, ("", federations[-1].version), strict=False):
+                for method in METHODS:
+                    _run_quorate(federation, method, _file(folder, method, release, number))
+                federation.freeze()
 
 
-def _run_appfl(folder: Path, python: Path) -> None:
+def _file(folder: Path, product: str, release: str, number: int) -> Path:
+    """Where a run leaves its versions. release: as in `Run`."""
+    return folder / f"{product}-{release}-{number}{VERSIONS}"
+
+
+def _federation(checkout: Path, folder: Path) -> Federation:
+    root = Path(mkdtemp(dir=folder))
+    federation = Federation(checkout, folder / IMAGES, root, ["secure_aggregation=false"], LIMIT_S)
+    federation.env["HF_HUB_OFFLINE"] = "1"
+    return federation
+
+
+def _run_appfl(folder: Path, python: Path, to: Path) -> None:
+    logs = Path(mkdtemp(dir=folder))
     job: list[str | Path] = [python, "-m", "benchmarks.peers.appfl_job", folder / FEATURES, str(free_port())]
     env = {"PYTHONPATH": str(ROOT), "HOME": str(folder), "OMP_NUM_THREADS": "1"}
     children: list[Child] = []
     with ExitStack() as cleanup:
         for site in ("", *sites_in(folder / IMAGES)):
-            children.append(start(site or "server", [*job, site], folder, env=env, cwd=folder, stdin=subprocess.PIPE))
+            children.append(start(site or "server", [*job, site], logs, env=env, cwd=folder, stdin=subprocess.PIPE))
             cleanup.callback(signals.kill, children[-1])
         server, *clients = children
         for child in children:
@@ -170,7 +189,7 @@ def _run_appfl(folder: Path, python: Path) -> None:
         _tell(server)
         _wait_for_line(server, "saved")
     versions = [(wall - began, model) for wall, model in torch.load(folder / f"{APPFL}.pt")]
-    torch.save([version for version in versions if version[0] <= APPFL_S], folder / f"{APPFL}.pt")
+    torch.save([version for version in versions if version[0] <= APPFL_S], to)
 
 
 def _tell(*children: Child) -> None:
@@ -183,7 +202,7 @@ def _wait_for_line(child: Child, line: str) -> None:
     wait_for(lambda: line.encode() in child.log.read_bytes().splitlines(), child, LIMIT_S)
 
 
-def _run_quorate(federation: Federation, method: str, folder: Path) -> None:
+def _run_quorate(federation: Federation, method: str, to: Path) -> None:
     federation.prepare(Case(method, "slow"))
     with chdir(federation.folder):
         blobs = connect_blobs(keyed_settings() or settings.read(), warn_once)
@@ -194,9 +213,9 @@ def _run_quorate(federation: Federation, method: str, folder: Path) -> None:
         versions = _fetched(Commits(run, blobs), watch)
     if watch.process.returncode:
         raise click.ClickException(watch.ended())
-    shutil.copyfile(federation.folder / "runs" / run / run_folder.ADAPTER, folder / f"{method}.safetensors")
+    shutil.copyfile(federation.folder / "runs" / run / run_folder.ADAPTER, to.with_suffix(".safetensors"))
     models = [(wall - began, flatten_groups({g: unpack(data) for g, data in of.items()})) for wall, of in versions]
-    torch.save(models, folder / f"{method}.pt")
+    torch.save(models, to)
 
 
 def _fetched(commits: Commits, watch: Child) -> list[tuple[float, dict[str, bytes]]]:

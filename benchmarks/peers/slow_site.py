@@ -15,9 +15,13 @@ TOLERANCE = 0.01
 
 
 class Run(Frozen):
-    """product: APPFL, or a method of Quorate. curve: seconds and test accuracy, where it changes and at the end."""
+    """product: APPFL, or a method of Quorate. curve: seconds and test accuracy, where it changes and at the end.
+
+    release: of Quorate, if it is the one of `--beside`.
+    """
 
     product: str
+    release: str = ""
     curve: tuple[tuple[float, float], ...]
 
     @property
@@ -48,26 +52,30 @@ class SlowSite(Part):
         """The accuracy that every run keeps in the end."""
         return min(run.accuracy for run in self.runs) - TOLERANCE
 
-    def of(self, product: str) -> list[Run]:
-        return [run for run in self.runs if run.product == product]
+    def of(self, product: str, release: str = "") -> list[Run]:
+        return [run for run in self.runs if (run.product, run.release) == (product, release)]
 
-    def seconds(self, product: str) -> float:
+    def seconds(self, product: str, release: str = "") -> float:
         """The median time from which on it keeps the target."""
-        return median(run.keeps(self.target) for run in self.of(product))
+        return median(run.keeps(self.target) for run in self.of(product, release))
 
 
 def section(found: SlowSite, level: str = "###") -> str:
     """Its subsection. level: the marks of its heading."""
     heads = ["", "final accuracy", "first version", f"reaches {100 * found.target:.1f} %", "stays there from"]
+    heads.append("has its final accuracy from")
+    others = dict.fromkeys((run.product, run.release) for run in found.runs if run.release)
+    rows = [_row(found, *which) for which in (*((product, "") for product in (APPFL, *METHODS)), *others)]
     runs, version = counted(len(found.of(APPFL)), "run"), found.where.versions["appfl"]
     return f"""{level} A slow site, beside APPFL
 
 APPFL's FedCompass (arXiv 2309.14675) is built for stragglers. Both products train on four real sites without masks, and
 one site is {found.slower_by:g} times slower. {_winner(found)}
 
-{table(heads, [_row(found, product) for product in (APPFL, *METHODS)])}
+{table(heads, rows)}
 - Accuracy is the owners' mean on {found.tested} images that neither product has trained or tuned on. The target is a
-  point below the lowest final accuracy. A point is about one image, so small differences mean little.
+  point below the lowest final accuracy. A point is about one image, so small differences mean little. The last
+  column allows each run a point below its own final accuracy.
 - APPFL {version} trains a linear head for {APPFL_S:g} s over gRPC. It gets Quorate's SigLIP features with the inner
   blocks, scaled beforehand by the statistics of all sites. We tuned it by cross-validation (`--tune`), and turned off
   its logs and most of its garbage collection. Quorate runs what `init` writes.
@@ -81,11 +89,12 @@ Each figure is the median of {runs}. {stamp(found.where)}
 """
 
 
-def _row(found: SlowSite, product: str) -> list[str]:
-    runs = found.of(product)
+def _row(found: SlowSite, product: str, release: str) -> list[str]:
+    runs = found.of(product, release)
     first, reached = median(run.curve[0][0] for run in runs), median(run.reaches(found.target) for run in runs)
-    name = "APPFL, FedCompass" if product == APPFL else f"Quorate, `{product}`"
-    times = (f"{seconds:.1f} s" for seconds in (first, reached, found.seconds(product)))
+    name = "APPFL, FedCompass" if product == APPFL else f"Quorate{release and f' {release}'}, `{product}`"
+    final = median(run.keeps(run.accuracy - TOLERANCE) for run in runs)
+    times = (f"{seconds:.1f} s" for seconds in (first, reached, found.seconds(product, release), final))
     return [name, f"{100 * median(run.accuracy for run in runs):.1f} %", *times]
 
 

@@ -14,8 +14,8 @@ import click
 from benchmarks.machine import ROOT, here
 from benchmarks.photos.sets import split_copy, split_option
 from benchmarks.stragglers import results
-from benchmarks.stragglers.cases import CASES, SITES, Case
-from benchmarks.stragglers.federation import Federation, sites_in
+from benchmarks.stragglers.cases import CASES, RELEASE_GOALS, SITES, Case
+from benchmarks.stragglers.federation import Federation, sites_in, thinned
 from benchmarks.stragglers.page import duration, goals, summary
 from benchmarks.stragglers.results import Measured, Release, Trial
 from benchmarks.stragglers.trial import measure
@@ -36,8 +36,8 @@ class Federations:
         self._made: Counter[str] = Counter()
 
     def in_turns(self, case: Case, repeats: int) -> Iterator[list[Release]]:
-        """After each run, all runs so far. The other release takes part only in healthy cases."""
-        names = list(self.checkouts)[: None if case.trouble == "healthy" else 1]
+        """After each run, all runs so far. The other release takes part only in some cases."""
+        names = list(self.checkouts)[: None if case.trouble in RELEASE_GOALS else 1]
         trials: dict[Federation, list[Trial]] = {}
         for seed, name in ((seed, name) for seed in range(repeats) for name in names):
             federation = self._switch_to(name)
@@ -64,9 +64,10 @@ class Federations:
 
 @click.command()
 @click.argument("images", type=FOLDER)
-@click.option("--beside", type=FOLDER, help="A checkout of another release, for the healthy cases in turns.")
+@click.option("--beside", type=FOLDER, help="A checkout of another release, for healthy and first runs in turns.")
 @click.option("--only", type=click.Choice(list(CASES)), multiple=True, help="Measure this case; may be repeated.")
 @split_option
+@click.option("--every", type=click.IntRange(1), default=1, help="Use one image in so many.")
 @click.option("--repeats", type=click.IntRange(1), default=1, help="Runs per case and release.")
 @click.option("--set", "overrides", multiple=True, metavar="KEY=VALUE", help="Change the experiment of all runs.")
 @click.option("--limit", type=click.FloatRange(1), default=600, help="Cancel a run after so many seconds.")
@@ -74,7 +75,7 @@ class Federations:
 @click.option("--to", type=NEW, default=results.FILE, help="The file of results.")
 def main(
     *, images: Path, beside: Path | None, only: tuple[str, ...], repeats: int, overrides: tuple[str, ...],
-    limit: float, keep: Path | None, to: Path, split: bool,
+    limit: float, keep: Path | None, to: Path, split: bool, every: int,
 ) -> None:  # fmt: skip
     """Each of the four folders in IMAGES is a site, and the last one has the trouble.
 
@@ -82,6 +83,8 @@ def main(
     """
     if split:
         images = split_copy(images)
+    if every > 1:
+        images = thinned(images, every, _scratch())
     if len(sites := sites_in(images)) != SITES:
         raise click.UsageError(f"the cases need {SITES} sites, not {len(sites)}; --split makes two of the largest")
     if keep and keep.exists():
@@ -93,7 +96,7 @@ def main(
     where.versions.pop("minio server", None)  # `quorate up` prefers SeaweedFS
     setting = Measured(where=where, images=images.name, overrides=overrides, troubled=sites[-1], releases=[])
     checkouts = {"this": ROOT.resolve()} | ({"beside": beside} if beside else {})
-    root = keep or Path(click.get_current_context().with_resource(tempfile.TemporaryDirectory(prefix="quorate-bench-")))
+    root = keep or _scratch()
     with closing(Federations(checkouts, images, root, overrides, limit)) as federations:
 
         def measure_and_keep(case: Case) -> None:
@@ -119,6 +122,10 @@ def failures(cases: Sequence[Case], attempt: Callable[[Case], None], recover: Ca
             failed.append(case.name)
             recover()
     return failed
+
+
+def _scratch() -> Path:
+    return Path(click.get_current_context().with_resource(tempfile.TemporaryDirectory(prefix="quorate-bench-")))
 
 
 def _say(text: str) -> None:

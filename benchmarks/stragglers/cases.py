@@ -3,17 +3,19 @@
 from dataclasses import dataclass, replace
 from typing import Literal
 
-Trouble = Literal["healthy", "slow", "random", "encodes", "slow-line", "dies-in-training"]
+Trouble = Literal["healthy", "slow", "random", "encodes", "slow-line", "dies-in-training", "first-run"]
 
 SITES, SLOWER_BY, SLOW_CHANCE, DIES_AFTER_VERSION, LINE_BITS_PER_S = 4, 6, 0.25, 2, 2e6
 METHODS = ("fedclip", "logistic", "lora")
 BACKBONES = {"lora": "small"}
 """For the methods that would take hours on a CPU with the backbone of `quorate init`."""
 
-SLOW_GOALS = {"fedclip": 0.6, "lora": 0.4}
-"""With a slow site: the time to the final model, as a share of the synchronous one."""
-HEALTHY_GOAL = 0.7
-"""The time to the report, as a share of that of the other release."""
+SYNCHRONOUS_GOALS = {("fedclip", "slow"): 0.6, ("lora", "slow"): 0.4, ("fedclip", "random"): 0.9}
+"""The time to the final model, as a share of the synchronous one."""
+RELEASE_GOALS = {"healthy": 0.75, "first-run": 1.0}
+"""The same, as a share of that of the other release. Only these cases are measured beside it."""
+IDLE_GOAL = 0.1
+"""In a first run, the share of the time from its list to its last feature for which a site may be idle."""
 
 
 @dataclass(frozen=True)
@@ -48,6 +50,7 @@ def _pair(method: str, trouble: Trouble) -> tuple[Case, Case]:
 
 
 SAME_MEMBERS = Case("fedclip", "slow", has_same_members=True)
+FIRST_RUN = Case("fedclip", "first-run")
 CASES = {
     case.name: case
     for case in (
@@ -63,6 +66,7 @@ CASES = {
         *_pair("fedclip", "encodes"),
         *_pair("fedclip", "slow-line"),
         Case("fedclip", "dies-in-training").baseline,
+        FIRST_RUN,
     )
 }
 """In the order of measuring, with the most important first. A warm-up follows each death and each change of policy.

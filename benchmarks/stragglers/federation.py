@@ -8,7 +8,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from itertools import count
 from pathlib import Path
@@ -49,11 +49,21 @@ def with_largest_split(images: Path, to: Path) -> Path:
     return to / images.name
 
 
+def thinned(images: Path, every: int, to: Path) -> Path:
+    """A copy with every so many files of each site."""
+    copy = to / f"{images.name}, one image in {every}"
+    for site in sites_in(images):
+        for file in sorted(filter(Path.is_file, (images / site).rglob("*")))[::every]:
+            (copy / file.parent.relative_to(images)).mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(file, copy / file.relative_to(images))
+    return copy
+
+
 class Federation:
     """Its processes start when a case needs them, and end with `close`.
 
     troubled: the site that is slow or dies. It always connects through `line`, so that a slow line needs no restart.
-    limit_s: for each run and command.
+    limit_s: for each run and command. caches: of the sites that were last restarted with empty ones.
     """
 
     def __init__(self, checkout: Path, images: Path, root: Path, overrides: Sequence[str], limit_s: float) -> None:
@@ -64,6 +74,7 @@ class Federation:
         self.env = {"PYTHONPATH": str(checkout), "QUORATE_CACHE": str(cache), "COLUMNS": "300"}
         self.coordinator: Child | None = None
         self.members: dict[str, Child] = {}
+        self.caches: dict[str, Path] = {}
         self._warm_method, self._is_frozen, self._numbers, self._cleanup = "", False, count(1), ExitStack()
         self.folder.mkdir(parents=True)
         self.version, self.commit = self._identify(checkout)
@@ -101,20 +112,33 @@ class Federation:
             self._send(signal.SIGCONT)
             self._is_frozen = False
         self.coordinator = self.coordinator or self._start_coordinator()
+        if case.trouble == "first-run":
+            self._join([] if KEY_HOLDER in self.members else [KEY_HOLDER])
+            self._restart_with_empty_caches(self.sites)
+            self._warm_method = ""
+        else:
+            self._make_warm(case)
+        if case.trouble == "encodes":
+            self._restart_with_empty_caches([self.troubled])
+        self._write_experiment(case.method)
+        self._wait_until_idle()
+        if case.trouble == "slow-line":
+            self.line.bits_per_s = LINE_BITS_PER_S
+
+    def _make_warm(self, case: Case) -> None:
         warm_method = case.method if case.method in BACKBONES else "fedclip"  # the fastest with the same features
         if missing := [name for name in (*self.sites, KEY_HOLDER) if name not in self.members]:
             self._join(missing)
         self._set_policy({"same_members": True} if case.has_same_members else {})
         if missing or self._warm_method != warm_method:
             self._warm_up(warm_method)
-        if case.trouble == "encodes":
-            self._wait_until_idle()  # a task of an earlier run would fill the new cache
-            self.kill(self.troubled)
-            self._join([self.troubled], QUORATE_CACHE=str(self.root / f"cache-{next(self._numbers)}"))
-        self._write_experiment(case.method)
-        self._wait_until_idle()
-        if case.trouble == "slow-line":
-            self.line.bits_per_s = LINE_BITS_PER_S
+
+    def _restart_with_empty_caches(self, sites: Sequence[str]) -> None:
+        self._wait_until_idle()  # a task of an earlier run would fill a new cache
+        for site in sites:
+            self.kill(site)
+        self.caches = {site: self.root / f"cache-{next(self._numbers)}" for site in sites}
+        self._join(sites, self.caches)
 
     def freeze(self) -> None:
         """Use no CPU until the next case."""
@@ -154,8 +178,9 @@ class Federation:
         _wait_for_text(child, "Ctrl-C")
         return child
 
-    def _join(self, names: Sequence[str], **env: str) -> None:
+    def _join(self, names: Sequence[str], caches: Mapping[str, Path] | None = None) -> None:
         for name in names:
+            env = {"QUORATE_CACHE": str(caches[name])} if caches else {}
             self.members[name] = self._start_member(name, env)
             self._cleanup.callback(signals.kill, self.members[name])
         for name in names:

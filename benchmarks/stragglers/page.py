@@ -7,8 +7,9 @@ from textwrap import fill
 
 from benchmarks.markdown import by_commit, table, verdict
 from benchmarks.stragglers import cases
-from benchmarks.stragglers.cases import CASES, SAME_MEMBERS, SLOWER_BY, Case
-from benchmarks.stragglers.results import Measured, Trial
+from benchmarks.stragglers.cases import CASES, FIRST_RUN, SAME_MEMBERS, SLOWER_BY, Case
+from benchmarks.stragglers.results import Measured, Release, Trial
+from quorate.infra.terminal.formatting import counted
 
 IN_WORDS: dict[cases.Trouble, str] = {
     "slow": "one site is slow",
@@ -70,9 +71,9 @@ class Row:
 
 
 def rows(results: Mapping[str, Measured]) -> list[Row]:
-    """Those of the cases that were measured."""
-    found = []
-    for case in sorted(CASES.values(), key=lambda case: (list(IN_WORDS).index(case.trouble), case.method)):
+    """Those of the cases that were measured. A first run has a sentence instead."""
+    found, listed = [], (case for case in CASES.values() if case.trouble in IN_WORDS)
+    for case in sorted(listed, key=lambda case: (list(IN_WORDS).index(case.trouble), case.method)):
         if not case.is_synchronous and (measured := results.get(case.name)):
             other = results.get(case.baseline.name)
             found.append(Row(case, measured, other.typical if other and other.is_like(measured) else None))
@@ -92,6 +93,7 @@ def section(results: Mapping[str, Measured]) -> str:
         *_slowness(usual),
         *_limits(shown),
         *_deaths(shown),
+        *_first_run(results),
         *_beside(shown),
     )
     lacking = any(trial.bytes_key_holder is None for row in shown for trial in row.arms)
@@ -129,12 +131,20 @@ def summary(results: Mapping[str, Measured]) -> str:
 def goals(results: Mapping[str, Measured]) -> Iterator[str]:
     """A line for each goal that the results can judge."""
     for row in rows(results):
-        if row.case.trouble == "slow" and row.ratio and not row.case.has_same_members:
-            most = cases.SLOW_GOALS[row.case.method]
-            yield f"{row.case.name}: {row.ratio:.2f} of the synchronous time; goal {most:g} {verdict(row.ratio, most)}"
-        if other := _other_release(row):
-            share, most = row.trial.seconds / other.seconds, cases.HEALTHY_GOAL
-            yield f"{row.case.name}: {share:.2f} of the other release's time; goal {most:g} {verdict(share, most)}"
+        most = cases.SYNCHRONOUS_GOALS.get((row.case.method, row.case.trouble))
+        if most and row.ratio and not row.case.has_same_members:
+            yield _goal(row.case, row.ratio, "the synchronous time", most)
+    for case in (case for name, case in CASES.items() if name in results):
+        ours, other = results[case.name].typical, _other_release(results[case.name])
+        if other:
+            share = ours.final_seconds / other.final_seconds
+            yield _goal(case, share, "the other release's time", cases.RELEASE_GOALS[case.trouble])
+        if ours.idle_shares:
+            yield _goal(case, _most_idle(results[case.name].releases[0]), "the time idle", cases.IDLE_GOAL)
+
+
+def _goal(case: Case, share: float, of: str, most: float) -> str:
+    return f"{case.name}: {share:.2f} of {of}; goal {most:g} {verdict(share, most)}"
 
 
 def duration(trial: Trial) -> str:
@@ -180,7 +190,7 @@ def _origins(shown: list[Row]) -> str:
     names: dict[str, list[str]] = {}
     for row in shown:
         runs = len(row.measured.releases[0].trials)
-        which = f"the run with the median report of {runs}" if runs > 1 else "a single run"
+        which = f"the median of {runs} runs" if runs > 1 else "a single run"
         name = f"{row.method} (*{IN_WORDS[row.case.trouble]}*)"
         names.setdefault(f"{which} {by_commit(row.measured.where)}", []).append(name)
     if not names:
@@ -275,21 +285,42 @@ def _deaths(shown: list[Row]) -> Iterator[str]:
             yield f"After a death, the other sites had {after} % with `{case.method}`, instead of {before} %."
 
 
+def _first_run(results: Mapping[str, Measured]) -> Iterator[str]:
+    if (found := results.get(FIRST_RUN.name)) is None or not found.typical.is_valid:
+        return
+    ours, *others = found.releases
+    beside = "".join(
+        f" With {other.version} that was {100 * _most_idle(other):.0f} % and {other.typical.final_seconds:.0f} s."
+        for other in others
+    )
+    yield (
+        f"In a first run, all caches are empty and one site is slow ({found.images}). Between its list of images and "
+        f"its last feature, no site was idle for more than {100 * _most_idle(ours):.0f} % of the time, and the final "
+        f"model came after {ours.typical.final_seconds:.0f} s.{beside} Times are medians of "
+        f"{counted(len(ours.trials), 'run')} {by_commit(found.where)}."
+    )
+
+
+def _most_idle(release: Release) -> float:
+    """The largest share of any site in any run."""
+    return max((share for trial in release.trials for share in trial.idle_shares.values()), default=0.0)
+
+
 def _beside(shown: list[Row]) -> Iterator[str]:
     for row in shown:
-        if other := _other_release(row):
+        if other := _other_release(row.measured):
+            ours, theirs = row.trial.final_seconds, other.final_seconds
             yield (
-                f"With `--beside`, the report of a healthy `{row.case.method}` run took "
-                f"{row.trial.seconds / other.seconds:.2f} of the time of {row.measured.releases[1].version}: "
-                f"{row.trial.seconds:.0f} s against {other.seconds:.0f} s. Their accuracies were "
+                f"With `--beside`, a healthy `{row.case.method}` run had its model in {ours / theirs:.2f} of the time "
+                f"of {row.measured.releases[1].version}: {ours:.0f} s against {theirs:.0f} s. Their accuracies were "
                 f"{_percent(row.trial.accuracy)} % and {_percent(other.accuracy)} %."
             )
 
 
-def _other_release(row: Row) -> Trial | None:
+def _other_release(measured: Measured) -> Trial | None:
     """Its run, if both are valid."""
-    others = (release.typical for release in row.measured.releases[1:])
-    return next((other for other in others if other.is_valid and row.trial.is_valid), None)
+    others = (release.typical for release in measured.releases[1:])
+    return next((other for other in others if other.is_valid and measured.typical.is_valid), None)
 
 
 def _wrapped(text: str, indent: str = "") -> str:

@@ -37,6 +37,7 @@ class Trial(Frozen, extra="ignore"):
     load: over its last minute. flaws: why it does not show what its case says.
     bytes: up and down. bytes_key_holder: None if the release does not count them. counted: updates by owner.
     training_s: the median task of each site. slowed_tasks: in the case `random`.
+    idle_shares: of each site in a first run (see `idleness`).
     """
 
     run: str
@@ -55,6 +56,7 @@ class Trial(Frozen, extra="ignore"):
     counted: dict[str, int] = {}
     training_s: dict[str, float] = {}
     slowed_tasks: int = 0
+    idle_shares: dict[str, float] = {}
     timeline: Timeline = Timeline()
 
     @property
@@ -80,8 +82,9 @@ class Release(Frozen, extra="ignore"):
 
     @property
     def typical(self) -> Trial:
-        """The run with the median time; of two the slower one. Runs without a result count as the slowest."""
-        return sorted(self.trials, key=lambda trial: (not trial.has_result, trial.seconds))[len(self.trials) // 2]
+        """The run with the median time to its model; of two the slower one. Runs without a result come last."""
+        ordered = sorted(self.trials, key=lambda trial: (not trial.has_result, trial.final_seconds))
+        return ordered[len(ordered) // 2]
 
 
 class Measured(Frozen):

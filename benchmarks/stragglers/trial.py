@@ -16,6 +16,7 @@ import click
 from benchmarks.stragglers import signals
 from benchmarks.stragglers.cases import DIES_AFTER_VERSION, SLOW_CHANCE, SLOWER_BY, Case
 from benchmarks.stragglers.federation import Federation
+from benchmarks.stragglers.idleness import Idleness, idle_share
 from benchmarks.stragglers.results import Task, Timeline, Trial
 from quorate.orchestrator.service import spool
 
@@ -26,7 +27,7 @@ ARRIVALS = ("accepted", "late", "rejected")
 
 
 class RandomSlowness(ExitStack):
-    """Slows a site from the moment it is asked to train until it answers, for some of its tasks.
+    """Slows a site from the moment it is asked to train until that task ends, for some of its tasks.
 
     The draw depends only on the seed, the site and the number of its task, so two runs meet the same ones.
     """
@@ -48,6 +49,12 @@ class RandomSlowness(ExitStack):
                 self._slow[site] = task, self.enter_context(ExitStack())
                 self._slow[site][1].enter_context(self.slowed(site))
                 self.slowed_tasks += 1
+
+    def read_log(self, site: str, lines: bytes) -> None:
+        """A task that the run has withdrawn has no event, so only the site's log shows its end."""
+        ends = (line for line in lines.splitlines() if b'"task stopped"' in line or b'"task done"' in line)
+        if site in self._slow and any(f'"{self._slow[site][0]}"'.encode() in line for line in ends):
+            self._slow.pop(site)[1].close()
 
 
 class Events:
@@ -72,9 +79,10 @@ class Events:
 def measure(federation: Federation, case: Case, seed: int) -> Trial:
     """Time a run from the start of `quorate submit` to the end of `quorate watch`, or cancel it at the limit."""
     federation.prepare(case)
+    idleness = Idleness(federation) if case.trouble == "first-run" else None
     logs = {child.log: child.log.stat().st_size for child in federation.members.values()}
     with RandomSlowness(seed, lambda site: signals.slowed(federation.members[site], SLOWER_BY)) as slowness:
-        if case.trouble == "slow":
+        if case.trouble in ("slow", "first-run"):
             slowness.enter_context(slowness.slowed(federation.troubled))
         began, began_wall = time.monotonic(), time.time()
         run = federation.submit(case.name, case.method, *case.overrides)
@@ -86,6 +94,10 @@ def measure(federation: Federation, case: Case, seed: int) -> Trial:
                     slowness.hear(event)
                 elif case.trouble == "dies-in-training" and event["version"] >= DIES_AFTER_VERSION:
                     federation.kill(federation.troubled)
+            for site in federation.sites if case.trouble == "random" else ():
+                slowness.read_log(site, _tail(federation.members[site].log, logs))
+            if idleness:
+                idleness.look()
             time.sleep(POLL_S)
         seconds, load = time.monotonic() - began, os.getloadavg()[0]
     if is_over:
@@ -99,7 +111,19 @@ def measure(federation: Federation, case: Case, seed: int) -> Trial:
     return Trial(
         run=run, seconds=round(seconds, 1), is_over=is_over, load=round(load, 1), slowed_tasks=slowness.slowed_tasks,
         flaws=_flaws(federation, case, run, events.all, logs), **times(events.all, began_wall), **_facts(report),
+        idle_shares=_idle_shares(idleness, events.all) if idleness and not is_over else {},
     )  # fmt: skip
+
+
+def _tail(log: Path, sizes: dict[Path, int]) -> bytes:
+    with log.open("rb") as file:
+        file.seek(sizes[log])
+        return file.read()
+
+
+def _idle_shares(idleness: Idleness, events: Sequence[Event]) -> dict[str, float]:
+    answered = {event["facts"]["task"]: event["wall"] for event in events if event["event"] == "answered"}
+    return {site: round(idle_share(own, answered[f"v0-describe-{site}"]), 2) for site, own in idleness.samples.items()}
 
 
 def times(events: Sequence[Event], began_wall: float) -> dict[str, Any]:
@@ -148,17 +172,18 @@ def _facts(report: dict[str, Any]) -> dict[str, Any]:
 
 def _flaws(federation: Federation, case: Case, run: str, events: Sequence[Event], logs: dict[Path, int]) -> list[str]:
     """logs: those of the sites, with their sizes before the run."""
-    lines = [line for log, size in logs.items() for line in log.read_bytes()[size:].splitlines()]
+    lines = [line for log in logs for line in _tail(log, logs).splitlines()]
     experiment: dict[str, Any] = next((e["facts"]["experiment"] for e in events if e["event"] == "started"), {})
     answers = (e["facts"] for e in events if e["event"] == "answered")
     has_encoded = any(answer.get("encodes") for answer in answers)
+    must_encode = case.trouble in ("encodes", "first-run")
     members = {len(e["facts"]["updates"]) for e in events if e["event"] == "closed"}
     found = {
         "updates were not masked": not experiment.get("secure_aggregation"),
         "a sum lacked a site": case.has_same_members and members != {len(federation.sites)},
         "the site was never killed": case.trouble == "dies-in-training" and federation.troubled in federation.members,
-        "images were encoded": has_encoded and case.trouble != "encodes" and case.method != "lora",
-        "no image was encoded": not has_encoded and case.trouble == "encodes",
+        "images were encoded": has_encoded and not must_encode and case.method != "lora",
+        "no image was encoded": must_encode and not has_encoded,
         "a site did a task of another run": any(b'"task done"' in x and f'"{run}"'.encode() not in x for x in lines),
     }
     return [flaw for flaw, is_so in found.items() if is_so]

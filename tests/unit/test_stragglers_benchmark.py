@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -14,6 +15,7 @@ from benchmarks.stragglers import picture, results
 from benchmarks.stragglers.__main__ import failures
 from benchmarks.stragglers.cases import CASES, SAME_MEMBERS, SLOW_CHANCE, Case
 from benchmarks.stragglers.federation import with_largest_split
+from benchmarks.stragglers.idleness import Sample, idle_share
 from benchmarks.stragglers.line import BURST_S, Direction
 from benchmarks.stragglers.page import goals, section, summary
 from benchmarks.stragglers.results import Measured, Release, Task, Timeline, Trial
@@ -72,6 +74,16 @@ def test_two_runs_meet_the_same_slow_tasks_in_whatever_order_the_sites_are_asked
     assert len(in_turns) / 400 == pytest.approx(SLOW_CHANCE, abs=0.06)
 
 
+def test_a_withdrawn_task_does_not_slow_the_last_scores(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("benchmarks.stragglers.trial.SLOW_CHANCE", 1)
+    slowed = MagicMock()
+    with RandomSlowness(0, slowed) as slowness:
+        slowness.hear(event("asked", client="east", task="t1"))
+        for task, has_ended in (("t0", False), ("t1", True)):
+            slowness.read_log("east", json.dumps({"event": "task stopped", "task_id": task}).encode())
+            assert slowed.return_value.__exit__.called == has_ended
+
+
 def test_half_a_line_of_events_waits_for_its_end(tmp_path: Path) -> None:
     events, text = Events(tmp_path / "events"), f"\n{json.dumps(event('asked'))}\n{json.dumps(event('late'))}\n"
     assert events.new() == []
@@ -97,6 +109,12 @@ def test_an_earlier_version_is_never_taken_for_the_final_one() -> None:
     unannounced, announced = (trial(10, **times(some, 0)) for some in (events, [*events, event("delivered", 9, 3)]))
     assert (unannounced.first_seconds, unannounced.final_seconds) == (1, 10)
     assert announced.final_seconds == 9
+
+
+def test_a_site_is_idle_while_it_uses_no_processor_between_its_list_and_its_last_feature() -> None:
+    cpu_s, features = (0, 0, 1, 1, 1, 1.1, 1.2, 1.2, 1.2), (0, 0, 0, 0, 0, 5, 9, 9, 9)
+    samples = [Sample(*sample) for sample in zip(range(9), cpu_s, features, strict=True)]
+    assert idle_share(samples, listed_at=2) == 0.5
 
 
 def test_the_cases_go_on_after_one_that_fails() -> None:
