@@ -63,6 +63,7 @@ class Switches:
     notices_dead_sites_early = Since("0.36")  # otherwise a silent site is expected for a whole deadline
 
     suits_captions = Since("0.38")  # `init` writes `cca` for them, and the linear adapter has a learning rate for them
+    tolerates_slow_tasks = Since("0.38")  # one of them earns no short task, and does not delay FedCLIP's end
 
 
 def as_stored(experiment: Any) -> Any:

@@ -145,7 +145,8 @@ class Admission:
         if result and (accepted := self.state.accepted.get((task.task_id, result.client))):
             is_simulated = self.simulator.sets_times
             seconds = accepted.seconds if is_simulated else manifest.seconds
-            note_pace(self.state, task, result, seconds, is_simulated=is_simulated)
+            keeps_earlier = self.plan.experiment.switches.tolerates_slow_tasks
+            note_pace(self.state, task, result, seconds, is_simulated=is_simulated, keeps_earlier=keeps_earlier)
 
     def _take_result(self, task: OpenTask, client: str, result: ClientResult | None, at: float) -> None:
         """Record the result of one client. That of a client that was not asked can only be rejected."""

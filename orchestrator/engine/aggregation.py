@@ -101,7 +101,8 @@ class Aggregation:
             return delta
         base = self.commits.get_model(self.state.model_blobs[accepted.base][accepted.group])
         current = self.state.model.tensors[accepted.group]
-        return delta | {k: delta[k] + base[k] - current[k] for k in mixed if k in base}
+        weights = {k: self.plan.base_weight(k) for k in mixed if k in base}
+        return delta | {k: delta[k] + weight * base[k] - weight * current[k] for k, weight in weights.items()}
 
 
 def _with_kept(merged: State, before: State, folds: Mapping[str, Fold]) -> State:

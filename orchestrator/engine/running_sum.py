@@ -140,7 +140,7 @@ class RunningSum:
         for base in sorted(earlier):
             part = sum(share.weight for share in shares if share.base == base) / weight
             model = self.read_model(state.model_blobs[base][group])
-            step = {name: t + part * (model[name] - current[name]) for name, t in step.items()}
+            step = {k: t + part * self.plan.base_weight(k) * (model[k] - current[k]) for k, t in step.items()}
         return step
 
     def _should_restart(self, counted: list[Accepted], staying: list[Accepted]) -> bool:

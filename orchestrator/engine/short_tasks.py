@@ -34,15 +34,15 @@ def _usual_s(state: RunState) -> float:
     Short tasks for an owner with most of the images doubled FedCLIP's rounds, and cost accuracy.
     """
     online = (pace for client, pace in state.paces.items() if state.roster.sites.get(client) not in state.offline)
-    paces = sorted(online, key=lambda pace: pace.whole_s)
+    paces = sorted(online, key=lambda pace: pace.usual_s)
     weights = list(accumulate(pace.weight for pace in paces))
-    return paces[max((len(paces) - 1) // 2, bisect_left(weights, weights[-1] / 2))].whole_s if paces else 0.0
+    return paces[max((len(paces) - 1) // 2, bisect_left(weights, weights[-1] / 2))].usual_s if paces else 0.0
 
 
 def _shortened(state: RunState, task: OpenTask, usual_s: float) -> OpenTask:
     """The task is whole, unless its owner would then miss the grace period. usual_s: what the others need for one."""
     pace = state.paces.get(task.clients[0])
-    if pace is None or not pace.steps_s or pace.whole_s <= usual_s + state.spec.grace_after(usual_s):
+    if pace is None or not pace.steps_s or pace.usual_s <= usual_s + state.spec.grace_after(usual_s):
         return task.model_copy(update={"portion": Portion()})
     seconds = max(usual_s - pace.other_s, LEAST_TRAINING * pace.other_s)
     share = round(min(1.0, max(SHORTEST_SHARE, seconds / pace.steps_s)), 2)
@@ -50,10 +50,13 @@ def _shortened(state: RunState, task: OpenTask, usual_s: float) -> OpenTask:
     return task.model_copy(update={"portion": portion})
 
 
-def note_pace(state: RunState, task: OpenTask, result: ClientResult, seconds: float, *, is_simulated: bool) -> None:
+def note_pace(
+    state: RunState, task: OpenTask, result: ClientResult, seconds: float, *, is_simulated: bool,
+    keeps_earlier: bool = False,
+) -> None:  # fmt: skip
     """Keep what an accepted update shows of its owner's speed. seconds: those of the whole task.
 
-    is_simulated: they are a simulated latency, all of which counts as training.
+    is_simulated: they are a simulated latency, all of which counts as training. keeps_earlier: see `Pace.usual_s`.
     """
     if task.portion is None or not result.steps:
         return
@@ -64,4 +67,5 @@ def note_pace(state: RunState, task: OpenTask, result: ClientResult, seconds: fl
         other_s=seconds - training_s,
         weight=sum(d.clients[result.client].train for d in state.commit.descriptions if result.client in d.clients),
         position=round(before.position + task.portion.share, 2),
+        earlier_s=(before.whole_s or None) if keeps_earlier else None,
     )

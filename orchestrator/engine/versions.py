@@ -182,8 +182,9 @@ class Versions:
         state, is_solver = self.state, self.plan.method.traits.incremental
         if self.plan.experiment.method_profile.is_solver and self.plan.experiment.switches.ends_solver_sooner:
             state.first_changes = (*state.first_changes, change)[:2]
+        in_average = state.stand_ins(counted) if self.plan.moving_averages else []
         if not (is_solver and state.is_first_round):  # nobody has scored the candidates of version 1
-            state.changes |= {a.client: change for a in counted}
+            state.changes |= {a.client: change for a in (*counted, *in_average)}
         return {"change": change}
 
     def _waited(self, closed: Closed, at: float) -> dict[str, float]:

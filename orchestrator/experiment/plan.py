@@ -76,6 +76,19 @@ class Plan:
         return self.aggregator.uses_weights and (self.experiment.has_running_sum or not self.experiment.is_protected)
 
     @property
+    def moving_averages(self) -> tuple[str, ...]:
+        """The method's, if the run treats them as such. They are then what its `model_change` reads."""
+        return self.method.traits.moving_averages if self.experiment.switches.tolerates_slow_tasks else ()
+
+    def base_weight(self, tensor: str) -> float:
+        """How much a stale model keeps of the difference between its base and the current version, in one tensor.
+
+        With all of it, slow owners would hold a moving average back. Half is exact for one that moves halfway in each
+        round, and still holds a slower one back a little.
+        """
+        return 0.5 if tensor in self.moving_averages else 1.0
+
+    @property
     def has_outline(self) -> bool:
         """Whether the model can have an outline of the training images. Only one class per image has flags."""
         return self.method._has_outline and self.experiment.objective == "single_label"

@@ -94,6 +94,8 @@ class Traits:
     standardised: it can take the features of `model.standardise`, which are longer and usually more accurate. It may
     say so if it knows the backbone only by `setting.dim`, `texts` and `scale`, and has one model at version 0.
     trains_shared: its shared model learns. If false, only the personal ones do, and commands say so.
+    moving_averages: the names of those tensors of the model that an owner moves up to halfway to a new value per round.
+    If `model_change` reads them, a slow owner's latest model speaks for that owner at the end of the run.
     """
 
     sums: bool = True
@@ -121,6 +123,7 @@ class Traits:
     probes: bool = False
     standardised: bool = False
     trains_shared: bool = True
+    moving_averages: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

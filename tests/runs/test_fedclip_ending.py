@@ -12,7 +12,7 @@ from quorate.schemas.decisions import SETTLED
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.presets import HIDDEN_UNITS
 from tests.support import toys
-from tests.support.four_sites import NARROW, images, joint, sites
+from tests.support.four_sites import FOUR, NARROW, images, joint, sites
 from tests.support.hospitals import BACKBONE, Trouble
 from tests.support.small_runs import events
 
@@ -23,6 +23,23 @@ def test_a_run_without_errors_ends_after_seven_versions(sites):
     outcome = sites.run(joint(method=NARROW, sites=["east"]))
     assert [e.facts["change"] for e in events(outcome.events, "closed")] == [0.5**n for n in range(1, 8)]
     assert outcome.report.reason == SETTLED
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("masks", [False, True])
+def test_the_stale_model_of_a_slow_site_holds_back_neither_the_error_nor_the_end(sites, masks):
+    sites.seconds = dict.fromkeys(FOUR, 1.0)
+
+    def slow_down(event):
+        if event.event == "committed":
+            sites.seconds["west"] = 3.0 if event.version in (2, 6) else 1.0
+
+    made = joint(method=NARROW, defaults="0.38", secure_aggregation=masks, rounds={"min_updates": 2})
+    outcome = sites.run(made, watch=slow_down)
+    closed = [e.facts for e in events(outcome.events, "closed")]
+    assert closed[2]["stand_ins"] == closed[-1]["stand_ins"] == ["west"]
+    assert [facts["change"] for facts in closed] == pytest.approx([0.5**n for n in range(1, len(closed) + 1)], abs=1e-4)
+    assert len(closed) == 7 and outcome.report.reason == SETTLED
 
 
 def test_a_run_that_has_not_learned_goes_on(sites, tmp_path):

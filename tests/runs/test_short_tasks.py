@@ -102,6 +102,31 @@ def test_a_site_that_is_fast_again_gets_whole_tasks(images, tmp_path):
     assert found[-1] == 1
 
 
+def with_one_slow_task(images, tmp_path, defaults, seconds=6.0):
+    """West's third task takes so many times as long as all others."""
+    federation = four(tmp_path, images, seconds=dict.fromkeys(FOUR, 1.0))
+
+    def slow_down(event):
+        if event.client == "west" and event.event in ("asked", "accepted", "late"):
+            federation.seconds["west"] = seconds if (event.event, event.version) == ("asked", 2) else 1.0
+
+    return federation.run(experiment({"versions": 8}, defaults=defaults), watch=slow_down)
+
+
+@pytest.mark.parametrize(("defaults", "is_shortened"), [("0.38", False), ("0.36", True)])
+def test_one_slow_task_earns_no_short_one(images, tmp_path, defaults, is_shortened):
+    west = updates(with_one_slow_task(images, tmp_path, defaults))["west"]
+    assert west[2].lag and (west[3].share < 1) == is_shortened
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("seconds", "share"), [(1.9, 1), (6, SHORTEST_SHARE)])
+def test_an_owner_that_is_always_slower_misses_no_later_round(images, tmp_path, seconds, share):
+    federation = four(tmp_path, images, seconds=SLOW | {"west": seconds})
+    _, *later = updates(federation.run(experiment({"versions": 8}, defaults="0.38")))["west"]
+    assert {update.share for update in later} == {share} and not any(update.lag for update in later[1:])
+
+
 @pytest.mark.slow
 def test_a_killed_run_gives_the_same_portions(images, tmp_path, sweep):
     made = experiment({"versions": 3, "min_updates": 3})

@@ -138,7 +138,9 @@ class FedClip(LocalMethod):
         changes = params.model_dump(exclude={"preset", *NARROW_PARAMS}, exclude_none=True)
         self.recipe = PRESETS[params.preset].model_copy(update=changes)
         if self._is_narrow:
-            self.traits = Traits(inner_blocks=True, cross_validates=True, has_constants=True)
+            self.traits = Traits(
+                inner_blocks=True, cross_validates=True, has_constants=True, moving_averages=(_training_error.ERROR,)
+            )
 
     def model_warnings(self, setting: Setting) -> Iterator[str]:
         """Name the parameters that have no effect."""
