@@ -370,9 +370,9 @@ from pathlib import Path
 from quorate import infra, schemas
 for package in (schemas, infra):
     for found in pkgutil.walk_packages(package.__path__, package.__name__ + "."):
-        if not any(part in found.name for part in "celery redis s3 .access. .formats._ .local. .sites.".split()):
+        if not any(part in found.name for part in "celery flower redis s3 .access. .formats._ .local. .sites.".split()):
             __import__(found.name)
-HEAVY = ("torch", "torchvision", "open_clip", "celery", "kombu", "redis", "minio", "numpy", "matplotlib")
+HEAVY = ("torch", "torchvision", "open_clip", "celery", "flower", "kombu", "redis", "minio", "numpy", "matplotlib")
 loaded = {"contracts": [m for m in HEAVY if m in sys.modules]}
 
 from quorate.cli import app as cli
@@ -425,7 +425,7 @@ def test_contracts_and_looking_commands_are_light_and_the_orchestrator_never_loa
     for light in ("contracts", "version", "list", "runs", "report", "cache"):
         assert loaded[light] == [], light
     assert loaded["init"] == ["numpy"]  # torch takes several seconds; only icons need it
-    assert loaded["modules"] < 800  # all five commands together; torch alone has more
+    assert loaded["modules"] < 760  # all five commands together; torch alone has more
     assert len(loaded["plugins"]) >= 12
     assert loaded["orchestrator"] == ["torch"]
     assert not (tmp_path / ".quorate").exists()  # looking makes no folders
