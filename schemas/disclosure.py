@@ -72,6 +72,10 @@ def _counts_validation(experiment: ExperimentJson) -> bool:
     return bool(evaluate.get("thresholds") is True or evaluate.get("score", "accuracy") != "accuracy")
 
 
+def _chooses_thresholds(experiment: ExperimentJson) -> bool:
+    return bool(experiment.get("evaluate", {}).get("thresholds") == "auto")
+
+
 def _has_labels(experiment: ExperimentJson) -> bool:
     return experiment.get("objective") == "multi_label"
 
@@ -351,7 +355,7 @@ DISCLOSURES = (
         {"ClientResult": "thresholds", "ThresholdTest": "validation test"},
         kind=Kind.HISTOGRAMS,
         when="with `evaluate.thresholds: auto`, and never with a `min_count`",
-        is_sent=lambda experiment: experiment.get("evaluate", {}).get("thresholds") == "auto",
+        is_sent=lambda experiment: _chooses_thresholds(experiment) and _sends_scores(experiment),
         is_allowed=lambda policy: policy.allows_all_counts,
     ),
     Disclosure(
@@ -457,6 +461,8 @@ def in_words(experiment: ExperimentJson, policy: Policy | None = None) -> list[s
 def kinds(experiment: ExperimentJson, policy: Policy) -> list[Kind]:
     """The same in a few words."""
     sent = {row.kind for row in _of_objective(experiment, policy)}
+    if experiment.get("objective") == "captions":  # they have no classes, and these rows then hold plain scores
+        sent = {Kind.SCORES if kind is Kind.PER_CLASS else kind for kind in sent}
     return [kind for kind in Kind if kind in sent]
 
 

@@ -17,7 +17,7 @@ from quorate.data.public_images import about_public, public_warnings
 from quorate.data.splitting.label_records import with_relabelled
 from quorate.data.splitting.owners import Owner, Owners, owners_of, read_images
 from quorate.data.splitting.run_split import Splitter
-from quorate.discovery.check.data_warnings import data_warnings
+from quorate.discovery.check.data_warnings import data_findings, data_warnings
 from quorate.discovery.check.image_shapes import describe_shapes
 from quorate.discovery.check.leak_checks import leak_warnings
 from quorate.infra.cores import usable_cores
@@ -198,6 +198,7 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         images = with_copies(read_images(site.data, environment.cache), environment.cache)
         owners = owners_of(images, site.data, seed=0, site="site")
         findings.warnings += data_warnings(images, owners, untested_warnings.REPLACED)
+        findings.urgent |= {str(own) for own in data_findings(images, owners) if own.kind == "groups as classes"}
         findings.warnings += untested_warnings.of_site(site, images, owners)
         _check_images(owners, findings, status, decoded=site.data.params.get("on_unreadable") == "skip")
         findings.summary += _unknown_labels(images)
@@ -226,7 +227,7 @@ def _note_weak_units(policy: Policy, owners: Owners, cache: Path, findings: Find
     if policy.epsilon:
         weak = WeakUnits(owners, Promise(policy.epsilon, policy.delta, policy.unit), cache)
         findings.warnings[:0] = urgent = list(weak.warnings(at_site=True))
-        findings.urgent = len(urgent)
+        findings.urgent.update(urgent)
     else:
         weak = WeakUnits(owners, Promise(USUAL_EPSILON, policy.delta, "image"), cache)
         findings.facts += (f"in a private run, {warning}" for warning in weak.of_copies())
@@ -238,12 +239,13 @@ def _site_summary(site: SiteData, owners: Owners, exposure: Sequence[str]) -> It
     leaving = _exposure.may_leave_in_brief(site, has_captions=not owners.classes)
     endpoints = listed([*map(str, site.endpoints)])
     images = f"The images themselves can go to {endpoints}" if endpoints else "Images do not"
-    early = " Class names leave before any run." if owners.classes and _announcement.is_announcing(site.policy) else ""
-    yield f"What can leave this site: {leaving}. {images}.{early}"
+    when = "before any run" if _announcement.is_announcing(site.policy) else "in a run"
+    names = f" Class names leave {when}." if owners.classes else ""
+    yield f"What can leave this site: {leaving}. {images}.{names}"
     risks = [*exposure[:2]]
     if _exposure.MASKS_DO_NOT_HELP in exposure:
-        cure = f"; privacy per image or patient limits it (`policy: {{epsilon: {USUAL_EPSILON}}}`)"
-        risks.append(f"masks do not prevent that{cure if owners.classes else ''}")
+        privacy = f"privacy per image or patient limits it (`policy: {{epsilon: {USUAL_EPSILON}}}`)"
+        risks.append(f"masks do not prevent that; {privacy if owners.classes else _exposure.CLEAN_CAPTIONS}")
     yield " ".join(f"{sentence[0].upper()}{sentence[1:]}." for sentence in risks)
 
 

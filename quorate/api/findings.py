@@ -33,7 +33,7 @@ class Findings:
 
     problems: reasons why this cannot run. warnings: what may go wrong. facts: what else to print. summary: the main
     facts, in sentences. skipped: files that cannot be read and may be left out. complete: whether every step reached
-    its end. urgent: so many of the first warnings are shown even if the screen is full.
+    its end. urgent: those of the warnings that are shown even if the screen is full.
     """
 
     def __init__(self, *, quiet: bool = False, holds_facts: bool = False) -> None:
@@ -45,7 +45,7 @@ class Findings:
         self.warnings: list[str] = []
         self.skipped: list[str] = []
         self.complete = True
-        self.urgent = 0
+        self.urgent: set[str] = set()
 
     def __repr__(self) -> str:
         lines = [f"{len(self.problems) or 'no'} problem{'' if len(self.problems) == 1 else 's'}"]
@@ -105,8 +105,8 @@ class Findings:
     def print_short(self, subject: str, steps: Sequence[Step], again: str) -> int:
         """Print one screen; the exit code. steps: if there is no problem. again: the command that has checked."""
         console, everything = stdout(), f"{again} --verbose"
-        worries = sorted(self.warnings, key=lambda warning: not isinstance(warning, NoEffect))
-        kept = self.urgent + sum(isinstance(warning, NoEffect) for warning in worries)
+        worries = sorted(self.warnings, key=self._always_shows, reverse=True)
+        kept = sum(map(self._always_shows, worries))
         if self.skipped:
             worries.append(
                 f"left out {counted(len(self.skipped), 'file')} that cannot be read, such as {self.skipped[0]}"
@@ -123,6 +123,9 @@ class Findings:
         rest = screen([], worries, steps, console.width, everything, height=HEIGHT - len(result) - used - 2)
         print_lines(console, "\n".join(["", *rest]))
         return 2
+
+    def _always_shows(self, warning: str) -> bool:
+        return warning in self.urgent or isinstance(warning, NoEffect)
 
     def _print_first_problems(self, width: int) -> tuple[int, int]:
         """Print as many as fit, but at least one. Returns their lines, and how many problems are left."""

@@ -91,9 +91,9 @@ def describe(adapter: Adapter, source: Source) -> Description | None:
 
 def note_on(adapter: Adapter, source: Source, description: Description) -> str:
     """Return the description in a line, with the way to the owners' models if the run's result is about those."""
-    facts = adapter.facts
+    facts, gist = adapter.facts, f"this is {description.model}"
     if facts.client or (facts.group and description.is_scored):
-        return Background(str(description), description.model)
+        return Background(str(description), gist)
     if facts.group or has_personal_models(facts.method.name, source.wanted.plugins):
         kind = "variants" if facts.group else "personal models"
         advice = f"the run's result is of the owners' {kind}: {_way_to_owners(facts, source)}"
@@ -102,7 +102,7 @@ def note_on(adapter: Adapter, source: Source, description: Description) -> str:
     else:
         advice = ""
     note = f"{description}; {shortened(advice, read_short_names(source.file.parent))}" if advice else str(description)
-    return Background(note, description.model) if description.is_scored else note
+    return Background(note, gist) if description.is_scored else note
 
 
 def _described(adapter: Adapter, source: Source) -> Description | None:

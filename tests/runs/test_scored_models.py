@@ -163,7 +163,7 @@ def test_all_commands_and_the_card_describe_the_model_alike_and_their_advice_wor
     description = quorate.load(method, variant="heads" if method == "feddf" else None).description
     said = note(done(f"predict {model} {images} --verbose").stderr)
     assert f"this is {said}".startswith(description)
-    assert description.removeprefix("this is ").partition(";")[0] in done(f"predict {model} {images}").stderr
+    assert description.partition(";")[0] in done(f"predict {model} {images}").stderr
     assert note(done(f"evaluate {model} {images}").stderr) == said
     served = done(f"serve {model} --port 0")
     assert note(served.stderr) == said and said.startswith(json.loads(served.stdout.splitlines()[-1])["description"])

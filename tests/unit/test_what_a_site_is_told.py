@@ -1,13 +1,14 @@
 """Before anything leaves, a site's owner learns what the sums of `logistic` show, with the site's own count."""
 
 import re
+import shutil
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from quorate.cli import join
-from quorate.schemas.disclosure import MATRICES, TRAINING
+from quorate.schemas.disclosure import MATRICES, TRAINING, Kind
 from quorate.workers.governance import _exposure
 from quorate.workers.governance.approvals import Approvals, experiment_hash
 from tests.support.site_federation import command, site_in
@@ -36,6 +37,20 @@ def approval(**changes):
     return words("approve", experiment_hash(asked), "--yes")
 
 
+def first_screen(capsys):
+    join._check_data(None, None, verbose=False)
+    return " ".join(capsys.readouterr().out.split())
+
+
+def write_table(policy="{}", **columns):
+    """A site that reads the images from a table. columns: by role, the cell of each row's number."""
+    paths = enumerate(sorted(Path("images").rglob("*.png")))
+    rows = [["path", *columns], *([str(path), *(cell(n) for cell in columns.values())] for n, path in paths)]
+    Path("table.csv").write_text("".join(",".join(row) + "\n" for row in rows))
+    data = {"name": "csv", "params": {"file": "table.csv", "columns": {role: role for role in columns}}}
+    Path("site.yaml").write_text(f"data: {data}\npolicy: {policy}\n")
+
+
 def test_check_and_approve_say_it():
     for told in (words("check", "site.yaml"), approval(method={"name": "logistic"})):
         assert [truth for truth in TRUTHS if truth not in told] == []
@@ -56,6 +71,45 @@ def test_join_says_it_before_the_invitation_is_used(monkeypatch, capsys):
     monkeypatch.setattr(join.joining, "accept", lambda _: capsys.readouterr().out)
     told = join._accept(SimpleNamespace(site="north", role="site"), None)
     assert [truth for truth in TRUTHS if truth not in " ".join(told.lower().split())] == []
+
+
+def test_a_full_screen_keeps_each_warning_about_the_budget(capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "50")
+    first, *_, last = sorted(Path("images").rglob("*.png"))
+    shutil.copy(first, last)
+    write_table("{epsilon: 3, min_count: 50}", label=lambda n: str(n % 2), group=lambda n: f"p{n // 3}")
+    told = first_screen(capsys)
+    assert "epsilon 3 does not hold for 1 picture" in told and "epsilon 3 holds for single images" in told
+    assert re.search(r"and \d+ more", told)
+
+
+def test_a_full_screen_keeps_the_warning_that_classes_are_patients(capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "50")
+    patients = ("Smith", "Jones", "nan")
+    write_table("{epsilon: 3}", label=lambda n: patients[n % 3], group=lambda n: patients[n % 3])
+    told = first_screen(capsys)
+    assert "each class is one patient" in told and "epsilon 3 holds" in told and re.search(r"and \d+ more", told)
+
+
+@pytest.mark.parametrize(
+    ("policy", "when"), [({}, "before any run"), ({"approve": True}, "in a run"), ({"per_class": False}, "in a run")]
+)
+def test_the_first_screen_says_when_class_names_leave(tmp_path, capsys, policy, when):
+    site_in(tmp_path, policy=policy)
+    assert f"Class names leave {when}" in first_screen(capsys)
+
+
+def test_a_site_with_a_budget_is_told_of_no_histogram(tmp_path, capsys):
+    site_in(tmp_path, policy={"epsilon": 3})
+    told = first_screen(capsys)
+    assert [kind for kind in (Kind.HISTOGRAMS, Kind.PER_CLASS, Kind.NOISY) if kind in told] == [Kind.NOISY]
+    assert "# - histograms" not in words("check", "site.yaml")
+
+
+def test_the_first_screen_for_captions_says_what_to_remove_and_names_no_class(capsys):
+    write_table(caption=lambda n: f"a photo of thing number {n}")
+    told = first_screen(capsys)
+    assert "remove names and other secrets" in told and Kind.SCORES in told and "class" not in told.lower()
 
 
 def test_a_site_learns_what_folds_show_and_how_to_refuse_them(tmp_path):

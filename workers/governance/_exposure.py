@@ -11,6 +11,8 @@ SHOWS = "show whether an image was trained on, and its label, to anybody who has
 
 MASKS_DO_NOT_HELP = "masks do not prevent that: they only add the images of other sites to the sum"
 
+CLEAN_CAPTIONS = "privacy per image does not work with captions, so remove names and other secrets from them"
+
 CERTAIN_UP_TO = 1000
 LABELS_READ = {2000: 95, 5000: 75}
 """By the training images in a sum, the most labels in percent that `benchmarks.photos.membership` has read.
@@ -67,7 +69,7 @@ def of_captions(policy: Policy) -> Iterator[str]:
         return
     yield "in a trial, sums of up to 1,900 images gave away nearly every image and caption"
     yield MASKS_DO_NOT_HELP
-    yield "privacy per image does not work with captions, so remove names and other secrets from them"
+    yield CLEAN_CAPTIONS
 
 
 def of_sums(counts: Collection[int]) -> Iterator[str]:
