@@ -10,6 +10,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from itertools import count
 from typing import Any, NoReturn
@@ -36,7 +37,8 @@ EXIT_S = 2.0
 
 def exit_child(status: int) -> NoReturn:
     """End this child at once, because a normal exit could fail as the task did."""
-    sys.stderr.flush()
+    with suppress(OSError):  # the reader of its log may have left
+        sys.stderr.flush()
     os._exit(status)
 
 

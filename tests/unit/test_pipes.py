@@ -2,9 +2,11 @@
 
 import io
 import os
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TextIO
+from unittest.mock import Mock
 
 import click
 import pytest
@@ -13,6 +15,7 @@ from rich.console import Console
 
 from quorate.cli.options import promise
 from quorate.infra.disk.files import write_whole
+from quorate.infra.queues import celery_pool
 from quorate.infra.terminal import pipes
 
 
@@ -35,6 +38,13 @@ def test_a_command_that_only_prints_ends_with_its_reader(unread: TextIO) -> None
     pipes.end_with_reader(unread.fileno())
     with pytest.raises(BrokenPipeError):
         click.echo("a line", unread)
+
+
+def test_a_child_of_a_worker_ends_although_nobody_reads_its_log(monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patched, pytest.raises(SystemExit, match=str(celery_pool.STOPPED)):
+        patched.setattr("sys.stderr", Mock(flush=Mock(side_effect=BrokenPipeError)))
+        patched.setattr("os._exit", sys.exit)
+        celery_pool.exit_child(celery_pool.STOPPED)
 
 
 def test_a_reader_gets_the_same_bytes_and_other_streams_stay() -> None:
