@@ -125,10 +125,7 @@ def program(command: click.Command) -> None:
     """Run a command as a program of its name: an error is one line on stderr and an exit code."""
     cores.limit_threads()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    for stream in (sys.stdout, sys.stderr):
-        if isinstance(stream, io.TextIOWrapper):
-            stream.reconfigure(errors="backslashreplace")  # print `\u4e00` where the encoding lacks a letter
-    sys.stdout, sys.stderr = outliving_reader(sys.stdout), outliving_reader(sys.stderr)
+    _prepare_streams()
     name = str(command.name)
     try:
         _submit_warm(command)
@@ -162,6 +159,13 @@ def program(command: click.Command) -> None:
             raise
         print_error(problem, name)
         sys.exit(1)
+
+
+def _prepare_streams() -> None:
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper):
+            stream.reconfigure(errors="backslashreplace")  # print `\u4e00` where the encoding lacks a letter
+    sys.stdout, sys.stderr = outliving_reader(sys.stdout), outliving_reader(sys.stderr)
 
 
 def _submit_warm(command: click.Command) -> None:
