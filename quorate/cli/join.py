@@ -145,7 +145,7 @@ def _write_site_file(images: Path, findings: Findings) -> None:
     from quorate.discovery.show.new_experiment import propose_site, run_name  # noqa: PLC0415
 
     try:
-        proposal = propose_site(images, str(images), settings.read().cache)
+        proposal = propose_site(images, _path_in_site_file(images), settings.read().cache)
     except (DataError, ConfigError) as e:
         if "--" in e.hint:  # these are options of init
             e.hint += "; give that to `quorate init --site`, and then join again"
@@ -160,6 +160,14 @@ def _write_site_file(images: Path, findings: Findings) -> None:
             findings.warnings.append(line.removeprefix("warning: "))
         else:
             findings.add_fact(line)
+
+
+def _path_in_site_file(images: Path) -> str:
+    """Relative only inside the site's folder, because that may move without the images elsewhere."""
+    here, whole = resolve(Path.cwd()), Path(os.path.abspath(images))
+    path = whole if resolve(whole) == resolve(images) else resolve(images)  # `..` after a link leads elsewhere
+    inside = (own.relative_to(here) for own in (path, resolve(path)) if own.is_relative_to(here))
+    return str(next(inside, path))
 
 
 def _wait_for_coordinator(credentials: Invitation) -> None:

@@ -1,12 +1,14 @@
 """`quorate gateway`, `join` and `relay` without Redis, S3 or HAProxy. tests/stack/test_gateway.py has the real ones."""
 
 import os
+import shutil
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 from unittest.mock import MagicMock, patch
 
 import pytest
+import yaml
 from click.testing import CliRunner, Result
 
 from quorate.cli.app import quorate as cli
@@ -180,6 +182,28 @@ def test_a_site_joins_once_with_secrets_of_its_own_and_starts_again_with_them(
     with pytest.raises(joining.KeyRefused, match="used elsewhere or withdrawn"):
         quorate("join", "../north.invitation", "../images")
     assert not os.listdir()
+
+
+@pytest.mark.parametrize(
+    ("given", "written"),
+    [
+        ("{top}/site/own", "own"),
+        ("{top}/link/own", "own"),
+        ("{top}/site/linked", "linked"),
+        ("{top}/images", "{top}/images"),
+        ("../images", "{top}/images"),
+    ],
+)
+def test_join_writes_a_relative_path_only_for_images_in_the_folder_of_the_site(
+    coordinator: Coordinator, worker: MagicMock, monkeypatch: pytest.MonkeyPatch, given: str, written: str
+) -> None:
+    top = Path.cwd()
+    shutil.copytree("images", "site/own")
+    Path("link").symlink_to("site")
+    Path("site/linked").symlink_to(top / "images")
+    monkeypatch.chdir("site")
+    assert quorate("join", "../north.invitation", given.format(top=top)).exit_code == 0
+    assert yaml.safe_load(Path("site.yaml").read_text())["data"]["params"]["root"] == written.format(top=top)
 
 
 def test_the_first_screen_of_join_is_short_and_has_each_kind_that_can_leave(
