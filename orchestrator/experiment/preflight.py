@@ -4,7 +4,6 @@ Uses the workers' own code, so it refuses nothing that a worker would accept.
 """
 
 from collections.abc import Iterator
-from functools import partial
 from itertools import chain
 from math import ceil
 from pathlib import Path
@@ -13,10 +12,11 @@ from rich.console import Console
 
 from quorate.data.encoding.features import Features
 from quorate.data.image_copies import with_copies
+from quorate.data.image_list_cache import ImageListCache
 from quorate.data.images import UNREADABLE_HINT, Images
 from quorate.data.public_images import public_warnings, read_public, require_enough
 from quorate.data.splitting import owners as data_owners
-from quorate.data.splitting.label_records import relabelled_since
+from quorate.data.splitting.label_records import changed_labels, relabelled_since
 from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.run_split import Splitter, as_in_0_3
 from quorate.data.splitting.split_records import require_known
@@ -174,8 +174,16 @@ def check_same_split(experiment: Experiment, last: Commit, blobs: BlobStore, env
 def check_moved_data(experiment: Experiment, last: Commit, blobs: BlobStore, environment: Settings) -> None:
     """Raise DataError unless the experiment's data, at another place, have all images of the run with their labels."""
     setting = Setting.model_validate_json(blobs.get(last.setting))
-    setting = with_values(setting, {"experiment.data": experiment.data})
-    RunData(setting, last.run, environment.cache, None).list_again(partial(_check_owners, setting.split, last))
+    moved, cache = with_values(setting, {"experiment.data": experiment.data}), environment.cache
+
+    def check(images: Images, owners: Owners) -> None:
+        _check_owners(setting.split, last, owners)
+        if images.objective == "captions":  # the record lacks them, so only this machine's list can tell
+            before = ImageListCache(cache / "listings").load(RunData(setting, last.run, cache, None).key)
+            if before and (count := changed_labels(before, images)):
+                raise DataError(f"the captions of {counted(count, 'image')} have changed")
+
+    RunData(moved, last.run, cache, None).list_again(check)
 
 
 def _check_owners(record: SplitRecord | None, last: Commit, owners: Owners) -> None:

@@ -110,7 +110,7 @@ def folder_of(adapter: Adapter, file: Path) -> Path | None:
     """The folder of the adapter's run. An export lies elsewhere, but that folder may still be here."""
     if is_file(file.parent / run_folder.REPORT) or snapshots.split_version(file.parent.name)[1] is not None:
         return file.parent
-    folder, steps = run_folder.FOLDER / adapter.facts.run, adapter.facts.adaptations
+    folder, steps = run_folder.FOLDER / run_folder.present_name(adapter.facts, file), adapter.facts.adaptations
     sha256 = steps[0].file_sha256 if steps else adapter.facts.sha256
     for name in (run_folder.ADAPTER, run_folder.BEST):
         with suppress(ConfigError):

@@ -67,7 +67,7 @@ def adapter_for(file: Path, wanted: Wanted) -> Adapter:
     if adapter.facts.adaptations:
         raise ConfigError("an adapted model is the same for everybody", hint="do not name an owner")
     try:
-        return _from_run(adapter, file.parent, client, wanted)
+        return _from_run(adapter, file, client, wanted)
     except ConfigError as error:
         error.message, error.hint = shortened((error.message, error.hint), read_short_names(file.parent))
         raise
@@ -81,13 +81,14 @@ def _exported_for(client: str | None, file: Path) -> Path | None:
     return run_folder.adapter_in(folder / owner_id(client, [path.name for path in matching(folder, "*")]))
 
 
-def _from_run(adapter: Adapter, folder: Path, client: str, wanted: Wanted) -> Adapter:
+def _from_run(adapter: Adapter, file: Path, client: str, wanted: Wanted) -> Adapter:
     """The model of a client, by the journal in the folder of its run.
 
     `evaluate.personal` adapts only versions at which a run may end. For `--best --owner`, set `evaluate.patience`.
     """
+    folder = file.parent
     events = read_journal(folder)
-    client = _known_client(adapter, events, client)
+    client = _known_client(adapter, events, client, file)
     trained = _of_client(adapter, events, client, wanted, folder)
     if model := personal_models.references(events, adapter.facts.version).get(client):
         if model.key.startswith(OWN):
@@ -104,16 +105,16 @@ def _from_run(adapter: Adapter, folder: Path, client: str, wanted: Wanted) -> Ad
     return trained
 
 
-def _known_client(adapter: Adapter, events: list[Event], client: str) -> str:
+def _known_client(adapter: Adapter, events: list[Event], client: str, file: Path) -> str:
     """Return the id of a client. Raises ConfigError unless the run is known to have it."""
     clients = sorted(Evaluations(events).clients) or sorted(adapter.facts.groups)
     if not clients:
-        hint = f"name the whole folder of run {adapter.facts.run}, with its journal"
+        hint = f"name the whole folder of run {run_folder.present_name(adapter.facts, file)}, with its journal"
         raise ConfigError(f"the adapter file alone does not lead to the model of {client}", hint=hint)
     client = owner_id(client, [*clients, *first(events, DescribedEvent).held_out])
     if client not in clients:
         hint = f"there are {listed(clients, MOST_NAMED)}"
-        raise ConfigError(f"run {adapter.facts.run} has no owner {client}", hint=hint)
+        raise ConfigError(f"run {run_folder.present_name(adapter.facts, file)} has no owner {client}", hint=hint)
     return client
 
 

@@ -14,7 +14,9 @@ from PIL import Image
 import quorate
 from quorate.cli.app import quorate as cli
 from quorate.orchestrator.engine.startup import Startup
+from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.storage.places import guesses
+from quorate.orchestrator.storage.run_folder import find_adapter, read_split
 from quorate.schemas.errors import ConfigError, DataError
 from tests.support.api_experiments import asked
 from tests.support.objectives import command
@@ -151,6 +153,28 @@ def test_other_images_are_refused_and_the_run_can_still_go_on(project, change, c
 
 
 @pytest.mark.slow
+def test_other_captions_are_refused_after_a_move(project):
+    rows = (f"{file},a {file.parent.name} spot {file.stem},{file.parts[1]}\n" for file in Path().glob("*/*/*/*.png"))
+    text = "path,caption,domain\n" + "".join(rows)
+    Path("table.csv").write_text(text)
+    begin(objective="captions", data={"name": "csv", "params": {"file": "table.csv"}, "partition": "by_domain"})
+    project.move()
+    Path("table.csv").write_text(text.replace("spot", "square", 2))
+    assert "captions of 2 images" in refusal("run", "--resume", "long")
+    Path("table.csv").write_text(text)
+    assert sha256("--resume", "long")
+
+
+@pytest.mark.slow
+def test_a_run_goes_on_in_its_place_after_a_few_images_were_edited(project):
+    begin()
+    repaint(Path("images"), "flat/blue/00[01].png")
+    assert sha256("--resume", "long")
+    command("report", "long", "--html", "--pictures")
+    assert "image/jpeg" in Path("long.html").read_text()
+
+
+@pytest.mark.slow
 def test_other_images_at_the_same_path_are_refused_on_another_machine(project):
     begin()
     shutil.rmtree(project.root / "cache")
@@ -205,6 +229,9 @@ def test_a_renamed_run_is_called_by_its_present_name(project):
     assert json.loads(command("evaluate", "kept", "images", "--json"))["model"] == "kept@3"
     with pytest.raises(ConfigError, match="runs/kept"):
         _ = quorate.load("export").accuracy
+    assert "run kept has no owner" in refusal("predict", "kept", "images", "--owner", "nobody")
+    exported = find_adapter(Path("export"))
+    assert starting_model.split_of(starting_model.read(exported), exported) == read_split(Path("runs/kept"))
     for arguments in (["--resume", "kept"], [FILE, "--name", "kept"]):
         assert "start_from=kept" in refusal("run", *arguments)
 

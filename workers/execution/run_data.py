@@ -114,12 +114,12 @@ class RunData:
         check_units(self._setting.experiment, owners, self._site)
         return owners, ImageTracker(images, self._read)
 
-    def list_again(self, check: Callable[[Owners], None]) -> None:
+    def list_again(self, check: Callable[[Images, Owners], None]) -> None:
         """List the pool's images at their new place. check: raises an error for other owners, and nothing is kept."""
         images, record = with_contents(self._read()), self._setting.split
         if record:
             require_known(images, record, self._splitter.data)
-        check(self._splitter.owners(images, record))
+        check(images, self._splitter.owners(images, record))
         self._lists.get(self.key, lambda: images, refresh=True)  # another run of this name may have been here
 
     def _beside(self, namesake: SplitRecord, images: Images, earlier: list[SplitRecord]) -> SplitRecord:

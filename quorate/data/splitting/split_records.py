@@ -136,7 +136,8 @@ def require_known(images: Images, record: SplitRecord, data: Data) -> None:
     """
     known = _Uses(record)
     if data.name in ("folder", "csv") and not any(map(known.of, images.contents or map(content_of, images.paths))):
-        raise DataError(_NONE_KNOWN, hint="restore them, or start a new run")
+        hint = "a converted or re-saved file counts as another image; restore the originals, or start a new run"
+        raise DataError(_NONE_KNOWN, hint=hint)
 
 
 def as_recorded(owners: Owners, record: SplitRecord) -> Owners:
