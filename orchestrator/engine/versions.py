@@ -5,6 +5,7 @@ Decides neither when a round closes nor what it counts (engine.round_rule, engin
 
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
 from quorate.learning.method import State
@@ -27,6 +28,9 @@ from quorate.schemas.decisions import ON_HOLD, Closed
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef
 from quorate.schemas.run_records import Accepted, Commit
+
+ServerBlobs = tuple[BlobRef | None, BlobRef | None]
+"""`Commit.server` and `Commit.constants`."""
 
 
 @dataclass(eq=False)
@@ -78,10 +82,12 @@ class Versions:
         began = time.perf_counter()
         state.model = refined or self.aggregation.merge(counted)
         stand_ins = {} if self.plan.experiment.has_running_sum else self._renew_latest(counted)
-        change = self._note_change(before, counted)
         merged = time.perf_counter()
+        with ThreadPoolExecutor(1) as aside:  # the loop only waits for the store meanwhile
+            measured = aside.submit(self.aggregation.change, before, counted) if self.spec.tolerance else None
+            stored, server = self._store_models(before, closed), self._store_server(before, closed)
+        change = self._note_change(measured.result() if measured else None, counted)
         self._inform_selector(before, counted, closed, at)
-        stored = self._store_models(before, closed)
         old = {group: ref.sha256 for group, ref in state.model_blobs[closed.version].items()}
         changed = {group for group, ref in stored.items() if group == closed.group or ref.sha256 != old.get(group)}
         self._record_closing(counted, closed, at, {"changed": sorted(changed), **waited, **change, **stand_ins})
@@ -96,7 +102,7 @@ class Versions:
         if self.protected:
             self.protected.void_unusable(at)
         self._keep_models(stored)
-        state.adopt(self.commits.write(self._snapshot(before, counted, closed, at)))
+        state.adopt(self.commits.write(self._snapshot(server, counted, closed, at)))
         spent = {"fold_s": merged - began, "commit_s": time.perf_counter() - merged}
         self.state.journal.record("committed", at, state.version, **spent)
 
@@ -108,7 +114,7 @@ class Versions:
         counted = state.take_counted(closed)
         first = self.commits.read(keys.version(self.commits.run, 0))
         state.model = self._read_model(first.model_copy(update={"server": restart.server}))
-        stored = self._store_models(before, closed)
+        stored, server = self._store_models(before, closed), self._store_server(before, closed)
         self._record_closing(counted, closed, at, facts)
         self._open_round(closed, stored, {closed.group}, at)
         increments.void_updates(state, state.roster.sites, increments.STARTED_ANEW, at)
@@ -116,7 +122,7 @@ class Versions:
             state.garbage.mark(keys.task_uploads(self.commits.run, task))
         state.start_anew(self._put_setting(first_version=state.version))
         self._keep_models(stored)
-        state.adopt(self.commits.write(self._snapshot(before, counted, closed, at)))
+        state.adopt(self.commits.write(self._snapshot(server, counted, closed, at)))
         state.journal.record("committed", at, state.version)
 
     def stop(self, reason: str, at: float) -> None:
@@ -174,9 +180,8 @@ class Versions:
             state.latest = {client: a for client, a in state.latest.items() if a.base >= oldest}
         return {"stand_ins": stand_ins} if stand_ins else {}
 
-    def _note_change(self, before: State, counted: list[Accepted]) -> dict[str, float]:
-        """Measure how far a merge has moved the model, if the run ends by that. Returns the fact for the journal."""
-        change = self.aggregation.change(before, counted) if self.spec.tolerance else None
+    def _note_change(self, change: float | None, counted: list[Accepted]) -> dict[str, float]:
+        """Keep how far a merge has moved the model, if the run ends by that. Returns the fact for the journal."""
         if change is None:
             return {}
         state, is_solver = self.state, self.plan.method.traits.incremental
@@ -262,19 +267,18 @@ class Versions:
         kept = {n: {g: ref for g, ref in blobs.items() if (n, g) in needed} for n, blobs in known.items()}
         state.model_blobs = {n: blobs for n, blobs in kept.items() if blobs}
 
-    def _store_server(self, before: State) -> tuple[BlobRef | None, BlobRef | None]:
+    def _store_server(self, before: State, closed: Closed) -> ServerBlobs:
         """Store the server's tensors, and apart from them its constants. Those are large, and seldom change."""
-        state, once = self.state, self.plan.method.traits.once
+        state, version, once = self.state, closed.version + 1, self.plan.method.traits.once
         changing = {name: t for name, t in state.model.server.items() if name not in once}
         constants = {name: t for name, t in state.model.server.items() if name in once}
-        server = self.commits.put_model(state.version, changing) if changing else None
+        server = self.commits.put_model(version, changing) if changing else None
         if state.commit.constants and all(state.model.server.get(name) is before.server.get(name) for name in once):
             return server, state.commit.constants
-        return server, self.commits.put_model(state.version, constants) if constants else None
+        return server, self.commits.put_model(version, constants) if constants else None
 
-    def _snapshot(self, before: State, counted: list[Accepted], closed: Closed, at: float) -> Commit:
-        state, last = self.state, self.state.commit
-        server, constants = self._store_server(before)
+    def _snapshot(self, blobs: ServerBlobs, counted: list[Accepted], closed: Closed, at: float) -> Commit:
+        state, last, (server, constants) = self.state, self.state.commit, blobs
         return Commit(
             **state.dump(),
             run=last.run, at=at, began=last.began, setting=last.setting, descriptions=last.descriptions,

@@ -56,6 +56,20 @@ def grams(sums: Tensors, widths: Sequence[int]) -> admm.Parts:
     return [symmetric(triangle, width + 1) for triangle, width in zip(triangles, widths, strict=True)]
 
 
+class LastGrams:
+    """Keeps what `grams` has returned last. The sums stay the same tensors until a new client counts."""
+
+    def __init__(self) -> None:
+        self._sum: torch.Tensor | None = None
+        self._grams: admm.Parts = ()
+
+    def of(self, sums: Tensors, widths: Sequence[int]) -> admm.Parts:
+        """As `grams`."""
+        if sums[GRAM] is not self._sum:
+            self._sum, self._grams = sums[GRAM], grams(sums, widths)
+        return self._grams
+
+
 def outlined(whole: admm.Parts, sums: Tensors) -> admm.Parts:
     """Return Z^T Z of the images that the outline may see. whole: that of all images."""
     if SKETCH not in sums:

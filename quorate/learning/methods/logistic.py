@@ -161,6 +161,7 @@ class Logistic(Method):
         self.penalties = [*map(Penalty, params.penalties), *(Penalty(whitened=w) for w in params.whitened_penalties)]
         self.grid = list(product(self.penalties, params.priors))
         self._regressions: dict[str, admm.Regression] = {}
+        self._grams = moments.LastGrams()
 
     def param_warnings(self, experiment: Experiment) -> Iterator[str]:
         """Of `inner_penalties`."""
@@ -239,7 +240,7 @@ class Logistic(Method):
         old, model = ModelTensors(state.tensors[ALL]), ModelTensors(state.tensors[ALL]).without_left_out()
         solvers, is_first = self._solvers_of(old), START not in state.server
         sums = added(state.server | (_priors(solvers, old) if is_first else {}), folded[ALL])
-        grams = moments.grams(sums, old.widths)
+        grams = self._grams.of(sums, old.widths)
         if old.has_outline and (is_first or not sums[GRAM].equal(state.server[GRAM])):
             model |= outline(moments.outlined(grams, sums))
         counts = sums[COUNTS].round()
@@ -267,7 +268,7 @@ class Logistic(Method):
         The candidates of version 0 are their priors. One that is zero has no direction, and does not count.
         """
         old, new = ModelTensors(before.tensors[ALL]), ModelTensors(after.tensors[ALL])
-        grams = moments.grams(after.server, new.widths)
+        grams = self._grams.of(after.server, new.widths)
         changes, is_first = [], START not in before.server
         for solver in self._solvers_of(new):
             heads = solver.first_heads(starts(solver, old)) if is_first else old.candidates(solver)
