@@ -27,8 +27,8 @@ from quorate.workers.governance.site_file import SITE_FILE
 
 QUORATE = (sys.executable, "-m", "quorate")
 KEY_HOLDER, STARTS_WITHIN_S = "keys", 180.0
-QUIET_CORES, QUIET_WITHIN_S = 0.3, 15.0
-"""A run begins when all processes together use less than this, or after this time."""
+QUIET_CORES, QUIET_FOR_S, QUIET_WITHIN_S = 0.3, 2.0, 15.0
+"""A run begins when all processes together have used less than this for so long, or else after the last time."""
 
 
 def sites_in(images: Path) -> list[str]:
@@ -227,7 +227,9 @@ class Federation:
 
         def is_idle() -> bool:
             began, used_s = time.monotonic(), self._cpu_seconds()
-            are_free, now = self._are_online_without_tasks(), time.monotonic()
+            are_free = self._are_online_without_tasks()
+            time.sleep(max(0.0, began + QUIET_FOR_S - time.monotonic()))
+            now = time.monotonic()
             return are_free and (self._cpu_seconds() - used_s < QUIET_CORES * (now - began) or now > until)
 
         processes.wait_for(is_idle, "live sites are online without tasks", STARTS_WITHIN_S)
