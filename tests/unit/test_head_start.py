@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorate.data.encoding.features import Features
+from quorate.infra import activity
 from quorate.schemas.base import canonical
 from quorate.schemas.experiment import Data, Setting, SiteData
 from quorate.schemas.withdrawals import MARKS, state_line, states_id
@@ -131,11 +132,12 @@ def test_a_gpu_is_released_only_after_the_head_start(monkeypatch):
 
 
 def test_the_next_task_waits_only_for_the_chunk_under_way(tmp_path, encoder):
-    bench, started, has_chunk = site_bench(tmp_path), [], threading.Event()
+    bench, started, shown, has_chunk = site_bench(tmp_path), [], [], threading.Event()
 
     def hold() -> None:
         has_chunk.set()
         eventually(lambda: bool(started) and started[0]._is_ended, "the next task has come")
+        shown.append(activity.current().work)
 
     encoder.after_chunk = hold
     bench.do(bench.office.task("describe", "describe"))
@@ -143,6 +145,7 @@ def test_the_next_task_waits_only_for_the_chunk_under_way(tmp_path, encoder):
     assert has_chunk.wait(60)
     first_chunk, bench.office.setting = encoder.images, bench.agreed
     assert bench.do(bench.office.task("init", "init")).encodes == first_chunk == encoder.images < IMAGES
+    assert shown == ["encoding images"]
     assert encode(bench, "rest") == IMAGES - first_chunk
 
 

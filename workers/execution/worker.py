@@ -253,6 +253,8 @@ class Worker:
 
     def _end_head_start(self, run: str) -> int:
         """Return how many images it has encoded for this run."""
+        if self.has_head_start():
+            activity.report("encoding images")  # the task has begun without a report
         ended, self.head_start = self.head_start, None
         encodes = ended.end() if ended else 0
         return encodes if ended and ended.run == run else 0
