@@ -23,6 +23,8 @@ from quorate import __version__
 
 STREAMS = (0, 1, 2)
 ANSWERS_WITHIN_S = 2.0
+OWN_FILES = ("/dev/fd/", "/proc/self/")
+"""Only the caller can open these, such as a shell's `<(...)`."""
 
 
 def run_warm() -> int | None:
@@ -30,6 +32,8 @@ def run_warm() -> int | None:
 
     Raises OSError if that process ends without an exit code.
     """
+    if any(own in text for text in (*sys.argv, *os.environ.values()) for own in OWN_FILES):
+        return None
     with ExitStack() as cleanup:
         try:
             connection = cleanup.enter_context(_socket())

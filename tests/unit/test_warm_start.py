@@ -64,8 +64,8 @@ def test_the_command_has_the_callers_arguments_variables_and_streams(waiting, tm
         assert (done.returncode, done.stdout, done.stderr) == (7, "['a b'] o None 0o27 typed\n", "ü\n")
 
 
-def test_a_caller_in_another_folder_or_after_the_wait_works_alone(waiting, tmp_path):
-    assert call(tmp_path.parent).stderr == "alone\n"
+def test_a_caller_in_another_folder_with_own_files_or_after_the_wait_works_alone(waiting, tmp_path):
+    assert call(tmp_path.parent).stderr == call(tmp_path, "/dev/fd/63").stderr == "alone\n"
     waiting.stdin.close()
     assert waiting.wait() == 0 and call(tmp_path).stderr == "alone\n"
 
