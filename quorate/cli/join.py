@@ -157,7 +157,9 @@ def _write_site_file(images: Path, findings: Findings) -> None:
     click.echo(f"wrote {SITE_FILE}; look at {page}, and correct it with `quorate init --site --force --role`")
     for line in proposal.found:
         if line.startswith("warning: "):
-            findings.warnings.append(line.removeprefix("warning: "))
+            findings.warnings.append(warning := line.removeprefix("warning: "))
+            if "--role" in warning:  # it is about a guess, which no later check repeats
+                findings.urgent.add(warning)
         else:
             findings.add_fact(line)
 

@@ -161,6 +161,7 @@ def test_a_terminal_asks_for_the_classes_and_the_owners(monkeypatch):
     "header",
     [
         "Author,Jane,/file,class,site",
+        "Study,Blood smears,/file,class,centre",
         "Study A,,Exported/file,label,site",
         "file,Clinical data,/,Class,Site",
         "file,diagnosis confirmed,site",

@@ -63,7 +63,8 @@ class Title(NamedTuple):
     @property
     def names(self) -> list[str]:
         """The plain texts by which the column may have a role."""
-        needs_group = self._is_relative and FOREIGN.search(_text(self.group))
+        is_owner = _text(self.own).startswith(("cent", "owner"))  # also in `Treatment / Centre`
+        needs_group = self._is_relative and not is_owner and FOREIGN.search(_text(self.group))
         return [plain(str(self)), *([] if needs_group else [plain(self.own)])]
 
     @property
