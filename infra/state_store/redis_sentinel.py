@@ -53,7 +53,11 @@ class Primary:
     def replicas(self) -> list[Address]:
         """The addresses of its replicas, also of those that are down. Raises RedisError."""
         self.find()
-        found: Any = self._clients[0].execute_command("SENTINEL REPLICAS", self.name)  # type: ignore[no-untyped-call]
+        sentinel: Any = self._clients[0]
+        try:
+            found = sentinel.execute_command("SENTINEL REPLICAS", self.name)
+        except redis.exceptions.NoPermissionError:  # releases before 0.38 needed a user with the older command
+            found = sentinel.sentinel_slaves(self.name)
         return [(replica["ip"], replica["port"]) for replica in found]
 
     def check(self, variable: str) -> bool:

@@ -125,7 +125,8 @@ def test_a_site_is_not_added_with_sentinels_that_it_cannot_ask(servers: dict[str
     assert refused.returncode == 2 and "quorate gateway" in refused.stderr and not list(tmp_path.rglob("east*"))
 
 
-def test_the_recommended_user_of_sentinel_can_connect_and_remove_a_site(tmp_path: Path) -> None:
+@pytest.mark.parametrize("command", ["replicas", "slaves"])
+def test_the_recommended_user_of_sentinel_can_connect_and_remove_a_site(tmp_path: Path, command: str) -> None:
     def typed(url: str, *words: str) -> None:
         env = {"QUORATE_BUS": url, "QUORATE_STATE": url, "QUORATE_REDIS_PASSWORD": PASSWORD, "QUORATE_KEYS": "keys"}
         done = run([*CLI, *words], cwd=tmp_path, env=os.environ | env)
@@ -137,7 +138,7 @@ def test_the_recommended_user_of_sentinel_can_connect_and_remove_a_site(tmp_path
     with ExitStack() as cleanup:
         watched = Watched(tmp_path)
         cleanup.callback(watched.stop)
-        watched.sentinel.client.execute_command(*SENTINEL_USER.split())
+        watched.sentinel.client.execute_command(*SENTINEL_USER.replace("|replicas", f"|{command}").split())
         url = f"{watched.url}?sentinel_username=client&sentinel_password=own"
         runtime = connect(Settings(blobs=f"file:{tmp_path}", bus=url, state=url, redis_password=PASSWORD))
         assert runtime.bus.backlog(None) == 0
