@@ -74,7 +74,9 @@ def test_an_owner_that_took_no_part_gets_the_model_of_a_run_without_inner_blocks
     expected = sharpened / sharpened.sum(axis=1, keepdims=True)
     np.testing.assert_allclose(visitors.predict_proba(files("striped")), expected, atol=1e-3)
     # Not all files are scored, if some are taken for copies of training images.
-    assert wide.details.accuracy.held_out["striped"].final == narrow.details.accuracy.held_out["striped"].final
+    reported = wide.details.accuracy.held_out["striped"].final
+    assert reported == narrow.details.accuracy.held_out["striped"].final
+    assert reported == pytest.approx(share_right(visitors, "striped"), abs=2 / len(files("striped")))
 
 
 def test_the_run_names_the_textures_that_visitors_cannot_tell_apart(wide):
