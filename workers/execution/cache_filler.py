@@ -58,6 +58,7 @@ def encode_before_joining(task: Task, owners: Owners, resources: Resources) -> N
     if not is_late or unknown_names(owners.classes, agreed.classes or ()):
         return
     with contextlib.suppress(ConfigError, DataError):  # the rounds report it
+        resources.setting(task.setting)  # it caches the class texts, which shows whether the cache works
         needs = slow_needs(task, resources)
         encode_all(needs, Progress(size_of(needs)))
 
