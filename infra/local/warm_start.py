@@ -126,7 +126,8 @@ def _become_caller(connection: socket.socket) -> None:
     os.environ.clear()
     os.environ.update(request["environ"])
     os.umask(request["umask"])
-    sys.stdout, sys.stderr = (open(n, "w", 1, request["encoding"], closefd=False) for n in (1, 2))  # noqa: SIM115
+    sys.stdout = open(1, "w", buffering=1, encoding=request["encoding"], closefd=False)  # noqa: SIM115
+    sys.stderr = open(2, "w", buffering=1, encoding=request["encoding"], closefd=False)  # noqa: SIM115
 
 
 def _end_with_caller(connection: socket.socket) -> None:

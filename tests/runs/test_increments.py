@@ -134,11 +134,11 @@ def test_a_killed_run_ends_in_the_same_bytes(images, tmp_path, masked, sweep):
 def test_a_client_that_has_lost_its_state_is_not_added_again(images, tmp_path):
     made = logistic(images, {"floor": 3})
     commits, first = stopped(made, tmp_path, 1)
-    before, ref = commits.get_model(first.server), first.private["flat-0"]
+    before, ref = commits.get_server(first), first.private["flat-0"]
     content = commits.blobs.get(ref)
     commits.blobs.delete(ref.key)
     _, second = stopped(made, tmp_path, 2)
-    assert torch.equal(commits.get_model(second.server)["gram"], before["gram"])
+    assert torch.equal(commits.get_server(second)["gram"], before["gram"])
     commits.blobs.put(ref.key, content)
     rejected = events(run(made, tmp_path).events, "rejected")
     assert Counter((e.client, e.facts["reason"]) for e in rejected) == {("flat-0", "private state"): 1}
