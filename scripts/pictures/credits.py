@@ -1,4 +1,4 @@
-"""The credits of icon sets: as a CSV file for data sets, and printed for the model card.
+"""The credits of icon sets: as a CSV file for data sets, and printed for CREDITS.md of the weights.
 
 python -m scripts.pictures.credits
 """

@@ -1,18 +1,23 @@
-"""Write the finished CLIP `small` to quorate/models/weights: small.safetensors, small.json and small.txt.
+"""Write the finished CLIP `small` to quorate/models/weights: small.safetensors, small.json and small.words.bz2.
 
     python -m scripts.pictures.store --data data/pictures
 
-Weights are in half precision. The token table has only the rows of known words (small.txt), with their numbers.
+Weights are in half precision. The token table has only the rows of known words (small.words.bz2), with their numbers.
 """
 
 import argparse
+import bz2
 import shutil
+from collections.abc import Iterable
+from itertools import pairwise
+from os.path import commonprefix
 from pathlib import Path
 
 import torch
 from safetensors.torch import save
 
 from quorate.models._bundled import WEIGHTS
+from quorate.models.small import WORDS
 from scripts.pictures import captions
 from scripts.pictures.captions import END, START
 from scripts.pictures.model import image_features, new_model
@@ -20,6 +25,15 @@ from scripts.pictures.things import things
 
 NORM = 10.0
 """Mean norm of the image features of OpenAI's CLIP, for which the methods' learning rates are made."""
+
+
+def pack_words(words: Iterable[str]) -> bytes:
+    """The file WORDS."""
+    lines = []
+    for before, word in pairwise(["", *sorted(words)]):
+        shared = min(9, len(commonprefix([before, word])))  # noqa: RUF071  these are no paths
+        lines.append(f"{shared}{word[shared:]}")
+    return bz2.compress("\n".join(lines).encode())
 
 
 def main() -> None:
@@ -41,7 +55,7 @@ def main() -> None:
     assert all(t.isfinite().all() for t in halves.values()), "too large for half precision"
     (WEIGHTS / "small.safetensors").write_bytes(save(halves | rows))
     shutil.copy(data / "training/small.json", WEIGHTS / "small.json")
-    (WEIGHTS / "small.txt").write_text("\n".join(known.words) + "\n", encoding="utf-8")
+    WORDS.write_bytes(pack_words(known.words))
     size = (WEIGHTS / "small.safetensors").stat().st_size
     print(f"{size} bytes, {len(known.words)} words, {len(tokens)} tokens, norm was {norm:.1f}")
 

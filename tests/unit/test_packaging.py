@@ -64,7 +64,7 @@ def test_type_checkers_are_told_that_the_package_is_typed(wheel: zipfile.ZipFile
 
 def test_the_bundled_model_is_inside_byte_for_byte(wheel: zipfile.ZipFile) -> None:
     folder = ROOT / "quorate" / "models" / "weights"
-    for name in ("tiny.safetensors", "tiny.json", "small.safetensors", "small.json", "small.txt"):
+    for name in ("tiny.safetensors", "tiny.json", "small.safetensors", "small.json", "small.words.bz2", "CREDITS.md"):
         assert wheel.read(f"quorate/models/weights/{name}") == (folder / name).read_bytes()
     json.loads(wheel.read("quorate/models/weights/tiny.json"))
 

@@ -30,7 +30,7 @@ KEY = "566e7e06ff34003b"
 """Names the folder in the cache. Other pictures need another key."""
 
 SIDE = 64
-HEAD = 40
+HEAD = 48
 """About so many bytes of a picture's compressed pixels are Huffman tables, which resemble those of other pictures."""
 
 
