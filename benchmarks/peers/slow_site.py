@@ -1,5 +1,6 @@
 """The time to the same accuracy with a slow site, beside APPFL's FedCompass. `compass.py` measures it."""
 
+from math import inf
 from statistics import median
 
 from benchmarks.markdown import stamp, table
@@ -11,7 +12,7 @@ APPFL, METHODS = "APPFL", ("logistic", "fedclip")
 APPFL_S = 10.0
 """How long FedCompass runs. It has no rule for when to end."""
 TOLERANCE = 0.01
-"""How far the target is below the lowest final accuracy."""
+"""How far the target is below Quorate's lowest final accuracy."""
 
 
 class Run(Frozen):
@@ -30,13 +31,13 @@ class Run(Frozen):
         return self.curve[-1][1]
 
     def reaches(self, target: float) -> float:
-        """The seconds until the first version with this accuracy."""
-        return next(seconds for seconds, accuracy in self.curve if accuracy >= target)
+        """The seconds until the first version with this accuracy; infinity if there is none."""
+        return next((seconds for seconds, accuracy in self.curve if accuracy >= target), inf)
 
     def keeps(self, target: float) -> float:
-        """The seconds until the first version from which on all have this accuracy."""
+        """The seconds until the first version from which on all have this accuracy; infinity if none."""
         last_below = max((i for i, (_, accuracy) in enumerate(self.curve) if accuracy < target), default=-1)
-        return self.curve[last_below + 1][0]
+        return self.curve[last_below + 1][0] if self.accuracy >= target else inf
 
 
 class SlowSite(Part):
@@ -49,8 +50,8 @@ class SlowSite(Part):
 
     @property
     def target(self) -> float:
-        """The accuracy that every run keeps in the end."""
-        return min(run.accuracy for run in self.runs) - TOLERANCE
+        """The accuracy that every run of Quorate keeps in the end. APPFL's last version may be far below its best."""
+        return min(run.accuracy for run in self.runs if run.product != APPFL) - TOLERANCE
 
     def of(self, product: str, release: str = "") -> list[Run]:
         return [run for run in self.runs if (run.product, run.release) == (product, release)]
@@ -70,11 +71,12 @@ def section(found: SlowSite, level: str = "###") -> str:
     return f"""{level} A slow site, beside APPFL
 
 APPFL's FedCompass (arXiv 2309.14675) is built for stragglers. Both products train on four real sites without masks, and
-one site is {found.slower_by:g} times slower. {_winner(found)}
+one site is {found.slower_by:g} times slower.
+{_winner(found)}
 
 {table(heads, rows)}
 - Accuracy is the owners' mean on {found.tested} images that neither product has trained or tuned on. The target is a
-  point below the lowest final accuracy. A point is about one image, so small differences mean little. The last
+  point below Quorate's lowest final accuracy. A point is about one image, so small differences mean little. The last
   column allows each run a point below its own final accuracy.
 - APPFL {version} trains a linear head for {APPFL_S:g} s over gRPC. It gets Quorate's SigLIP features with the inner
   blocks, scaled beforehand by the statistics of all sites. We tuned it by cross-validation (`--tune`), and turned off
@@ -94,12 +96,20 @@ def _row(found: SlowSite, product: str, release: str) -> list[str]:
     first, reached = median(run.curve[0][0] for run in runs), median(run.reaches(found.target) for run in runs)
     name = "APPFL, FedCompass" if product == APPFL else f"Quorate{release and f' {release}'}, `{product}`"
     final = median(run.keeps(run.accuracy - TOLERANCE) for run in runs)
-    times = (f"{seconds:.1f} s" for seconds in (first, reached, found.seconds(product, release), final))
+    times = map(_time, (first, reached, found.seconds(product, release), final))
     return [name, f"{100 * median(run.accuracy for run in runs):.1f} %", *times]
 
 
+def _time(seconds: float) -> str:
+    return f"{seconds:.1f} s" if seconds < inf else "never"
+
+
 def _winner(found: SlowSite) -> str:
-    ours, theirs = min(map(found.seconds, METHODS)), found.seconds(APPFL)
-    if theirs < ours:
-        return f"**APPFL gets to the same accuracy sooner:** in {theirs:.1f} s, against Quorate's {ours:.1f} s."
-    return f"**Quorate gets to the same accuracy sooner:** in {ours:.1f} s, against APPFL's {theirs:.1f} s."
+    """Who has the target first, and how steady APPFL is."""
+    theirs, *of_methods = (median(run.reaches(found.target) for run in found.of(one)) for one in (APPFL, *METHODS))
+    (first_s, first), (second_s, second) = sorted([(theirs, APPFL), (min(of_methods), "Quorate")])
+    low, high = (100 * end(run.accuracy for run in found.of(APPFL)) for end in (min, max))
+    return (
+        f"**{first} reaches the same accuracy sooner:** in {_time(first_s)}, against {second}'s {_time(second_s)}.\n"
+        f"APPFL has no rule for when to end, and its runs stopped at {low:.0f} to {high:.0f} %."
+    )

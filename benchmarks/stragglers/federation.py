@@ -230,7 +230,8 @@ class Federation:
             are_free = self._are_online_without_tasks()
             time.sleep(max(0.0, began + QUIET_FOR_S - time.monotonic()))
             now = time.monotonic()
-            return are_free and (self._cpu_seconds() - used_s < QUIET_CORES * (now - began) or now > until)
+            is_quiet = 0 <= self._cpu_seconds() - used_s < QUIET_CORES * (now - began)  # negative if a loop has ended
+            return are_free and (is_quiet or now > until)
 
         processes.wait_for(is_idle, "live sites are online without tasks", STARTS_WITHIN_S)
 

@@ -89,6 +89,7 @@ def section(results: Mapping[str, Measured]) -> str:
     usual = [row for row in shown if not row.case.has_same_members]
     findings = (
         *_comparison(usual),
+        *_same_draws(results),
         *_same_members(results),
         *_slowness(usual),
         *_limits(shown),
@@ -115,9 +116,8 @@ masked `logistic` [waits for every site](masked-rounds.md#the-rules). The *synch
 {summary(results)}
 {_wrapped(f"{legend} {_origins(shown)} {_busy(shown)}")}
 
-**The results depend on the machine.** On a slower one, asynchronous `fedclip` lost with random delays: 66 s against
-53 s _(commit d9c897fa, Intel Xeon, 2 cores)_. A death lowered the other sites' accuracy there from 86.5 % to 83.7 %
-_(commit 33f654cd)_. With `lora`, one test image of the slow site is 9 points.
+**The times are noisy, and depend on the machine.** Runs of one case can differ by half. With `lora`, one test image of
+the slow site is 9 points.
 
 """ + "".join(f"{_wrapped(f'- {finding}', '  ')}\n" for finding in findings)
 
@@ -252,6 +252,23 @@ def _limits(shown: list[Row]) -> Iterator[str]:
         yield (
             f"Against a healthy run, the slow site cost {', '.join(lost)}. Its first task is whole, and the run waits "
             "for its last scores."
+        )
+
+
+def _same_draws(results: Mapping[str, Measured]) -> Iterator[str]:
+    """The table's two medians may be of different draws, so compare each run with its own baseline too."""
+    case = Case("fedclip", "random")
+    found = [results[name] for name in (case.name, case.baseline.name) if name in results]
+    if len(found) < 2 or not found[0].is_like(found[1]):
+        return
+    trials = zip(*(one.releases[0].trials for one in found), strict=False)
+    pairs = [(ours, theirs) for ours, theirs in trials if ours.is_valid and theirs.is_valid]
+    if len(pairs) > 1:
+        ratios = ", ".join(f"{ours.final_seconds / theirs.final_seconds:.2f}" for ours, theirs in pairs)
+        yield (
+            f"With random delays, the runs took {ratios} of the time of the synchronous run with the same draws, and "
+            f"changed the accuracy by {_changes([(ours.accuracy, theirs.accuracy) for ours, theirs in pairs])}. "
+            "With masks, a round needs three of four sites, so two slow tasks at once still hold it up."
         )
 
 

@@ -51,9 +51,10 @@ def test_an_accuracy_counts_from_the_version_after_which_it_is_never_lost() -> N
     assert found.target == pytest.approx(0.79)
     assert (found.of("logistic")[0].reaches(found.target), found.seconds("logistic")) == (5, 7)
     assert found.of("APPFL")[0].keeps(0.5) == 0.1
+    assert found.of("APPFL")[0].keeps(0.95) == found.of("APPFL")[0].reaches(0.95) == float("inf")
 
 
-@pytest.mark.parametrize(("appfl_s", "winner"), [(6, "APPFL"), (8, "Quorate")])
+@pytest.mark.parametrize(("appfl_s", "winner"), [(4, "APPFL"), (6, "Quorate")])
 def test_the_page_names_whoever_wins_with_a_slow_site(appfl_s: float, winner: str) -> None:
     assert section(slow_site(appfl_s)).split("**")[1].startswith(winner)
 

@@ -166,6 +166,14 @@ def test_the_same_members_share_the_baseline_and_do_not_count_as_asynchronous() 
     assert re.findall(r"\d+", cost) == ["70", "50", "100", "3", "2"]
 
 
+def test_random_delays_are_also_compared_draw_by_draw() -> None:
+    case, found = Case("fedclip", "random"), {}
+    for name, seconds in ((case.name, (10, 30)), (case.baseline.name, (20, 20))):
+        release = Release(version="1", commit="c", trials=[trial(one, accuracy=0.8) for one in seconds])
+        found[name] = measured(trial(1)).model_copy(update={"releases": [release]})
+    assert "0.50, 1.50" in section(found)
+
+
 def test_a_baseline_of_another_commit_is_left_out() -> None:
     assert cells(pair(trial(30), trial(60), commit="older"))[:3] == ["30 s", "", ""]
 
