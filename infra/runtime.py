@@ -15,8 +15,7 @@ from quorate.infra.clock import Clock, WallClock
 from quorate.infra.network import proxy, tls
 from quorate.infra.network.server_readiness import Notify, ignore
 from quorate.infra.object_store.blobs import BlobStore, FileBlobs
-from quorate.infra.queues.bus import Bus, LocalBus
-from quorate.infra.queues.sent_tasks import SentTasks
+from quorate.infra.queues.bus import Bus, LocalBus, SentTasks
 from quorate.infra.settings import Settings, current_worker_key, folder, s3_keys
 from quorate.infra.state_store.state import FileState, StateStore
 from quorate.infra.state_store.stream import FileStream, Stream, StreamWriter

@@ -154,6 +154,16 @@ RENAMED = {
     },
     "quorate.workers.execution.client_tasks": {"MOST_COMPARED": "workers.scoring.evaluator.MOST_COMPARED"},
     "quorate.workers.privacy.protected_update": {"check_enrolment": "compat.functions.check_enrolment"},
+    "quorate.use.export._card_lineage": {"section": "earlier_runs"},
+    "quorate.orchestrator.export._card_lineage": {"section": "earlier_runs"},
+    "quorate.use.export._card_ranking": {"scores": "auc_scores", "personal": "personal_auc"},
+    "quorate.orchestrator.export._card_ranking": {"scores": "auc_scores", "personal": "personal_auc"},
+    "quorate.api.untested_warnings": {
+        "of_experiment": "untested_in_experiment", "of_site": "untested_at_site",
+    },
+    "quorate.orchestrator.api.untested_warnings": {
+        "of_experiment": "untested_in_experiment", "of_site": "untested_at_site",
+    },
     "schemas.comparison": {"Compared": "ComparedRun", "Alike": "SeedGroup"},
     "schemas.complaints": {
         "first_of": "main_error", "nearest": "suggestion", "cut": "shorten", "types": "types_in",

@@ -5,9 +5,18 @@ import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, StringConstraints
+from pydantic import (
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    StringConstraints,
+    ValidationError,
+    ValidatorFunctionWrapHandler,
+    WrapValidator,
+)
 
 from quorate.schemas.names import alike as alike  # noqa: PLC0414  plugins import it from here
 from quorate.schemas.names import normalise_name
@@ -123,3 +132,17 @@ def set_to(variable: ContextVar[Any], value: object) -> Iterator[None]:
         yield
     finally:
         variable.reset(token)
+
+
+def _with_one_message(value: object, validate: ValidatorFunctionWrapHandler) -> object:
+    try:
+        return validate(value)
+    except ValidationError:
+        raise ValueError("write true, false or auto") from None
+
+
+if TYPE_CHECKING:  # methods and workers only ever get a bool, and all other code may take `auto` for true
+    BoolOrAuto = bool
+else:
+    BoolOrAuto = Annotated[bool | Literal["auto"], WrapValidator(_with_one_message)]
+    """The type of a key that is true, false, or left to the run."""

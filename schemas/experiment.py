@@ -24,8 +24,16 @@ from pydantic import (
     model_validator,
 )
 
-from quorate.schemas.base import UNRESOLVED, Choice, Frozen, Label, TypedName, resumed_choice, without_params
-from quorate.schemas.bool_or_auto import BoolOrAuto
+from quorate.schemas.base import (
+    UNRESOLVED,
+    BoolOrAuto,
+    Choice,
+    Frozen,
+    Label,
+    TypedName,
+    resumed_choice,
+    without_params,
+)
 from quorate.schemas.earlier_defaults import PLAIN_DEFAULTS, Release, Switches, as_stored
 from quorate.schemas.method_profile import MethodProfile, profile_of
 from quorate.schemas.names import alike, difference
@@ -35,8 +43,6 @@ from quorate.schemas.privacy import Enrolment, Privacy, SecureAggregation
 from quorate.schemas.rounds import COUNTS, FLOOR, Seconds
 from quorate.schemas.rounds import MAX_CLIENTS_PER_TASK as MAX_CLIENTS_PER_TASK  # noqa: PLC0414  also offered here
 from quorate.schemas.rounds import Rounds as Rounds  # noqa: PLC0414
-from quorate.schemas.simulation import Probability as Probability  # noqa: PLC0414
-from quorate.schemas.simulation import Simulate as Simulate  # noqa: PLC0414
 from quorate.schemas.splits import EarlierRun, SplitRecord
 
 START_S, WEEK_S = 600.0, 604_800.0
@@ -48,6 +54,8 @@ _TURNED_ON_BY_METHODS = (
     "rounds.tolerance", "rounds.min_updates", "rounds.keep_latest", "rounds.grace_factor",
     "evaluate.personal", "evaluate.tuning_images", "secure_aggregation.running_sum",
 )  # fmt: skip
+
+Probability = Annotated[float, Field(ge=0, lt=1)]
 
 
 class Data(Frozen):
@@ -197,6 +205,24 @@ class Evaluate(Frozen):
         if self.patience and not self.every:
             raise ValueError("patience counts evaluations, so `every` must be 1 or more")
         return self
+
+
+class Simulate(Frozen):
+    """The behaviour of simulated owners. The seed decides who is slow or absent, so a run can be repeated.
+
+    Evaluations are never delayed. If all owners have left, the run fails within `deadline_s * (1 + retries)` seconds.
+
+    latency: how long an owner takes, in seconds; with real workers its answer is admitted `latency * time_scale`
+    seconds after it was asked, at the earliest. dropout: the probability that an owner never answers.
+    presence: when an owner can be asked. One that leaves during a task answers when it comes back, if it does.
+    time_scale: the real seconds for one simulated second, if the workers are real. A round that has its floor also
+    waits for dropouts only `deadline_s * time_scale` seconds.
+    """
+
+    latency: Choice = Choice(name="none")
+    presence: Choice = Choice(name="always")
+    dropout: Probability = 0.0
+    time_scale: float = Field(default=1.0, ge=0, le=1e6)
 
 
 class Experiment(Frozen):

@@ -36,7 +36,7 @@ from benchmarks.tower.timing import SIGLIP
 from quorate.compute import device
 from quorate.data.encoding.features import Encoded, Features
 from quorate.infra import logs, settings
-from quorate.learning.inference._answer import Answer
+from quorate.learning.inference.classifier import Answer
 from quorate.models import _packed
 from quorate.models._inner_blocks import WithStatistics
 from quorate.models.open_clip import OpenClip

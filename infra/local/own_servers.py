@@ -50,7 +50,7 @@ class OwnServers:
         if room_if_full(self.folder) is not None:
             raise StoreError("the disk is full")
         if self.redis_url:
-            from quorate.infra.state_store.redis_log import rewrite_log  # noqa: PLC0415
+            from quorate.infra.state_store.redis_state import rewrite_log  # noqa: PLC0415
 
             rewrite_log(self.redis_url)
         if is_seaweedfs:

@@ -5,16 +5,21 @@ deleted. Even the mark is lost if it stops within a second, or its disk is full:
 copies the unmarked chunks to `.cpd` and `.cpx`, and renames these files.
 """
 
+import os
 import re
 import struct
+import subprocess
+import tempfile
+import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
 from itertools import takewhile
 from pathlib import Path
 from typing import BinaryIO
 
 from quorate.infra.disk.file_status import exists, matching
-from quorate.infra.local.weed_shell import Shell, weed_shell
 from quorate.infra.network.server_readiness import Notify, ignore
 from quorate.infra.queues.bus import LONGEST_S
 from quorate.schemas.base import Frozen
@@ -32,6 +37,12 @@ _FORMAT, _FRAME_BYTES = b"\3", 28
 """The first byte of the volumes that we know, and the bytes around each chunk. 1 to 8 bytes of padding follow."""
 _LARGEST_WRITE = 9 * 2**20
 """A chunk has up to 8 MiB. If more is missing from an index, that is a damage for the operator to look at."""
+
+ANSWERS_WITHIN_S = 600.0
+"""For one command of `weed shell`. The shell itself would wait forever for a server that has stopped."""
+
+Shell = Callable[[str], str]
+"""Runs a command and returns its output, errors included. Raises StoreError."""
 
 
 class RunningWeed(Frozen):
@@ -179,3 +190,39 @@ def _entries(volume: Path) -> Iterator[tuple[int, int, int]]:
 def _id_at(volume: BinaryIO, offset: int) -> int:
     volume.seek(8 * offset + 4)
     return int.from_bytes(volume.read(8), "big")
+
+
+@contextmanager
+def weed_shell(program: Path, master: int, filer: int) -> Iterator[Shell]:
+    """A shell that holds the lock for maintenance. master, filer: ports of loopback. Raises StoreError, OSError."""
+    command = [str(program), "-logtostderr=true", "shell", f"-master=127.0.0.1:{master}", f"-filer=127.0.0.1:{filer}"]
+    with (
+        tempfile.TemporaryDirectory(prefix="quorate-") as temporary,
+        subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, bufsize=0,
+            env={**os.environ, "TMPDIR": temporary},
+        ) as process,
+    ):  # fmt: skip
+        try:
+            _ask(process, "lock")
+            yield partial(_ask, process)
+            _ask(process, "unlock")  # after an error, the lock expires within seconds
+        finally:
+            process.kill()
+
+
+def _ask(process: subprocess.Popen[bytes], command: str) -> str:
+    """The shell does not mark the end of an answer. So `fs.pwd` follows, which prints a slash."""
+    assert process.stdin and process.stdout
+    timer, lines = threading.Timer(ANSWERS_WITHIN_S, process.kill), list[str]()
+    timer.start()
+    try:
+        with suppress(BrokenPipeError):
+            process.stdin.write(f"{command}\nfs.pwd\n".encode())
+        for line in process.stdout:
+            if line.strip(b"> \r\n") == b"/":
+                return "".join(lines)
+            lines.append(line.decode(errors="replace"))
+    finally:
+        timer.cancel()
+    raise StoreError(f"SeaweedFS did not answer `{command.partition(' ')[0]}`")

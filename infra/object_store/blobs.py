@@ -5,6 +5,7 @@ only have grants.
 """
 
 import os
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import suppress
@@ -17,7 +18,6 @@ from pydantic import SecretStr
 from quorate.infra.disk.file_status import is_file, means_absent, other_spelling
 from quorate.infra.disk.files import move_once, open_regular, os_errors, write_whole
 from quorate.infra.object_store import presigned
-from quorate.infra.object_store.known_hashes import KnownHashes
 from quorate.schemas.base import digest
 from quorate.schemas.errors import (
     BlobCorrupt,
@@ -32,6 +32,38 @@ from quorate.schemas.messages import BlobRef, Grant, Ref, UploadTarget
 
 LOCAL_GRANT_S = 86_400.0
 """The shortest lifetime of a local grant in seconds. Deadlines in virtual time do not limit how long work takes."""
+
+
+MIN_BYTES, MAX_BYTES = 256 * 1024, 32 * 1024 * 1024
+"""The smallest upload that `KnownHashes` keeps, and the size of all together."""
+
+
+class KnownHashes:
+    """The latest large uploads of this process that it has not read back yet, by their SHA-256.
+
+    This saves hashing an upload twice when the worker and the orchestrator are one process. The orchestrator still
+    reads the stored file. If that equals the bytes that were hashed, it has their hash, and comparing is many times as
+    fast as hashing.
+    """
+
+    def __init__(self) -> None:
+        self._uploads: dict[str, bytes] = {}
+        self._lock = threading.Lock()
+
+    def add(self, sha256: str, data: bytes) -> None:
+        """Keep bytes whose hash was just computed. The oldest ones make room."""
+        if not MIN_BYTES <= len(data) <= MAX_BYTES:
+            return
+        with self._lock:
+            self._uploads[sha256] = data
+            while sum(map(len, self._uploads.values())) > MAX_BYTES:
+                del self._uploads[next(iter(self._uploads))]
+
+    def confirm(self, sha256: str, data: bytes) -> bool:
+        """Whether these bytes are known to have this hash. The upload is then forgotten."""
+        with self._lock:
+            return self._uploads.pop(sha256, None) == data
+
 
 _known = KnownHashes()
 

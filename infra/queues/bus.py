@@ -4,8 +4,9 @@ from collections.abc import Callable
 from typing import Protocol
 
 from quorate.infra.clock import Clock, VirtualClock
-from quorate.schemas.messages import Task, TaskReference
+from quorate.schemas.messages import Manifest, Task, TaskFailure, TaskReference
 from quorate.schemas.rounds import LONGEST_TASK_S
+from quorate.schemas.withdrawals import Reason, SentTask
 
 KEYS = "quorate:bus:"
 """The prefix of the broker's keys. Each queue is a Redis list."""
@@ -104,3 +105,16 @@ class LocalBus:
     def waiting(self, site: str | None) -> str:
         """As Bus."""
         return "nothing waits: tasks run in this process"
+
+
+class SentTasks:
+    """The messages without an answer, which a run may have to withdraw (see `schemas.withdrawals`).
+
+    This base has none, because a task in this process is done when it is sent.
+    """
+
+    def hear(self, answer: Manifest | TaskFailure) -> None:
+        """Note that a worker has ended an attempt."""
+
+    def withdraw(self, run: str, reason: Reason, is_unwanted: Callable[[SentTask], bool] = lambda _: True) -> None:
+        """Take the run's unwanted tasks out of their queues, or tell their workers to stop. Raises StoreError."""

@@ -9,8 +9,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from quorate.infra.queues.bus import KEYS, LONGEST_S, queue
-from quorate.infra.queues.sent_tasks import SentTasks
+from quorate.infra.queues.bus import KEYS, LONGEST_S, SentTasks, queue
 from quorate.infra.state_store.redis_state import client, key, store_errors
 from quorate.schemas.experiment import WEEK_S
 from quorate.schemas.messages import Header, Manifest, TaskFailure

@@ -6,6 +6,7 @@ because its commits are in the object store.
 
 import contextlib
 from collections.abc import Iterable, Iterator
+from operator import itemgetter
 from typing import Any, cast
 
 import redis
@@ -13,6 +14,7 @@ from redis import exceptions as errors
 from redis.backoff import ExponentialBackoff
 from redis.retry import Retry
 
+from quorate.infra.clock import poll
 from quorate.infra.network.proxy import proxy_error
 from quorate.infra.network.redis_urls import sentinels_of, server_of
 from quorate.infra.network.server_readiness import Notify, ignore, wait_until_ready
@@ -72,6 +74,8 @@ OLDEST = 7
 
 SOCKET_TIMEOUT_S = 5.0
 """The longest wait for an answer. Blocking reads must be shorter."""
+
+REWRITES_WITHIN_S = 300.0
 
 
 def client(url: str, retries: int = 3, *, at: Address | None = None) -> redis.Redis:
@@ -298,3 +302,22 @@ def _is_busy(error: Exception) -> bool:
 
 def _ms(seconds: float) -> int:
     return max(1, round(seconds * 1000))
+
+
+def rewrite_log(url: str) -> None:
+    """Replace the log by the present keys, and wait for that. Raises StoreError.
+
+    The log is the append-only file, which holds every command until it is rewritten.
+    """
+    with store_errors("log"), client(url) as connection:
+        _wait_for_rewrite(connection)  # a rewrite that is under way has the keys of an earlier moment
+        connection.bgrewriteaof()
+        _wait_for_rewrite(connection)
+        if connection.info("persistence")["aof_last_bgrewrite_status"] != "ok":
+            raise StoreError("Valkey could not rewrite its log")
+
+
+def _wait_for_rewrite(connection: Any) -> None:
+    signs = itemgetter("aof_rewrite_in_progress", "aof_rewrite_scheduled")
+    if not poll(lambda: not any(signs(connection.info("persistence"))), REWRITES_WITHIN_S):
+        raise StoreError(f"Valkey has not rewritten its log in {REWRITES_WITHIN_S:g} s")

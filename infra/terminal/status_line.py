@@ -1,6 +1,8 @@
 """Shows that work goes on: on a terminal a display that is redrawn in place, elsewhere a line now and then."""
 
 import contextlib
+import os
+import sys
 import threading
 import time
 from abc import ABC, abstractmethod
@@ -11,7 +13,6 @@ from rich.live import Live
 from rich.text import Text
 
 from quorate.infra.terminal.formatting import plain
-from quorate.infra.terminal.notebooks import in_notebook
 
 FIRST_S, GROWTH = 5.0, 3.0
 """Seconds of silence before the first reminder, and the factor by which each further interval is longer."""
@@ -79,3 +80,11 @@ class Status(LiveDisplay):
     def render(self) -> Text:
         """The current line."""
         return Text(f"{plain(self.text)} ({time.monotonic() - self.started:.0f} s)")
+
+
+def in_notebook() -> bool:
+    """Whether this process is a kernel, or was started by one, as with `!quorate run`.
+
+    The output of a Jupyter cell claims to be a terminal, but cannot redraw lines.
+    """
+    return "JPY_PARENT_PID" in os.environ or type(sys.stderr).__module__.startswith("ipykernel")

@@ -5,8 +5,7 @@ from functools import partial
 
 import structlog
 
-from quorate.infra.queues.bus import notice_id
-from quorate.infra.queues.sent_tasks import SentTasks
+from quorate.infra.queues.bus import SentTasks, notice_id
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.storage.outages import with_retries
 from quorate.schemas.errors import StoreError

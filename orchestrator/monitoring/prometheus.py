@@ -4,16 +4,16 @@ Names and units follow the Prometheus conventions. Labels take few values: a rea
 small number of clients is named. Counters start at 0 with the process, so only the journal covers the whole run.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from statistics import fmean
 
 from prometheus_client import CollectorRegistry, Histogram, ProcessCollector, disable_created_metrics, start_http_server
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from quorate.infra.disk.files import os_errors
-from quorate.orchestrator.monitoring.action_metrics import ActionMetrics
-from quorate.orchestrator.monitoring.actions import actions
+from quorate.orchestrator.monitoring.actions import Action, actions
 from quorate.orchestrator.monitoring.time_left import versions_after
 from quorate.schemas import events
 from quorate.schemas.errors import SettingsError
@@ -109,6 +109,8 @@ HISTOGRAMS: dict[str, tuple[str, tuple[float, ...]]] = {
     "task_seconds": ("Work on a training or evaluation task, as reported by the worker.", WORK_S),
     "staleness_versions": ("Versions by which a counted update lagged.", LAGS),
 }
+
+HELP = "1 while somebody has to act. The kind is absence, approval, disk, failure, refusal or upgrade."
 
 
 class Metrics:
@@ -320,3 +322,20 @@ def serve(metrics: Metrics | CollectorRegistry, address: tuple[str, int], settin
         server.shutdown()
         server.server_close()
         thread.join()
+
+
+@dataclass(eq=False)
+class ActionMetrics:
+    """A collector of who has to act. infra/deploy/alerts.yml has the rules for it.
+
+    find: says what has to be done, at each request.
+    """
+
+    find: Callable[[], Iterable[Action]]
+
+    def collect(self) -> Iterator[GaugeMetricFamily]:
+        """One sample for each action."""
+        family = GaugeMetricFamily("quorate_action_required", HELP, labels=["kind", "who", "run"])
+        for action in self.find():
+            family.add_metric([action.kind, action.who, action.run], 1)
+        yield family

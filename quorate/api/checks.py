@@ -1,12 +1,15 @@
 """Finds everything that is wrong with an experiment, or with one site's data, in one go."""
 
 import re
+import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from quorate.api import training_time, untested_warnings
-from quorate.api.encoding_time import encoding_time
+import torch
+from PIL import Image
+
+from quorate.api import training_time
 from quorate.api.findings import Findings
 from quorate.data.encoding._statistics import image_features
 from quorate.data.encoding.features import Features
@@ -14,15 +17,17 @@ from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
 from quorate.data.images import UNREADABLE_HINT, Images
 from quorate.data.public_images import about_public, public_warnings
+from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.label_records import with_relabelled
 from quorate.data.splitting.owners import Owner, Owners, owners_of, read_images
 from quorate.data.splitting.run_split import Splitter
+from quorate.data.splitting.split_gaps import find_gaps, site_test
 from quorate.discovery.check.data_warnings import data_findings, data_warnings
 from quorate.discovery.check.image_shapes import describe_shapes
 from quorate.discovery.check.leak_checks import leak_warnings
 from quorate.infra.cores import usable_cores
 from quorate.infra.settings import Settings
-from quorate.infra.terminal.formatting import counted, listed, path_text
+from quorate.infra.terminal.formatting import counted, duration, listed, path_text
 from quorate.infra.terminal.status_line import LOADING_S, Status
 from quorate.learning.class_texts import name_warnings
 from quorate.models import _local_copies
@@ -37,6 +42,7 @@ from quorate.orchestrator.experiment.start_differences import Differences, start
 from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
 from quorate.orchestrator.experiment.unused_keys import owner_count_warnings
 from quorate.orchestrator.monitoring.progress_display import backbone_name
+from quorate.orchestrator.outcome import untested
 from quorate.pixels import image_files
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError, DataError
@@ -46,6 +52,7 @@ from quorate.schemas.objective import FEWEST_CLASSES, IN_WORDS
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import unit_word
 from quorate.schemas.scores.class_changes import EarlierClasses
+from quorate.schemas.scores.untested import Gaps, SiteTest, Untested
 from quorate.schemas.splits import EarlierRun
 from quorate.workers.execution.site import shared_domains
 from quorate.workers.execution.site_result import split_of
@@ -60,6 +67,12 @@ _MOST_NAMED = 4
 
 NO_COPY = "a run may download its backbone from the Hugging Face hub; without internet, see `quorate weights --help`"
 
+REPLACED = ("untested", "untested owners")
+"""The kinds of findings of `quorate init` that say what the `untested_` functions say, without the cause."""
+
+_FEWEST_PRIVATE = 14
+"""With fewer images or groups, chance draws none for the test in more than one of 20 cases: 0.8 ** 13 is 0.055."""
+
 
 def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> None:
     """Check the data and the backbone."""
@@ -72,14 +85,14 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
     else:
         with findings.step("reading the data") as status:
             images, owners = preflight.read_data(experiment, environment)
-            findings.warnings += data_warnings(images, owners.for_display(experiment.data), untested_warnings.REPLACED)
+            findings.warnings += data_warnings(images, owners.for_display(experiment.data), REPLACED)
             if earlier := starting_model.earlier_run(experiment):
                 owners, classes = after_earlier_run(plan, earlier, images, findings)
             else:
                 classes = starting_model.classes_of(experiment, owners.classes)
             paths = images.paths
             shown = owners.for_display(experiment.data)
-            findings.warnings += untested_warnings.of_experiment(experiment, shown)
+            findings.warnings += untested_in_experiment(experiment, shown)
             voters = vote_rules.of_owners(owners)
             findings.warnings += [*vote_rules.warnings(plan, voters), *owner_count_warnings(plan, len(voters))]
             _check_images(shown, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
@@ -197,9 +210,9 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
     with findings.step("reading the data") as status:
         images = with_copies(read_images(site.data, environment.cache), environment.cache)
         owners = owners_of(images, site.data, seed=0, site="site")
-        findings.warnings += data_warnings(images, owners, untested_warnings.REPLACED)
+        findings.warnings += data_warnings(images, owners, REPLACED)
         findings.urgent |= {str(own) for own in data_findings(images, owners) if own.kind == "groups as classes"}
-        findings.warnings += untested_warnings.of_site(site, images, owners)
+        findings.warnings += untested_at_site(site, images, owners)
         _check_images(owners, findings, status, decoded=site.data.params.get("on_unreadable") == "skip")
         findings.summary += _unknown_labels(images)
         findings.warnings += name_warnings(owners.classes)
@@ -402,3 +415,66 @@ def after_earlier_run(
     findings.warnings += Differences(adapter, experiment, plan.method).renamed_texts(class_changes)
     findings.warnings += _earlier_classes.warnings(earlier.run, renames, plan.method)
     return owners, classes
+
+
+def encoding_time(features: Features, paths: Sequence[Path]) -> Iterator[str]:
+    """A sentence on how long this machine needs for the images that are not cached. Times a batch for each thread.
+
+    Nothing if a file cannot be read, which the check of the images reports.
+    """
+    backbone = features.backbone
+    if not paths:
+        return
+    try:
+        missing = len(features.missing(paths))
+    except DataError:
+        return
+    if not missing:
+        yield "the features of all images are cached"
+        return
+    blank = backbone.preprocess(Image.new("RGB", (256, 256)))[None]
+    backbone.encode_images(blank)  # loads the weights
+    began, count = time.monotonic(), backbone.image_batch * torch.get_num_threads()
+    backbone.encode_images(blank.expand(count, *blank.shape[1:]))
+    seconds = missing * (time.monotonic() - began) / count
+    yield f"the first run encodes {counted(missing, 'image')}: about {duration(seconds)} on this machine"
+
+
+def untested_in_experiment(experiment: Experiment, owners: Owners) -> Iterator[str]:
+    """Warn of owners and classes that a simulation will be unable to test. owners: with the split of its run."""
+    if gaps := site_test(owners, experiment).gaps:
+        found = _untested(gaps, owners.classes)
+        yield from untested.of_owners(found, has_captions=owners.objective == "captions")
+        if not owners.clients.keys() <= gaps.owners.keys():
+            yield from untested.of_classes(found, _noun(owners))
+
+
+def untested_at_site(site: SiteData, images: Images, owners: Owners) -> Iterator[str]:
+    """Warn of the same at a site, which does not know its runs. owners: with the split 60/20/20."""
+    has_folds = site.policy.allows_folds and not site.policy.epsilon
+    when = "without cross-validation, there is " if has_folds else ""
+    gaps = find_gaps(owners)
+    yield from (when + text for text in untested.of_owners(Untested(owners=gaps.owners), for_site=True))
+    if site.policy.epsilon and not owners.has_given_split:
+        tested = (owner for name, owner in owners.clients.items() if name not in gaps.owners)
+        if small := [owner.name for owner in tested if len(set(units_of(owner.images))) < _FEWEST_PRIVATE]:
+            yield (
+                f"with privacy, chance decides the part of each image or group, and may leave no test image at "
+                f"{listed(small)} (add images of other patients or groups)"
+            )
+    if has_folds:
+        splitter = Splitter(site.data, 0, "site", uses_all_labels=True)
+        gaps = find_gaps(splitter.owners(images, splitter.decide(images)[0]))
+    if not owners.clients.keys() <= gaps.owners.keys():
+        for text in untested.of_classes(_untested(gaps, owners.classes), _noun(owners)):
+            yield f"unless other sites make up for it, {text}"
+
+
+def _untested(gaps: Gaps, classes: Sequence[str]) -> Untested:
+    """Without the classes that lack training images, of which `data_warnings` speaks."""
+    found = Untested.of([SiteTest(classes=tuple(classes), gaps=gaps)], classes, gaps.owners)
+    return found.model_copy(update={"without_training": ()})
+
+
+def _noun(owners: Owners) -> str:
+    return "label" if owners.objective == "multi_label" else "class"

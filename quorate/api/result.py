@@ -17,9 +17,9 @@ from quorate.orchestrator.outcome.reviews import with_review
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.reports._sections import verdicts
 from quorate.reports.html.file import write_page
 from quorate.reports.run_catalog import saved_timeline
-from quorate.reports.verdict import verdicts
 from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError
@@ -37,8 +37,7 @@ if TYPE_CHECKING:
     from quorate.api.archive import Archive
     from quorate.api.image_inputs import Images
     from quorate.api.model import Model
-    from quorate.learning.inference._answer import Answer
-    from quorate.learning.inference.classifier import Classifier
+    from quorate.learning.inference.classifier import Answer, Classifier
     from quorate.learning.inference.embedder import Embedder, Vectors
     from quorate.reports.html.pictures import Picture
     from quorate.use.open_model import Opened

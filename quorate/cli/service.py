@@ -8,8 +8,7 @@ import structlog
 from prometheus_client import CollectorRegistry
 
 from quorate.infra import logs, settings
-from quorate.orchestrator.monitoring.action_metrics import ActionMetrics
-from quorate.orchestrator.monitoring.prometheus import serve
+from quorate.orchestrator.monitoring.prometheus import ActionMetrics, serve
 from quorate.orchestrator.service.overview import actions_here
 from quorate.orchestrator.service.spool import Service, Spool
 from quorate.orchestrator.service.supervisor import Supervisor

@@ -25,12 +25,11 @@ from quorate.models._module_copies import replaced
 from quorate.models._packed import packed, with_fewer_copies
 from quorate.models._reproducible import BATCH, Room, batch_size, deterministic, encode
 from quorate.models._tower_shape import NOT_INSPECTED, needs_inspection
-from quorate.models._unavailable import WeightsUnavailable
 from quorate.models._weights import inspect, one_line
 from quorate.models._weights_hash import weights_hash
 from quorate.pixels.image_transform import ImageTransform
 from quorate.schemas.base import canonical
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, WeightsUnavailable
 
 log = structlog.get_logger()
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from quorate.models._model_files import CONFIG, cached_file
 from quorate.models._towers import TEXT_CONFIG
-from quorate.models._unavailable import WeightsUnavailable
+from quorate.schemas.errors import WeightsUnavailable
 
 BERT_BASE = Path(__file__).with_name("weights") / "bert-base.json"
 BUNDLED = {

@@ -26,9 +26,8 @@ from quorate.models._model_files import (
     read_json,
 )
 from quorate.models._model_files import TOKENIZER as TOKENIZER  # noqa: PLC0414
-from quorate.models._unavailable import WeightsUnavailable
 from quorate.models._weights import FOR_OPEN_CLIP, no_text_tower
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, WeightsUnavailable
 
 ANSWER_S = 30.0
 """How long the hub may take to answer at all."""

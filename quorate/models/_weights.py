@@ -17,8 +17,7 @@ from quorate.compute.tensors import Tensors
 from quorate.infra.disk.file_status import is_file
 from quorate.models._model_files import one_line as one_line  # noqa: PLC0414
 from quorate.models._transformers_names import for_open_clip
-from quorate.models._unavailable import WeightsUnavailable
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, WeightsUnavailable
 
 MAX_SIZE = 16 * 2**30
 """Bytes of a weights file."""

@@ -26,10 +26,9 @@ from quorate.models._model_files import cached_file
 from quorate.models._open_clip_names import architecture_of, published_config, refuse_without_transformers, twin
 from quorate.models._siglip import CPU_BATCH
 from quorate.models._tower_shape import depth_and_width, needs_inspection
-from quorate.models._unavailable import WeightsUnavailable
 from quorate.models._weights import HINT, one_line
 from quorate.schemas.base import Frozen
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, WeightsUnavailable
 
 LOCAL = "local-dir:"
 

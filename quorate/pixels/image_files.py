@@ -4,6 +4,7 @@ Each error is a DataError that names the file.
 """
 
 import os
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -13,7 +14,7 @@ from typing import BinaryIO
 from PIL import Image
 
 from quorate.infra.disk.files import open_regular
-from quorate.pixels import decoding
+from quorate.pixels import decoding, dicom
 from quorate.pixels.dicom import _Tags
 from quorate.schemas.errors import DataError
 
@@ -98,3 +99,23 @@ def _open(path: Path) -> Iterator[BinaryIO]:
             yield file
     except OSError as e:
         raise DataError(f"cannot read {path}: {e.strerror or e}") from None
+
+
+def tag_of(path: Path, keyword: str) -> str:
+    """The value of a tag such as `PatientSex`; an age in whole years. Empty if the file is not DICOM, or lacks the tag.
+
+    It is for use on this machine, and needs the extra `dicom`. Raises DataError.
+    """
+    from pydicom.datadict import tag_for_keyword  # noqa: PLC0415
+
+    if tag_for_keyword(keyword) is None:
+        return ""
+    with _open(path) as file, _naming(path), decoding.open_image(file) as image:
+        if not isinstance(image, dicom.DicomImage):
+            return ""
+        with dicom._without_tags():
+            value = image._reader.dataset.get(keyword)
+    text = "" if value is None else str(value).strip()
+    if age := re.fullmatch(r"(\d{3})([DWMY])", text if keyword == "PatientAge" else ""):
+        return str(int(age[1]) // {"D": 365, "W": 52, "M": 12, "Y": 1}[age[2]])
+    return text

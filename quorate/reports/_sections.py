@@ -206,3 +206,9 @@ def _earlier(report: Report, room: Room) -> Section:
     if report.change and report.change.added:
         note += " The rows of owners leave out the new classes, which the earlier model never names."
     return Section("earlier", "The earlier model", sentences, details=details, note=note if details else "")
+
+
+def verdicts(report: Report) -> Iterator[str]:
+    """What is wrong with the model, then the answers to the three questions, and last the change since `start_from`."""
+    for section in sections(report):
+        yield from section.sentences if section.key != "overall" else ()  # that one is part of the result

@@ -27,9 +27,9 @@ from quorate.old_paths import keep_released_names
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.orchestrator.storage.journal import read_ends
 from quorate.reports import _sections, next_steps, short_report
+from quorate.reports._sections import verdicts
 from quorate.reports._tables import ROUND_COUNTS, UPDATE_COUNTS, percents
 from quorate.reports.screen import Step, step_lines
-from quorate.reports.verdict import verdicts
 from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.from_events.measure import measure_of, owner_scores
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound

@@ -12,14 +12,13 @@ from quorate.infra.plugins import load
 from quorate.learning.inference._familiar import FEWEST_IMAGES
 from quorate.learning.inference.adapter_file import Adapter, shared_part, with_weights
 from quorate.learning.inference.classifier import Classifier, attached, classifier
-from quorate.models._unavailable import WeightsUnavailable
 from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.places import guesses, is_there
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.background import Background
-from quorate.schemas.errors import ConfigError
+from quorate.schemas.errors import ConfigError, WeightsUnavailable
 from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.messages import ALL, VISITORS

@@ -7,7 +7,7 @@ import torch
 from torch.nn import functional
 
 from quorate.compute.tensors import generator
-from quorate.learning.linear import folds, sketch, stand_ins
+from quorate.learning.linear import folds, moments, stand_ins
 from quorate.learning.method import Client, Examples
 from quorate.learning.methods import logistic
 from quorate.learning.methods.logistic import Logistic
@@ -112,8 +112,8 @@ def test_the_outline_has_not_seen_the_folds_that_set_and_test_its_flag(monkeypat
 def test_a_sketch_of_a_sixth_of_the_columns_keeps_the_mean_the_variance_and_the_main_direction():
     main = functional.normalize(torch.randn(384, generator=generator(0)), dim=0)
     x = 1 + 0.3 * torch.randn(500, 384, generator=generator(1)) + 4 * torch.randn(500, 1, generator=generator(2)) * main
-    (columns,) = sketch.sketches(Examples(x, torch.zeros(500)), [384])
-    gram, x = sketch.estimated_gram(columns.double()) / 500, functional.normalize(x, dim=1).double()
+    (columns,) = moments.sketches(Examples(x, torch.zeros(500)), [384])
+    gram, x = moments.estimated_gram(columns.double()) / 500, functional.normalize(x, dim=1).double()
     covariance = gram[:-1, :-1] - torch.outer(gram[-1, :-1], gram[-1, :-1])
     assert columns.shape == (385, 65) and torch.allclose(gram[-1, :-1], x.mean(dim=0), atol=1e-6)
     assert float(covariance.trace()) == pytest.approx(float(x.var(dim=0, correction=0).sum()), rel=1e-3)

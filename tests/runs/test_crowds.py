@@ -10,7 +10,7 @@ from quorate.compute.lasting_threads import side_by_side
 from quorate.learning import local
 from quorate.learning.optimiser import Sgd
 from quorate.learning.training import one_thread
-from quorate.workers.execution import client_tasks, example_cache
+from quorate.workers.execution import client_tasks, resources
 from quorate.workers.execution.client_tasks import ClientTask
 from tests.support.embedded import run
 from tests.support.small_runs import SYNC, events, small
@@ -61,7 +61,7 @@ def test_a_crowd_gets_the_same_model_and_metrics(tmp_path, monkeypatch, changes)
 
 
 def test_a_full_cache_keeps_no_examples(tmp_path, monkeypatch):
-    monkeypatch.setattr(example_cache, "MAX_BYTES", 1)
+    monkeypatch.setattr(resources, "MAX_BYTES", 1)
     reads = calls_of(monkeypatch, ClientTask, "_parts_in_training")
     run(crowd(tmp_path), tmp_path)
     assert len(reads) == 8

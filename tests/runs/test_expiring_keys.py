@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 
 from quorate.infra.object_store.s3_blobs import S3Blobs
 from quorate.infra.object_store.s3_keys import Keys, KeySource
-from quorate.infra.queues.sent_tasks import SentTasks
+from quorate.infra.queues.bus import SentTasks
 from quorate.infra.runtime import CheckedStore, Runtime
 from quorate.orchestrator import run as runs
 from quorate.orchestrator.engine.publisher import MOST_RENEWALS

@@ -10,7 +10,7 @@ import quorate
 from quorate.orchestrator.storage import _used_names
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.reports import site_results
-from quorate.use.export import _card_lineage
+from quorate.use.export import model_card
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.site_federation import Federation, command
 from tests.support.toys import paint
@@ -49,7 +49,7 @@ def months(trained, tmp_path, monkeypatch):
 
 
 def section(run):
-    return "\n".join(_card_lineage.section(read_journal(Path("runs", run))))
+    return "\n".join(model_card.earlier_runs(read_journal(Path("runs", run))))
 
 
 def holders(owner="leaver"):
@@ -89,12 +89,12 @@ def test_a_run_of_an_earlier_release_is_traced_through_the_folders_but_not_to_a_
 def test_an_adapter_file_alone_names_its_run_and_admits_the_gap(months):
     shutil.copy("runs/feb/adapter.safetensors", "lone.safetensors")
     train("apr", start_from="lone.safetensors")
-    assert "| feb | 1 | not on record |" in section("apr") and _card_lineage.UNKNOWN in section("apr")
+    assert "| feb | 1 | not on record |" in section("apr") and model_card.UNKNOWN in section("apr")
 
 
 def test_a_site_s_card_names_the_earlier_run_and_no_other_site(months, tmp_path):
     sites = Federation(tmp_path / "sites")
     sites.run("apr", model="tiny", method={"name": "logistic"}, start_from=str(Path.cwd() / "runs/mar"))
     kept = site_results.evaluations_up_to(KeptResults(tmp_path / "sites/north/private"), "apr", 2)
-    told = "\n".join(_card_lineage.section(site_results.journal(kept)))
-    assert "| mar |" in told and _card_lineage.AT_SITE in told and "south" not in told
+    told = "\n".join(model_card.earlier_runs(site_results.journal(kept)))
+    assert "| mar |" in told and model_card.AT_SITE in told and "south" not in told

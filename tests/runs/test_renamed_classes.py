@@ -15,7 +15,7 @@ from quorate.orchestrator.experiment.loader import read_experiment
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.splits import SplitChanges, SplitRecord
-from quorate.use.export import _card_lineage
+from quorate.use.export import model_card
 from quorate.workers.execution.run_data import split_fields
 from tests.support.api_experiments import TOY, asked
 from tests.support.crashes import assert_survives_crashes
@@ -86,7 +86,7 @@ def test_a_renamed_class_goes_on_as_if_it_had_kept_its_name():
     assert CARRIED in checked.facts and CARRIED in second.verdicts
     assert not on_classes([*checked.warnings, *second.details.warnings])
     assert json.loads(Path("runs/second/report.json").read_text())["change"]["renamed"] == {"blue": "navy"}
-    assert "blue is now navy" in _card_lineage.section(read_journal(second.folder))[-1]
+    assert "blue is now navy" in model_card.earlier_runs(read_journal(second.folder))[-1]
 
 
 @pytest.mark.slow

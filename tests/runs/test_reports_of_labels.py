@@ -8,8 +8,8 @@ import pytest
 import quorate
 from quorate.infra.terminal.formatting import percent
 from quorate.reports import _sections, short_report
+from quorate.reports._sections import verdicts
 from quorate.reports.screen import HEIGHT
-from quorate.reports.verdict import verdicts
 from quorate.schemas.scores._paired import Difference
 from quorate.schemas.scores._scored import Estimate
 from quorate.schemas.scores.benefit import Change, Question

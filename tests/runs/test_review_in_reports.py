@@ -12,7 +12,7 @@ from quorate.data.splitting.owners import read_owners
 from quorate.data.splitting.split_gaps import review_counts
 from quorate.orchestrator.outcome import reviews
 from quorate.reports import _evaluation_text, short_report
-from quorate.reports.verdict import verdicts
+from quorate.reports._sections import verdicts
 from quorate.schemas.experiment import Data
 from quorate.schemas.messages import Description
 from quorate.schemas.scores.review import Review, ReviewCounts

@@ -10,7 +10,7 @@ from PIL import Image
 
 import quorate
 from quorate.compute.tensors import pack
-from quorate.reports.verdict import verdicts
+from quorate.reports._sections import verdicts
 from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.messages import ClientResult, Manifest, to_loop
 from quorate.schemas.policy import Policy

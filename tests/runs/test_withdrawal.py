@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 
 from quorate.api.functions import read
 from quorate.infra import activity
-from quorate.infra.queues.sent_tasks import SentTasks
+from quorate.infra.queues.bus import SentTasks
 from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine import awaited_clients
 from quorate.orchestrator.engine.liveness import WORKER_GONE, LivenessMonitor

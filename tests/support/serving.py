@@ -14,8 +14,7 @@ import torch
 from PIL import Image
 from prometheus_client.parser import text_string_to_metric_families
 
-from quorate.learning.inference._answer import Answer
-from quorate.learning.inference.classifier import Classifier
+from quorate.learning.inference.classifier import Answer, Classifier
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.use.open_model import open_model

@@ -7,13 +7,13 @@ import pytest
 import structlog
 import torch
 
-from quorate.api import encoding_time
+from quorate.api import checks
 from quorate.data.encoding import encoding_progress, features
 from quorate.data.encoding.encoding_progress import Progress, Step
 from quorate.data.encoding.features import Features
 from quorate.data.splitting.owners import read_owners
 from quorate.infra import activity
-from quorate.orchestrator.monitoring.encoding_line import EncodingCount
+from quorate.orchestrator.monitoring.progress_display import EncodingCount
 from quorate.schemas.activity import Activity
 from quorate.schemas.events import DescribedEvent
 from quorate.workers.execution.cache_filler import CacheFiller
@@ -155,11 +155,11 @@ def test_the_estimate_is_for_the_images_that_are_not_cached(tmp_path: Path, monk
             clock.now += 60 * len(batch)
             return super().encode_images(batch)
 
-    monkeypatch.setattr(encoding_time, "time", clock)
+    monkeypatch.setattr(checks, "time", clock)
     paths = sorted(paint(tmp_path / "images", domains=["noisy"], per_class=3).rglob("*.png"))[:7]
     slow = Features(MinutePerImage(MinutePerImage.Params()), tmp_path)
     slow.images(paths[:2])
-    said = [list(encoding_time.encoding_time(slow, some)) for some in (paths, paths[:2], [tmp_path / "lost.png"])]
+    said = [list(checks.encoding_time(slow, some)) for some in (paths, paths[:2], [tmp_path / "lost.png"])]
     assert said == [
         ["the first run encodes 5 images: about 5 min on this machine"], ["the features of all images are cached"], [],
     ]  # fmt: skip

@@ -10,7 +10,7 @@ import pytest
 import torch
 from PIL import Image
 
-from quorate.data.encoding import features, known_files
+from quorate.data.encoding import features
 from quorate.data.encoding.features import Features
 from quorate.data.encoding.lazy_images import pixel_stream
 from quorate.data.encoding.prefetch import prefetch
@@ -179,9 +179,9 @@ def test_a_long_stream_reads_only_the_files_that_may_have_changed(paths, tmp_pat
     seen, read = [], features.read
     monkeypatch.setattr(features, "read", lambda path: seen.append(path) or read(path))
     monkeypatch.setattr(features, "MAX_CHUNK", 4)
-    monkeypatch.setattr(known_files, "SETTLED_S", 10**6)
+    monkeypatch.setattr(features, "SETTLED_S", 10**6)
     before = streamed()
-    monkeypatch.setattr(known_files, "SETTLED_S", -10)
+    monkeypatch.setattr(features, "SETTLED_S", -10)
     assert torch.equal(streamed(), before) and set(seen) == set(paths)  # they were too new to be remembered
     assert torch.equal(streamed(), before) and not seen
 

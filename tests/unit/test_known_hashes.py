@@ -4,11 +4,11 @@ import hashlib
 
 import pytest
 
-from quorate.infra.object_store import blobs, known_hashes
+from quorate.infra.object_store import blobs
 from quorate.schemas.base import digest
 from quorate.schemas.errors import BlobCorrupt
 
-DATA = bytes(known_hashes.MIN_BYTES)
+DATA = bytes(blobs.MIN_BYTES)
 
 
 def uploaded(folder):
@@ -44,8 +44,8 @@ def test_a_changed_byte_is_found(tmp_path):
 
 
 def test_memory_holds_only_the_latest_unread_uploads(monkeypatch):
-    monkeypatch.setattr(known_hashes, "MAX_BYTES", 2 * len(DATA))
-    known = known_hashes.KnownHashes()
+    monkeypatch.setattr(blobs, "MAX_BYTES", 2 * len(DATA))
+    known = blobs.KnownHashes()
     for name in "abc":
         known.add(name, DATA)
     assert [known.confirm(name, DATA) for name in "abcc"] == [False, True, True, False]

@@ -12,7 +12,7 @@ from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.state_store.stream import FileStream
 from quorate.schemas.errors import ConfigError
-from quorate.use.predicting.table_groups import TableGroups
+from quorate.use.predicting.group_names import TableGroups
 from tests.support.capabilities import needs_case
 from tests.support.simulated_mac.sitecustomize import with_paths
 

@@ -8,7 +8,7 @@ import pytest
 from quorate.cli.run import print_result
 from quorate.learning import methods
 from quorate.reports import next_steps, short_report
-from quorate.reports.verdict import verdicts
+from quorate.reports._sections import verdicts
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.report import Accuracies, Report
 from quorate.schemas.scores._trust import Contradiction, CopyCounts, NearCopies, Trust

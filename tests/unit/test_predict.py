@@ -15,10 +15,9 @@ from click.testing import CliRunner
 
 from quorate.cli.app import quorate as cli
 from quorate.infra.formats.safe_csv import csv_line
-from quorate.learning.inference._answer import Answer
-from quorate.learning.inference.classifier import Classifier
+from quorate.learning.inference.classifier import Answer, Classifier
 from quorate.use.predicting import given_images
-from quorate.use.predicting.group_answer import GroupAnswer
+from quorate.use.predicting.rows import GroupAnswer
 from tests.support.dicom_files import dicom
 from tests.support.layouts import expand
 from tests.support.scans import scans

@@ -9,7 +9,7 @@ from quorate.infra.formats.tables import open_table
 from quorate.infra.formats.workbooks import UNSAVED, Formatting
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Setting
-from quorate.use.predicting.table_groups import TableGroups
+from quorate.use.predicting.group_names import TableGroups
 from quorate.workers.execution.run_data import RunData
 from tests.support.layouts import found, photos, table
 from tests.support.reading import read_table, warning_kinds

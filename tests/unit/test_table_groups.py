@@ -7,7 +7,7 @@ import pytest
 
 from quorate.discovery.reading import Choices
 from quorate.use.labelled.source import read_labelled
-from quorate.use.predicting.table_groups import TableGroups
+from quorate.use.predicting.group_names import TableGroups
 from tests.support.layouts import photos, table
 
 UNIQUE, REPEATED = "data/scans/x{p}_{i}.png", "data/p{p}/ct/{i}.png"

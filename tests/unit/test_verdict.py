@@ -9,7 +9,7 @@ from quorate.orchestrator.engine import validation
 from quorate.orchestrator.engine.update_checks import unusable_personal_model
 from quorate.orchestrator.outcome import summary
 from quorate.reports import plain_text
-from quorate.reports.verdict import verdicts
+from quorate.reports._sections import verdicts
 from quorate.schemas.messages import BlobRef, ClientResult
 from quorate.schemas.run_records import Candidate, OpenTask, Validation
 from quorate.schemas.scores.benefit import Benefit

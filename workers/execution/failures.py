@@ -18,7 +18,6 @@ from quorate import __version__
 from quorate.compute import device
 from quorate.compute.gpu_errors import first_line, gpu_failure, is_gpu_error
 from quorate.infra import memory
-from quorate.models._unavailable import WeightsUnavailable
 from quorate.schemas.errors import (
     ApprovalPending,
     BlobError,
@@ -31,6 +30,7 @@ from quorate.schemas.errors import (
     Refused,
     StillEncoding,
     StoreError,
+    WeightsUnavailable,
     WorkerFault,
 )
 from quorate.schemas.messages import DISK_FULL, QUOTA_USED, Task, TaskFailure, TaskReference, overdue

@@ -6,7 +6,7 @@ the data are the site's own, whatever an experiment names.
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TypeVar, cast
 from weakref import WeakKeyDictionary
@@ -45,7 +45,6 @@ from quorate.schemas.names import reading
 from quorate.schemas.splits import SplitChanges, SplitRecord
 from quorate.schemas.validation_errors import error_text
 from quorate.workers.execution.blob_client import BlobClient
-from quorate.workers.execution.example_cache import ExampleCache
 from quorate.workers.execution.run_data import RunData
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.targets import encode_captions, mean_rows, targets
@@ -67,6 +66,29 @@ ModifiedTimes = tuple[int, ...] | None
 """When each folder of an owner was last modified, in nanoseconds."""
 
 log = structlog.get_logger()
+
+MAX_BYTES = 128 * 1024 * 1024
+"""The size of an `ExampleCache`."""
+
+
+@dataclass
+class ExampleCache:
+    """The training and validation examples of the owners that come first, until it is full.
+
+    It keeps those of small simulated owners between rounds, because selecting them again takes longer than training.
+    setting: the hash of the setting that they belong to. An owner whose files have changed is a new key.
+    """
+
+    setting: str = ""
+    used: int = 0
+    examples: WeakKeyDictionary[Owner, tuple[Examples, Examples]] = field(default_factory=WeakKeyDictionary)
+
+    def keep(self, owner: Owner, train: Examples, val: Examples) -> None:
+        """Keep an owner's examples, if there is room for them."""
+        size = sum(part.x.nbytes + part.y.nbytes for part in (train, val))
+        if self.used + size <= MAX_BYTES:
+            self.examples[owner] = (train, val)
+            self.used += size
 
 
 class Resources:

@@ -12,7 +12,7 @@ import os
 import struct
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence, Sized
-from contextlib import closing, nullcontext, suppress
+from contextlib import closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from itertools import chain, islice
@@ -24,16 +24,17 @@ import torch
 
 from quorate.data.encoding.backbone_input import min_side, read_input
 from quorate.data.encoding.encoding_progress import EncodingRate, Step, progress_of, report
-from quorate.data.encoding.known_files import Keys, remembered_keys
 from quorate.data.encoding.prefetch import decoder_count, decoders, prefetch, run_to_end
-from quorate.data.feature_cache.backbone_cache import BackboneCache
 from quorate.data.feature_cache.cache import IMAGE, FeatureCache, image_key
 from quorate.data.feature_cache.claims import EncodingClaims
 from quorate.data.feature_cache.sqlite_store import Read
 from quorate.infra import activity
 from quorate.infra.plugins import with_defaults
 from quorate.models._base import Backbone
+from quorate.models._clip import Clip
+from quorate.models._inner_blocks import WithStatistics, inner_blocks
 from quorate.models._reproducible import one_by_one
+from quorate.models._weights_hash import SETTLED_S
 from quorate.pixels.decoding_processes import DecodingProcesses, Reader, read_resized
 from quorate.pixels.image_files import read
 from quorate.schemas.base import canonical, digest
@@ -65,6 +66,11 @@ Decode = Callable[[Iterable[str], Iterable[Path]], Iterator[torch.Tensor | DataE
 """From keys and their files to pixels, float32 (3, H, W), or to why there are none, in this order."""
 
 T = TypeVar("T")
+
+Keys = Callable[[Sequence[Path]], Iterable[str]]
+
+KEY_BYTES = 96
+"""Remembered keys are padded to this size, because the cache reads values of one size."""
 
 
 @dataclass(frozen=True)
@@ -115,6 +121,38 @@ class _Result:
         copies = [row for row, source in enumerate(self.sources) if row != source]
         self.rows[copies] = self.rows[[self.sources[row] for row in copies]]
         return Encoded(torch.from_numpy(self.rows), self.encodes)
+
+
+class BackboneCache(FeatureCache):
+    """A cache that also finds an embedding as the first part of a feature with inner blocks, which has the same bits.
+
+    variant: the `image_variant` of the backbone, whose images have a file of their own.
+    """
+
+    def __init__(self, folder: Path, backbone: Backbone, variant: str = "") -> None:
+        name = digest(canonical([backbone.fingerprint, variant])) if variant else backbone.fingerprint
+        super().__init__(folder, name)
+        self._backbone, self._longer = backbone, None
+        if isinstance(backbone, Clip) and inner_blocks(backbone).numbers:
+            self._longer = BackboneCache(folder, WithStatistics(backbone), variant)
+
+    @contextmanager
+    def reading(self) -> Iterator[Read]:
+        """`read` for many calls."""
+
+        def read(keys: Iterable[str], size: int) -> dict[str, bytes]:
+            found = own(wanted := list(keys), size)
+            if self._longer and (images := [key for key in wanted if key.startswith(IMAGE) and key not in found]):
+                found |= self._longer._first_parts(images, size)
+            return found
+
+        with super().reading() as own:
+            yield read
+
+    def _first_parts(self, images: list[str], size: int) -> dict[str, bytes]:
+        if not os.path.exists(self._store.path):  # reading would create the file
+            return {}
+        return {key: row[:size] for key, row in self.read(images, 2 * self._backbone.dim).items()}
 
 
 class Features:
@@ -347,3 +385,29 @@ def or_error(work: Callable[..., T], *args: object) -> T | DataError:
 def fastest_reader(files: int, processes: DecodingProcesses) -> Reader:
     """The fastest way to decode so many files on this machine."""
     return read_resized if files < MANY_FILES or decoder_count() <= FEW_CORES else processes.read_resized
+
+
+def remembered_keys(read_keys: Keys, cache: FeatureCache, min_side: int, paths: Sequence[Path]) -> list[str]:
+    """The key of each file. Those of unchanged files are remembered, so a search does not read a whole archive again.
+
+    read_keys: computes those of new and changed files. min_side: as for `image_key`.
+    """
+    stamps = [_stamp(path, min_side) for path in paths]  # first, so that a file that changes meanwhile is read again
+    known = cache.read(filter(None, stamps), KEY_BYTES)
+    new = [place for place, stamp in enumerate(stamps) if stamp not in known]
+    keys = dict(zip(new, read_keys([paths[place] for place in new]), strict=True))
+    if lasting := {stamps[place]: key for place, key in keys.items() if stamps[place] and key.startswith(IMAGE)}:
+        cache.write({stamp: key.encode().ljust(KEY_BYTES) for stamp, key in lasting.items()})
+    return [keys.get(place) or known[stamp].decode().rstrip() for place, stamp in enumerate(stamps)]
+
+
+def _stamp(path: Path, min_side: int) -> str:
+    """Changes when a file is written or replaced. Empty if it is missing, or so new that a change might not show."""
+    try:
+        status = os.stat(path)
+    except OSError:
+        return ""
+    if time.time() - max(status.st_mtime, status.st_ctime) < SETTLED_S:
+        return ""
+    facts = (os.path.abspath(path), status.st_size, status.st_mtime_ns, status.st_ctime_ns, min_side)
+    return f"file:{status.st_ino}:{digest(ascii(facts).encode())[:32]}"  # the inode keeps a folder's rows together

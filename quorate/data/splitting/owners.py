@@ -5,16 +5,17 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
 from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
 from quorate.data.images import NO_DOMAIN, Images, Indices
+from quorate.data.multimaps import lists_by_key
 from quorate.data.partitions._shares import by_name
 from quorate.data.reading.corrections import Corrections
 from quorate.data.reading.review_tables import unlisted_images, with_listed_review
-from quorate.data.splitting.group_partition import partition_groups
 from quorate.data.splitting.group_split import (
     Overlap,
     ValidationUnits,
@@ -300,3 +301,33 @@ def _held_out_domains(hold_out: tuple[str, ...], images: Images) -> list[str]:
             raise DataError(f"hold_out: the data has no domain {domain!r}", hint=suggestion(domain, known))
         matches.append(match)
     return matches
+
+
+def partition_groups(partition: Any, images: Images, generator: np.random.Generator) -> dict[str, Indices]:
+    """The images of each client, with whole groups: the partition sees one image of each. Raises DataError.
+
+    Shares count groups, so `iid` gives each client equally many groups, not equally many images.
+    A partition with `keeps_domains` has clients that are bound to a domain. It gets a group once for each domain.
+    """
+    groups = _groups(images, by_domain=getattr(partition, "keeps_domains", False))
+    try:
+        shares = partition.split(images.take(np.array([_typical(images, group) for group in groups])), generator)
+    except DataError as e:
+        hint = e.hint or "a group stays with one owner, so it counts as one image here; use fewer owners"
+        raise DataError(e.message, hint=hint) from None
+    return {
+        name: np.array(sorted(i for index in share for i in groups[index]), dtype=np.int64)
+        for name, share in shares.items()
+    }
+
+
+def _groups(images: Images, *, by_domain: bool) -> list[list[int]]:
+    """The images of each group. An image with an empty name is a group of its own."""
+    keys = (((name or i, by_domain and images.domains[i]), i) for i, name in enumerate(images.groups))
+    return list(lists_by_key(keys).values())
+
+
+def _typical(images: Images, group: list[int]) -> int:
+    """The first image of the commonest class in a group."""
+    labels: list[int] = images.labels[group].tolist()
+    return group[labels.index(Counter(labels).most_common(1)[0][0])]

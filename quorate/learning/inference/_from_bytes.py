@@ -8,8 +8,7 @@ from collections.abc import Sequence
 import torch
 
 from quorate.data.encoding.backbone_input import min_side
-from quorate.learning.inference._answer import Answer
-from quorate.learning.inference.classifier import Classifier, Unreadable
+from quorate.learning.inference.classifier import Answer, Classifier, Unreadable
 from quorate.models._reproducible import one_by_one
 from quorate.pixels.decoding import decode
 

@@ -20,7 +20,6 @@ from quorate.data.encoding._statistics import UnitParts, image_features
 from quorate.data.encoding.features import Features
 from quorate.data.encoding.lazy_images import in_batches, pixel_stream
 from quorate.infra.plugins import load
-from quorate.learning.inference._answer import Answer
 from quorate.learning.inference._any_device import forget_device
 from quorate.learning.inference._familiar import distance_of
 from quorate.learning.inference._flags import Flags
@@ -49,6 +48,19 @@ TOGETHER = 64
 """Images that the module gets at the same time. With 336 pixels a side they take 87 MB."""
 
 T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Answer:
+    """What a model says about one image. A flag is None if the model does not have it.
+
+    probabilities: of the classes, float32 (K,).
+    unfamiliar: the image is unlike those of the training. unsure: at such images the model cannot keep its error rate.
+    """
+
+    probabilities: torch.Tensor
+    unfamiliar: bool | None = None
+    unsure: bool | None = None
 
 
 class Probabilities(nn.Module):

@@ -2,11 +2,11 @@
 
 The head's gradient is averaged on the line from the features of a grey image to those of this one, as in integrated
 gradients (Sundararajan et al., arXiv 1703.01365). At the image itself, a sure gate has hardly any slope.
-A ResNet for small images has too few patches for that, so parts of the image are hidden instead (see `_occlusion`).
+A ResNet for small images has too few patches for that, so parts of the image are hidden instead (`occlusion_heat`).
 """
 
 import copy
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import cast
 
@@ -15,8 +15,8 @@ import numpy.typing as npt
 import torch
 from PIL import Image
 from torch import nn
+from torch.nn import functional
 
-from quorate.learning.inference._occlusion import occlusion_heat
 from quorate.learning.inference.classifier import Classifier
 from quorate.learning.objectives import log_odds
 from quorate.learning.training import one_thread
@@ -40,6 +40,9 @@ ONE_SIDED = (
     "The maps of one class may miss its evidence: a small ResNet can take one of two classes for the absence of the "
     "other. The heat of that class then lies on the background."
 )
+
+GRID, WINDOW = 8, 2
+"""For `occlusion_heat`: the patches along a side of the image, and of a window."""
 
 
 @dataclass(frozen=True)
@@ -130,3 +133,24 @@ def _tower_and_head(model: Classifier) -> tuple[Clip, nn.Module]:
 
 def _no_maps(why: str) -> ConfigError:
     return ConfigError(f"this model cannot have heat maps, because {why}", hint=HINT)
+
+
+def occlusion_heat(score: Callable[[torch.Tensor], torch.Tensor], pixels: torch.Tensor) -> torch.Tensor:
+    """For each patch (GRID, GRID), how much more the windows on it score alone than the image does without them.
+
+    The mean is 0. score: from images (B, 3, H, W) to numbers (B,). Hidden parts get the image's mean colour.
+    It needs no gradient. Hiding a window (Zeiler and Fergus, arXiv 1311.2901) misses evidence that the rest of the
+    image repeats. So each window is also shown alone.
+    """
+    windows, colour = _windows(), pixels.mean(dim=(1, 2), keepdim=True)
+    is_inside = functional.interpolate(windows[:, None], pixels.shape[1:]).bool()
+    gains = score(pixels.where(is_inside, colour)) - score(pixels.where(~is_inside, colour))
+    heat = (gains[:, None, None] * windows).sum(dim=0) / windows.sum(dim=0)
+    return heat - heat.mean()
+
+
+def _windows() -> torch.Tensor:
+    """A mask (GRID, GRID) for each place of the window."""
+    offsets = torch.arange(GRID) - torch.arange(GRID - WINDOW + 1)[:, None]
+    strips = ((offsets >= 0) & (offsets < WINDOW)).float()
+    return torch.einsum("ay,bx->abyx", strips, strips).flatten(0, 1)

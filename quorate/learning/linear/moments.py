@@ -1,12 +1,13 @@
 """The sums that an owner of `logistic` sends only once: second moments, numbers of images, and sketches."""
 
 from collections.abc import Sequence
+from math import ceil
 
 import torch
 
 from quorate.compute.tensors import Tensors
 from quorate.data.encoding.lazy_images import select
-from quorate.learning.linear import admm, losses, sketch
+from quorate.learning.linear import admm, losses
 from quorate.learning.linear.folds import OUTSIDE_THE_OUTLINE
 from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.learning.method import INNER, Examples
@@ -18,6 +19,10 @@ Those of the statistics have the prefix INNER, and are stacked. Several labels h
 
 NAMES = (GRAM, COUNTS, INNER + GRAM, SKETCH, INNER + SKETCH)
 
+MOST_COLUMNS = 64
+RIDGE = 1e-3
+"""As a share of the mean variance. It keeps rounding errors from turning into directions."""
+
 
 def of_images(examples: Examples, model: ModelTensors, folds: torch.Tensor | None) -> Tensors:
     """Return the sums over an owner's training images."""
@@ -27,7 +32,7 @@ def of_images(examples: Examples, model: ModelTensors, folds: torch.Tensor | Non
         return moments
     is_outlined = ~torch.isin(folds, folds.new_tensor(OUTSIDE_THE_OUTLINE))
     outlined = Examples(select(examples.x, is_outlined.nonzero()[:, 0]), examples.y[is_outlined])
-    return moments | _by_part(SKETCH, sketch.sketches(outlined, model.widths))
+    return moments | _by_part(SKETCH, sketches(outlined, model.widths))
 
 
 def shapes(model: ModelTensors) -> dict[str, tuple[int, ...]]:
@@ -35,7 +40,7 @@ def shapes(model: ModelTensors) -> dict[str, tuple[int, ...]]:
     found = _shapes_by_part(GRAM, [(triangle_size(width + 1),) for width in model.widths])
     found[COUNTS] = tuple(model.class_weights.shape)
     if model.has_folds and not model.has_several_labels:
-        found |= _shapes_by_part(SKETCH, [(width + 1, len(sketch.columns(width))) for width in model.widths])
+        found |= _shapes_by_part(SKETCH, [(width + 1, len(columns(width))) for width in model.widths])
     return found
 
 
@@ -74,7 +79,38 @@ def outlined(whole: admm.Parts, sums: Tensors) -> admm.Parts:
     """Return Z^T Z of the images that the outline may see. whole: that of all images."""
     if SKETCH not in sums:
         return whole
-    return [sketch.estimated_gram(part) for part in (sums[SKETCH], *sums.get(INNER + SKETCH, ()))]
+    return [estimated_gram(part) for part in (sums[SKETCH], *sums.get(INNER + SKETCH, ()))]
+
+
+def columns(width: int) -> list[int]:
+    """The columns of Z^T Z in a part's sketch. The last one holds the sum of the features and their number."""
+    return [*range(0, width, ceil(width / MOST_COLUMNS)), width]
+
+
+def sketches(examples: Examples, widths: Sequence[int]) -> list[torch.Tensor]:
+    """These columns for each part: float32 (width + 1, columns).
+
+    The main directions of the second moments can be estimated from them (Nyström's method). The outline of a
+    cross-validated run must leave two folds out. Whole moments for it would double the first update.
+    """
+    sums = [examples.y.new_zeros(width + 1, len(columns(width)), dtype=torch.float64) for width in widths]
+    for rows, _ in admm.chunks(examples, widths):
+        for total, z, width in zip(sums, rows, widths, strict=True):
+            total.addmm_(z.double().T, z[:, columns(width)].double())
+    return [total.float() for total in sums]
+
+
+def estimated_gram(sketch: torch.Tensor) -> torch.Tensor:
+    """Z^T Z with the true mean and total variance. What the columns do not explain is spread over all directions."""
+    width, images = len(sketch) - 1, sketch[-1, -1].clamp(min=1)
+    mean, sent = sketch[:, -1] / images, columns(width)[:-1]
+    covariances = sketch[:, :-1] / images - torch.outer(mean, mean[sent])
+    variance = (1 - mean[:-1].square().sum()).clamp(min=1e-6)  # features have length 1
+    among = covariances[sent] + RIDGE * variance / width * torch.eye(len(sent))
+    explained = covariances @ torch.linalg.solve_ex(among, covariances.T).result.nan_to_num(0, 0, 0)
+    explained.diagonal()[:-1].add_((variance - explained.trace()).clamp(min=0) / width)
+    gram: torch.Tensor = images * (explained + torch.outer(mean, mean))
+    return gram
 
 
 def _by_part(name: str, parts: admm.Parts) -> Tensors:

@@ -16,8 +16,12 @@ from quorate.orchestrator.outcome import reviews, summary, untested
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.orchestrator.outcome.confidence_intervals import _grouped_wilson
 from quorate.orchestrator.storage import personal_models
+from quorate.orchestrator.storage._lineage import ancestors
+from quorate.reports import _sections
+from quorate.reports._tables import Rows
+from quorate.reports.owner_intervals import owner_interval
 from quorate.schemas.adapter import AdapterFacts
-from quorate.schemas.events import StartedEvent, first
+from quorate.schemas.events import ContinuedEvent, StartedEvent, first
 from quorate.schemas.experiment import Fit
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.short_names import short_names_in, shortened
@@ -26,9 +30,9 @@ from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_scores import ranking_scores
+from quorate.schemas.scores.ranking import OwnerRanking
 from quorate.use.description import Description
-from quorate.use.export import _card_limits, _card_lineage, _card_privacy, _card_ranking, _card_sections
-from quorate.use.export._card_audience import for_whom
+from quorate.use.export import _card_limits, _card_privacy
 from quorate.use.export._card_privacy import (  # noqa: F401 - earlier releases had these names here
     BEFORE_0_4,
     MASKED,
@@ -99,6 +103,29 @@ OTHER_BACKBONES = {
     False: "The adapter works with the image tower of this backbone and fits no other.",
 }
 
+INNER_BLOCKS = " It also reads inner blocks of the image tower, which learn the owners' cameras too."
+FOR_OWNERS = (
+    "**This model is for the owners that trained it.**{inner_blocks} A new owner should label a few images and run "
+    "`quorate adapt`. Without labels it can use the model for visitors (`--variant visitors`)."
+)
+FOR_ALL = (
+    "**In this run, the model for visitors is the main model,** without calibration or flags. A new owner may get a "
+    "far lower accuracy, and should label a few images and run `quorate adapt`."
+)
+FOR_VISITORS = (
+    "**This model is for new owners without labels.**{embedding}{zero_shot} The figures below for owners that trained "
+    "are those of the main model, unless they name this one. With a few labels, adapt that one."
+)
+
+INHERITED = (
+    "The training started from the model of an earlier run. So this model also holds what was learned from the images "
+    "of the owners below, even if they have left since. The latest run is listed first."
+)
+UNKNOWN = "The run whose owners are not on record may itself have started from another one."
+AT_SITE = "The coordinator's export names its owners, and any runs before it."
+
+ROOM = _sections.Room(rows=50, is_wide=True)
+
 
 @dataclass(frozen=True)
 class CardData:
@@ -168,9 +195,9 @@ def write(card: CardData) -> str:
         *_use(card, has_held_out=bool(evaluations.held_out & scores.keys())),
         *card.in_other_libraries,
         *_data(card, evaluations, scores),
-        *_card_lineage.section(card.events),
+        *earlier_runs(card.events),
         *(_auc(card, evaluations, report) if report.ranking else _accuracy(card, evaluations, report, scores)),
-        *_card_sections.sections(report),
+        *sections(report),
         *_card_limits.section(
             card.facts,
             evaluations.spec.get("error_rate"),
@@ -207,6 +234,22 @@ def _head(card: CardData, clients: int, *, is_joint: bool) -> list[str]:
         *([f"**This is {text(which.model)};** {text(which.score)}."] if which else []),
         *([f"**Note:** {text(str(facts.early))}."] if facts.early else []),
     ]
+
+
+def for_whom(facts: AdapterFacts, *, is_for_visitors: bool, has_held_out: bool = False) -> list[str]:
+    """The paragraph on whom the model is for. None if the run has a single model for everybody."""
+    held_out = " The figures for held-out owners below are those of the model for visitors." if has_held_out else ""
+    if facts.visitors_get and not facts.client:
+        return [FOR_ALL]
+    if is_for_visitors:
+        embedding = "" if facts.inner_blocks else " It reads only the embedding."
+        zero_shot = (
+            f" Zero-shot has a share of {facts.zero_shot_share:g} in its logits." if facts.zero_shot_share else ""
+        )
+        return [FOR_VISITORS.format(embedding=embedding, zero_shot=zero_shot) + held_out]
+    if (facts.inner_blocks and facts.classes and not facts.standardised) or facts.has_visitors:
+        return [FOR_OWNERS.format(inner_blocks=INNER_BLOCKS if facts.inner_blocks else "") + held_out]
+    return []
 
 
 def commands(usage: str = "", *, needs_transformers: bool = False) -> str:
@@ -262,6 +305,22 @@ def _use(card: CardData, *, has_held_out: bool) -> list[str]:
     ]
 
 
+def earlier_runs(events: Sequence[Event]) -> list[str]:
+    """The section that names every run and owner that the model descends from. Empty if it started from zero-shot."""
+    earlier = ancestors(events)
+    if not earlier:
+        return []
+    rows = [
+        (text(a.run), "–" if a.version is None else a.version, text(", ".join(a.owners or ["not on record"])))
+        for a in earlier
+    ]
+    gap = AT_SITE if first(events, StartedEvent).site else UNKNOWN
+    notes = [gap] if earlier[-1].owners is None else []
+    changes = first(events, ContinuedEvent).class_changes
+    notes += [text(f"{sentence[0].upper()}{sentence[1:]}.") for sentence in changes.sentences()]
+    return ["## Earlier runs", INHERITED, table(("run", "version", "owners"), rows), *notes]
+
+
 def _data(card: CardData, evaluations: Evaluations, scores: Mapping[str, Score]) -> list[str]:
     splits: dict[str, Mapping[str, int]] = {name: {} for name in sorted(evaluations.held_out)}
     splits |= {name: {"test": scores[name].images} for name in splits if name in scores}
@@ -310,8 +369,47 @@ def _accuracy(card: CardData, evaluations: Evaluations, report: Report, scores: 
 
 
 def _auc(card: CardData, evaluations: Evaluations, report: Report) -> list[str]:
-    personal = _card_ranking.personal(report, card.facts.client) if _is_adapted(card) else ()
-    return ["## AUC", *personal, _tested(card, evaluations, report), *_card_ranking.scores(report, evaluations)]
+    personal = personal_auc(report, card.facts.client) if _is_adapted(card) else ()
+    return ["## AUC", *personal, _tested(card, evaluations, report), *auc_scores(report, evaluations)]
+
+
+def auc_scores(report: Report, evaluations: Evaluations) -> Iterator[str]:
+    """Yield the mean AUCs over the labels, and a table of the owners."""
+    if (ranking := report.ranking) is None:
+        return
+
+    def row(name: str, own: OwnerRanking) -> tuple[str, ...]:
+        bounds = owner_interval(evaluations, report.version, name, "AUC")
+        shown = f"{name} (held out)" if name in ranking.held_out else name
+        images = f"{evaluations.examples.get(name, 0):.0f}"
+        return shown, images, percent(own.zero_shot), percent(own.final), _span(*bounds) if bounds else "–"
+
+    means = [f"mean AUC: {percent(ranking.auc.value)} (95 % interval: {_span(ranking.auc.low, ranking.auc.high)})"]
+    others = {"mean AUC without training": ranking.zero_shot, "mAP": report.scores.average_precision}
+    means += [f"{name}: {percent(value)}" for name, value in others.items() if value is not None]
+    yield "\n".join(f"- {line}" for line in means)
+    rows = [row(name, own) for name, own in (ranking.owners | ranking.held_out).items()]
+    yield table(("owner", "test images", "zero-shot", "AUC", "95 % interval"), rows)
+    yield (
+        "Each interval counts a patient or another group once. It covers the random choice of the test images, but "
+        "not other owners, other kinds of images or other seeds of the training."
+    )
+
+
+def personal_auc(report: Report, owner: str | None) -> Iterator[str]:
+    """Yield the AUC of the exported model, if it is the personal one of an owner."""
+    if not (owner and report.ranking):
+        return
+    if report.ranking.personal and (own := report.ranking.personal.owners.get(owner)):
+        yield (
+            f"This personal model has a mean AUC of {percent(own.after)} on its owner's test images, and a model of "
+            f"the owner's images alone {percent(own.before)}."
+        )
+    yield "The figures below are those of the joint model, before the owner adapted it."
+
+
+def _span(low: float, high: float) -> str:
+    return f"{percent(low, '')} to {percent(high)}"
 
 
 def _tested(card: CardData, evaluations: Evaluations, report: Report) -> str:
@@ -340,6 +438,26 @@ def _personal_accuracy(card: CardData, evaluations: Evaluations) -> Iterator[str
             f"alone {percent(own.alone)}."
         )
     yield "The figures below are those of the joint model, before the owner adapted it."
+
+
+def sections(report: Report) -> Iterator[str]:
+    """The paragraphs for the report of the exported version. A card has no warnings, and begins with `early`."""
+    for section in _sections.sections(report.model_copy(update={"warnings": (), "early": None, "exposures": ()}), ROOM):
+        yield f"## {section.title}"
+        if section.sentences:
+            yield "\n".join(f"- {text(sentence)}" for sentence in section.sentences)
+        if section.table:
+            yield from _table_of_report(section.table)
+        if section.note:
+            yield section.note
+        for rows in section.details:
+            yield from _table_of_report(rows)
+
+
+def _table_of_report(rows: Rows) -> Iterator[str]:
+    if rows.title:
+        yield f"{text(rows.title[0].upper() + rows.title[1:])}:"
+    yield table(rows.head, ([text(cell.strip()) for cell in row] for row in rows.all))
 
 
 def _method(card: CardData) -> list[str]:

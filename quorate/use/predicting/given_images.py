@@ -11,8 +11,7 @@ from quorate.infra.terminal.formatting import path_text, print_note
 from quorate.schemas.errors import DataError
 
 if TYPE_CHECKING:
-    from quorate.learning.inference._answer import Answer
-    from quorate.learning.inference.classifier import Classifier
+    from quorate.learning.inference.classifier import Answer, Classifier
 
 WIDEST_PATH = 48
 """Paths are padded up to this length, so that the classes after them form a column."""

@@ -9,8 +9,7 @@ from quorate.infra.terminal.formatting import counted, path_text, print_note
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.validation_errors import shorten
 from quorate.use.predicting.given_images import GivenImages
-from quorate.use.predicting.group_names import GroupOf, Rule, by_folder, by_pattern
-from quorate.use.predicting.table_groups import TableGroups
+from quorate.use.predicting.group_names import GroupOf, Rule, TableGroups, by_folder, by_pattern
 
 _TOP_FOLDERS = "use '{group}/**' for the folders in the given one"
 _OTHER_SOURCES = "use --per folder, a pattern or --table"

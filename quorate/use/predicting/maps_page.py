@@ -11,8 +11,7 @@ from typing import NamedTuple
 
 from quorate.data.encoding.backbone_input import read_input
 from quorate.infra.terminal.formatting import counted, print_note
-from quorate.learning.inference._answer import Answer
-from quorate.learning.inference.classifier import Classifier
+from quorate.learning.inference.classifier import Answer, Classifier
 from quorate.learning.inference.heat_maps import Mapper, median_of
 from quorate.reports.html.map_pictures import pictures_of
 from quorate.reports.html.templates import save_page, template

@@ -1,7 +1,6 @@
 """Turns an answer into what users see: the likeliest classes by name, the labels and the flags."""
 
-from quorate.learning.inference._answer import Answer
-from quorate.learning.inference.classifier import Classifier
+from quorate.learning.inference.classifier import Answer, Classifier
 from quorate.schemas._prediction import Prediction, RankedClass
 
 

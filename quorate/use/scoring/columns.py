@@ -21,7 +21,7 @@ from quorate.data.splitting.owners import owners_of
 from quorate.discovery.propose.columns import ROLE_NAMES
 from quorate.discovery.reading import COLUMN_OF
 from quorate.infra.terminal.formatting import listed
-from quorate.pixels._dicom_tags import tag_of
+from quorate.pixels.image_files import tag_of
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.names import normalise_name, reading
 from quorate.schemas.validation_errors import shorten

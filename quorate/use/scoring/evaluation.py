@@ -13,8 +13,7 @@ from quorate.data.splitting.split_gaps import review_of
 from quorate.discovery.options import Option
 from quorate.discovery.reading import Choices
 from quorate.infra.terminal.formatting import counted, listed, path_text
-from quorate.learning.inference._answer import Answer
-from quorate.learning.inference.classifier import Classifier, Unreadable
+from quorate.learning.inference.classifier import Answer, Classifier, Unreadable
 from quorate.reports.html.file import _write
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError, DataError

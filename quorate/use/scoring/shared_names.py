@@ -6,6 +6,7 @@ present names decide. Classes that either model has merged count as one.
 
 from collections import ChainMap
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -14,10 +15,14 @@ import numpy as np
 from quorate.data.images import Images
 from quorate.infra.terminal.formatting import listed
 from quorate.learning.inference.classifier import Classifier
+from quorate.orchestrator.experiment.starting_model import folder_of
+from quorate.orchestrator.storage._lineage import _journal_before
+from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.errors import ConfigError
+from quorate.schemas.events import ContinuedEvent, first
 from quorate.use.labelled.source import Labelled, model_names
 from quorate.use.open_model import Opened
-from quorate.use.scoring.class_history import History, renames_since
 from quorate.use.scoring.intervals import Numbers
 
 FIRST, OTHER, IMAGES = range(3)
@@ -27,6 +32,9 @@ Class = tuple[int, str]
 
 Naming = Mapping[str, Class]
 """The classes of a model, by the names that they had in one run."""
+
+History = dict[str, dict[str, str]]
+"""For a model's run and then for each earlier one, the model's names for the classes that were renamed since."""
 
 
 @dataclass(frozen=True)
@@ -225,3 +233,17 @@ def _renamed(images: Images, renamed: Mapping[str, str]) -> Images:
     texts, unknown = tuple(map(new, images.texts)), tuple(map(new, images.unknown))
     labels = places[images.labels] if images.objective == "single_label" else images.labels
     return replace(images, classes=classes, labels=labels, texts=texts, unknown=unknown, recorded=new(images.recorded))
+
+
+def renames_since(model: Opened) -> History:
+    """Return the history of a model's classes, as far back as the folders of the runs are here."""
+    renamed = dict[str, str]()
+    found = {model.adapter.facts.run: renamed}
+    if folder := folder_of(model.adapter, model.file):
+        with suppress(ConfigError):
+            events = read_journal(folder)
+            while (start := first(events, ContinuedEvent)).run:
+                renamed = renamed | {old: renamed.get(new, new) for old, new in start.class_changes.renamed.items()}
+                found.setdefault(start.run, renamed)
+                events = _journal_before(start.run, events[0])
+    return found

@@ -14,7 +14,7 @@ from prometheus_client import (
     generate_latest,
 )
 
-from quorate.learning.inference._answer import Answer
+from quorate.learning.inference.classifier import Answer
 from quorate.schemas.adapter import AdapterFacts
 
 RECENT = 1000

@@ -10,8 +10,7 @@ from typing import Any, Literal, TypeVar
 from pydantic import BaseModel, ValidationError
 
 from quorate import __version__
-from quorate.learning.inference._answer import Answer
-from quorate.learning.inference.classifier import Classifier
+from quorate.learning.inference.classifier import Answer, Classifier
 from quorate.schemas.validation_errors import shorten
 from quorate.use.predicting.ranking import has_labels
 from quorate.use.serving import binary_tensors

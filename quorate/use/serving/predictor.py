@@ -21,9 +21,8 @@ import torch
 from PIL import Image
 from starlette.exceptions import HTTPException
 
-from quorate.learning.inference._answer import Answer
 from quorate.learning.inference._from_bytes import answers_to_pixels, pixels_of
-from quorate.learning.inference.classifier import Classifier, Unreadable
+from quorate.learning.inference.classifier import Answer, Classifier, Unreadable
 from quorate.learning.inference.heat_maps import Mapper
 from quorate.reports.html.map_pictures import pictures_of
 from quorate.schemas.errors import ConfigError
