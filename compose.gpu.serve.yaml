@@ -1,4 +1,4 @@
-# Laid over compose.serve.yaml on a machine with the NVIDIA container toolkit (docs/gpus.md):
+# Laid over compose.serve.yaml on a machine with the NVIDIA container toolkit (docs/install.md):
 #   docker compose -f compose.serve.yaml -f compose.gpu.serve.yaml up --build --detach --wait
 # The server sees all GPUs, and uses the first.
 services:

@@ -1,4 +1,4 @@
-# A prediction server in a container (docs/serve.md). MODEL is the folder of a run or of an export.
+# A prediction server in a container (docs/export.md). MODEL is the folder of a run or of an export.
 #   export MODEL=./results/demo QUORATE_SERVE_TOKEN=$(openssl rand -hex 24)
 #   docker compose -f compose.serve.yaml up --build --detach --wait
 # Without --build, Compose would reuse an image of an earlier release.

@@ -1,4 +1,4 @@
-# Signed tasks and answers, and a Redis user per site (docs/access.md). Put this line into .env:
+# Signed tasks and answers, and a Redis user per site (docs/deploy.md). Put this line into .env:
 #   COMPOSE_FILE=compose.yaml:compose.signed.yaml
 # It creates the keys, and publishes Redis and S3 on 127.0.0.1. For a site that comes through SSH, set
 # S3_PUBLIC=http://127.0.0.1:9000 in .env, and add the site:

@@ -18,7 +18,7 @@
 #   profile `metrics`    prometheus     keeps the metrics
 #                        grafana        draws them
 #
-# Other files add GPUs, signatures or a public port. Name them in COMPOSE_FILE in .env (docs/docker.md).
+# Other files add GPUs, signatures or a public port. Name them in COMPOSE_FILE in .env (docs/compose.md).
 name: quorate
 
 # Every container: no root, no capability, nothing to write on but /tmp and its volumes.

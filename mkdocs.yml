@@ -1,11 +1,42 @@
 # The documentation as a site: `make site` builds it, and `mkdocs serve` shows it while you write.
-# scripts/docs_site.py makes the navigation from the table of pages in README.md.
 site_name: Quorate
 site_dir: docs-site # each build empties it; the default, site/, is where compose.site.yaml keeps a site's ledger
 strict: true
 use_directory_urls: false
 hooks: [scripts/docs_site.py]
 watch: [README.md, CONTRIBUTING.md, CHANGELOG.md]
+
+# scripts/docs_site.py adds the generated pages of docs/methods/ and docs/plugins/.
+nav:
+  - Home: index.md
+  - Get started: [install.md, first-steps.md, python.md, compose.md, tutorial.md]
+  - Train: [data.md, accuracy.md, methods.md, lora.md, captions.md, add-data.md]
+  - Use the model: [reports.md, predict.md, export.md]
+  - Operate: [deploy.md, sites.md, rounds.md, operations.md, maintenance.md, upgrade.md]
+  - Protect the data: [privacy.md, masked-rounds.md, repository/SECURITY.md]
+  - Measurements: [photos.md, benchmarks.md]
+  - Reference:
+      - reference/commands.md
+      - reference/python.md
+      - reference/experiment.md
+      - reference/data-keys.md
+      - reference/images.md
+      - reference/data-sets.md
+      - reference/combinations.md
+      - reference/rounds.md
+      - reference/site-yaml.md
+      - reference/disclosure.md
+      - reference/settings.md
+      - reference/limits.md
+      - reference/outputs.md
+      - reference/report-json.md
+      - reference/report-ranking.md
+      - reference/releases.md
+      - reference/measurements.md
+      - reference/how-logistic-works.md
+      - reference/architecture.md
+      - reference/glossary.md
+  - Contribute: [repository/CONTRIBUTING.md, repository/CHANGELOG.md]
 
 validation:
   omitted_files: warn

@@ -1,7 +1,7 @@
 """`python -m benchmarks [WHAT ...]`: measure all, or what is named, and write docs/benchmarks.md.
 
 WHAT: memory, recovery, hostile, race. These two run only if you name them: `sprint` is the short part of `race` that
-the page shows, and `peers` runs the same work on other products, which it installs.
+the page quotes, and `peers` runs the same work on other products, which it installs.
 
 `page` only writes the page. `details` measures nothing, and prints the method and all stored figures of each benchmark.
 """

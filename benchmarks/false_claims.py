@@ -1,4 +1,4 @@
-"""How often a cross-validated run claims a difference where there is none: see docs/measured-checks.md.
+"""How often a cross-validated run claims a difference where there is none: see docs/reference/measurements.md.
 
 Every simulated run draws new features, and trains `logistic` and the owners' own and personal models again.
 

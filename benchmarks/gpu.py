@@ -247,7 +247,7 @@ One {found.device}; random weights and pixels, TF32 off.
 {table(heads, [_row(rate) for rate in found.rates] + [[what, "", NOT_MEASURED, "", "", ""] for what in missing(found)])}
 Processes decode the files, because threads kept the card busy only a fifth of the time. Workers encode 64 images per
 pass on CUDA, because two passes of ViT-L/14 at 336 pixels must fit into 8 GB. The rule of `device: auto` comes from
-these figures (docs/gpus.md).
+these figures (docs/reference/settings.md).
 
 `python -m scripts.bench_gpu` measures this again and writes docs/benchmarks.md, in at most ten minutes.
 

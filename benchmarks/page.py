@@ -8,6 +8,8 @@ from pydantic import BaseModel
 from benchmarks import chaos_and_soak, gpu, hostile, memory, overview, race, race_page, recovery, saved_results
 from benchmarks.markdown import with_generated
 from benchmarks.peers import measurement as peers
+from benchmarks.stragglers import page as sites_page
+from benchmarks.stragglers import results as sites
 
 RESULTS = Path(__file__).parent / "results"
 PAGE = Path(__file__).parent.parent / "docs" / "benchmarks.md"
@@ -50,7 +52,8 @@ def details() -> str:
         "gpu": gpu.section,
     }
     results = _results()
-    return "\n".join([HEAD, *(section(results[name]) for name, section in sections.items())])
+    real_sites = sites_page.details(sites.read(sites.FILE))
+    return "\n".join([HEAD, real_sites, *(section(results[name]) for name, section in sections.items())])
 
 
 def _results() -> dict[str, Any]:

@@ -46,7 +46,7 @@ MODES: dict[str, dict[str, Any]] = {
 }  # fmt: skip
 """`rounds` of each, beyond the defaults. Enough staleness is allowed for the slowest client's update to count."""
 SPRINTERS = ("synchronous, 20", "k of n", "FedBuff")
-"""The modes of docs/benchmarks.md. They have the same number of owners in flight."""
+"""The modes that `sprint` measures. They have the same number of owners in flight."""
 EVERY = {"FedAsync": 10, "FedBuff, 5": 2}
 """Versions between two evaluations, where it is not each one: about half a virtual second."""
 

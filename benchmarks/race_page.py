@@ -89,12 +89,12 @@ def _row(found: Race, mode: str) -> list[str]:
     lag = _pm(values(found, mode, "staleness"), 2)
     arrival = MODES[mode].get("refill") == "at_arrival"
     little = f"{littles(mode):.1f}" if arrival else ""
-    seconds, uploads = until(found, mode)
+    seconds, uploads = _until(found, mode)
     faster = _times(found, mode, BASELINE) if uploads and mode != BASELINE else ""
     return [mode, seconds, faster, uploads, _pm(final, 1), _pm(wasted, 1), lag, little]
 
 
-def until(found: Race, mode: str) -> list[str]:
+def _until(found: Race, mode: str) -> list[str]:
     """Seconds to the target, and uploads until then."""
     missed = sum(course.to_target_s is None for course in found.courses[mode].values())
     if missed:

@@ -1,4 +1,4 @@
-# Few owners at first and more later, those first whose models end far from the merged one (AdaFL).
+# Has older defaults. Copy starter.yaml instead.
 name: adafl
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

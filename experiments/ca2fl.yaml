@@ -1,5 +1,4 @@
-# Buffered and asynchronous, with updates calibrated by everybody's last one (CA2FL): fast owners answer more often here, and
-# do not decide where the model goes for that.
+# Has older defaults. Copy starter.yaml instead.
 name: ca2fl
 data: {name: icons, params: {by_team: false}, hold_out: [emoji], partition: {name: dirichlet, params: {clients: 12, alpha: 0.3}}}
 model: {backbone: {name: small}}

@@ -1,5 +1,4 @@
-# Uploads under a budget: two bits per number of the model, for the largest numbers, the larger the longer (Fed-CVLC).
-# What is left out is sent later. `--set codec.params.length=8` makes all codes equally long.
+# Has older defaults. Copy starter.yaml instead.
 name: cvlc
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

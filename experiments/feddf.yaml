@@ -1,5 +1,4 @@
-# Some owners train a gate and some a linear head. A worker distils each from the models of all owners, on images that
-# are nobody's: other drawings of the same things, whose labels nobody reads.
+# Has older defaults. Copy starter.yaml instead.
 name: feddf
 data:
   name: shapes

@@ -1,5 +1,4 @@
-# Each owner's images are a mixture of styles. The owners share a pool of scales and shifts, and each image chooses its
-# own.
+# Has older defaults. Copy starter.yaml instead.
 name: fedins
 data:
   name: shapes

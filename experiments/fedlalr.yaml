@@ -1,5 +1,4 @@
-# Each owner has its own learning rate for every parameter (FedLALR). The owners' momentum and rates are averaged and sent
-# back with the adapter. `--set method.params.shared=rates` leaves out the momentum, which saves a third of the bytes.
+# Has older defaults. Copy starter.yaml instead.
 name: fedlalr
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

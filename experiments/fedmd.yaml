@@ -1,5 +1,4 @@
-# Some owners train a gate and some a linear head, and none sends it away. They exchange what their models say about
-# images that are nobody's: other drawings of the same things, whose labels nobody reads.
+# Has older defaults. Copy starter.yaml instead.
 name: fedmd
 data:
   name: shapes

@@ -1,5 +1,4 @@
-# Closed form: all 12 owners are asked at once, and the head is computed from the sum of what they send. Those who are late
-# for the first version are added in the second, so the end is the same as if nobody had been late.
+# Has older defaults. Copy starter.yaml instead.
 name: gda
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

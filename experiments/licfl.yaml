@@ -1,6 +1,4 @@
-# Owners whose updates are alike share a model (LICFL): cohorts are found in version 1, each has a round of its own then.
-# Four visual domains, three of which train. `--set method.params.rule=adaptive --set method.params.selection=loss` makes it
-# ALICFL, which chooses a server optimiser per cohort and version by the losses of its members.
+# Has older defaults. Copy starter.yaml instead.
 name: licfl
 data:
   name: shapes

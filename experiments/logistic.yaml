@@ -1,5 +1,4 @@
-# The recommended method: logistic regression over the images of all owners. A round closes with 9 of the 12 owners, and
-# the others count when they answer.
+# Has older defaults. Copy starter.yaml instead.
 name: logistic
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

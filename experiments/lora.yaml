@@ -1,5 +1,4 @@
-# LoRA inside the image tower of the bundled CLIP, by federated averaging: every step passes through the tower.
-# `--set 'method.params={adapter: tower, lr: 0.0001}'` trains the whole tower instead.
+# Has older defaults. Copy starter.yaml instead.
 name: lora
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

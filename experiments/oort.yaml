@@ -1,4 +1,4 @@
-# Owners of unlike size and speed: those who learn much and answer fast are asked more often (Oort).
+# Has older defaults. Copy starter.yaml instead.
 name: oort
 data: {name: icons, params: {by_team: false}, hold_out: [emoji], partition: {name: quantity, params: {clients: 24, alpha: 0.5}}}
 model: {backbone: {name: small}}

@@ -1,5 +1,4 @@
-# Each owner keeps an adapter of its own near the global one (PerAda); a worker distils the merged models of the first
-# versions on images that are nobody's: other drawings of the same things, whose labels nobody reads.
+# Has older defaults. Copy starter.yaml instead.
 name: perada
 data:
   name: shapes

@@ -1,5 +1,4 @@
-# Each design team keeps a model of its own, and sends a quarter of the numbers by which its copy of the shared one has
-# moved (pFedMac). Codec `sparse` leaves the others out.
+# Has older defaults. Copy starter.yaml instead.
 name: pfedmac
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

@@ -1,5 +1,4 @@
-# Differential privacy and secure aggregation (docs/privacy.md). Noise that hides a whole owner needs many owners, so
-# the demo's icons are dealt to a hundred. Try other budgets: --set privacy.epsilon=3 --seeds 0..4
+# Has older defaults. Copy starter.yaml instead.
 name: private
 data: {name: icons, params: {by_team: false}, hold_out: [emoji], partition: {name: iid, params: {clients: 100}}}
 model: small

@@ -1,5 +1,4 @@
-# Closed form: all 12 owners are asked at once, and the head is solved for. Two are late for the first version and are
-# added in the second: the end is the same as if nobody had been late (try --set rounds.deadline_s=60).
+# Has older defaults. Copy starter.yaml instead.
 name: ridge
 seed: 0
 data: {name: shapes, params: {per_class: 40}, hold_out: [sketch], partition: {name: by_domain, params: {clients_per_domain: 4}}}

@@ -1,6 +1,4 @@
-# The median of each number in the place of the mean: less than half of the owners may send anything.
-# The run warns of the price: the median does not learn the classes that few owners have.
-# Other rules: --set 'aggregator={name: krum, params: {hostile: 2}}', and those of `quorate list`.
+# Has older defaults. Copy starter.yaml instead.
 name: robust
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

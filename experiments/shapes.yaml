@@ -1,4 +1,4 @@
-# Drawn images in four domains, one held out; 12 owners; the tiny CLIP.
+# Has older defaults. Copy starter.yaml instead.
 name: shapes
 seed: 0
 data: {name: shapes, params: {per_class: 40}, split: stratified, hold_out: [sketch], partition: {name: by_domain, params: {clients_per_domain: 4}}}

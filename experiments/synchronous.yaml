@@ -1,4 +1,4 @@
-# Synchronous federated averaging: every owner, every version. Ends in the same bytes wherever it runs.
+# Has older defaults. Copy starter.yaml instead.
 name: synchronous
 seed: 0
 data: {name: shapes, params: {per_class: 20}, hold_out: [sketch], partition: {name: by_domain, params: {clients_per_domain: 2}}}

@@ -1,5 +1,4 @@
-# Each design team has most images of a few things and one or two of the others. Owners add generated features of their
-# rare classes, and send a low-rank gate (TriplePlay). The report shows the accuracy on rare classes.
+# Has older defaults. Copy starter.yaml instead.
 name: tripleplay
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

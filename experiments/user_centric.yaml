@@ -1,5 +1,4 @@
-# Every owner gets its own mean of all owners' models, by how much their data resemble. Version 1 finds the weights, from
-# one gradient of each owner; then every owner has rounds of its own, so twelve versions are a round of all.
+# Has older defaults. Copy starter.yaml instead.
 name: user_centric
 data: {name: icons, hold_out: [emoji]}
 model: {backbone: {name: small}}

@@ -1,5 +1,4 @@
-# The owners may only query the model. They learn to change its inputs, and each maps its scores to its own.
-# Here the black box is CLIP's last step. docs/methods/zoopfl.md shows how to query a whole model or a service.
+# Has older defaults. Copy starter.yaml instead.
 name: zoopfl
 data:
   name: shapes

@@ -1,11 +1,11 @@
 """Quorate: asynchronous, message-queue federated fine-tuning of CLIP.
 
     import quorate
-    result = quorate.run("mine.yaml", seed=1)
+    result = quorate.train({"north": north, "south": south})  # or quorate.run("mine.yaml")
     result.accuracy, result.predict(["a.jpg"])
 
-docs/architecture.md maps the packages. `orchestrator`, `workers`, `infra` and `schemas` stand at the top of the
-repository and are linked from here, so that an installed Quorate takes one name beside whatever else is installed.
+docs/reference/architecture.md maps the packages. `orchestrator`, `workers`, `infra` and `schemas` stand at the top of
+the repository and are linked from here, so that an installed Quorate takes one name beside whatever else is installed.
 """
 
 import importlib
@@ -18,7 +18,7 @@ _FOLDER = os.path.dirname(__file__)
 if os.path.isfile(os.path.join(_FOLDER, "schemas")):  # a checkout on Windows, where git writes links as text files
     __path__.append(os.path.dirname(_FOLDER))
 
-__all__ = ["run", "init", "check", "load", "evaluate", "adapt", "compare"]  # noqa: RUF022  the order of the reference
+__all__ = ["train", "run", "init", "check", "load", "evaluate", "adapt", "compare"]  # noqa: RUF022  as in the reference
 __all__ += ["Result", "Progress", "Evaluation", "Comparison", "__version__"]  # noqa: RUF022
 __all__ += [
     "AggregationError", "BlobError", "Cancelled", "CodecError", "ConfigError", "DataError", "LeaseLost", "PluginError",
@@ -27,7 +27,7 @@ __all__ += [
 
 if TYPE_CHECKING:
     from quorate.api.comparison import Comparison
-    from quorate.api.functions import adapt, check, compare, evaluate, init, load, run
+    from quorate.api.functions import adapt, check, compare, evaluate, init, load, run, train
     from quorate.api.result import Result
     from quorate.orchestrator.launching.progress import Progress
     from quorate.schemas.errors import (

@@ -237,9 +237,10 @@ class Experiment(Frozen):
     public: a data set of public images, for methods that need one; only workers of the pool read it.
     model: the frozen CLIP and its texts. method: what the owners train, and how the orchestrator aggregates it.
     use_all_labels: `logistic` or FedCLIP's preset `narrow` learns from all images, and cross-validation tests it
-    (docs/how-logistic-works.md). With privacy per image or patient, `logistic` also trains on the validation images.
-    Other methods cannot use the key, nor can runs with `evaluate.patience` or `evaluate.thresholds: true`, which need
-    validation images. `auto` is `true`, unless the run finds at its start that there are too many images, classes or
+    (docs/reference/how-logistic-works.md). With privacy per image or patient, `logistic` also trains on the
+    validation images. Other methods cannot use the key, nor can runs with `evaluate.patience` or
+    `evaluate.thresholds: true`, which need validation images.
+    `auto` is `true`, unless the run finds at its start that there are too many images, classes or
     owners for folds.
     augment: random changes of the training images, for a method that trains the image tower. `crop` keeps 70 % or more
     of an image, `flip` swaps left and right, and `turn` rotates by quarters. Name only those that keep an image's

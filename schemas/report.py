@@ -157,7 +157,7 @@ class Report(Frozen):
     version: NonNegativeInt = Field(description="number of the last committed version")
     seconds: float = Field(ge=0, description="wall seconds from the first to the last event, pauses included")
     virtual_seconds: float | None = Field(None, description="virtual seconds; null for a run on the wall clock")
-    objective: StoredObjective = Field("single_label", description="decides what accuracy means (docs/labels.md)")
+    objective: StoredObjective = Field("single_label", description="decides what accuracy means (docs/data.md)")
     accuracy: Accuracies
     scored_with: ScoredWith = Field(
         "joint",

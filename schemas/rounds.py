@@ -80,13 +80,13 @@ class Rounds(Frozen):
     together. In a file with `device: cuda` the default is a quarter of in_flight, if the method trains them together.
     tolerance: end when the model has converged: the version with each live owner's last update has changed the model
     by less than this. With `defaults: "0.38"`, `logistic` ends sooner beside a slow owner if it converges fast
-    (docs/how-logistic-works.md). For FedCLIP's preset `narrow`, it bounds the error on the training images instead.
-    Methods other than this and `logistic` make all versions.
+    (docs/reference/how-logistic-works.md). For FedCLIP's preset `narrow`, it bounds the error on the training
+    images instead. Methods other than this and `logistic` make all versions.
     min_updates: how often each live owner must contribute to the run. If set, a slow owner has ten deadlines for a
     task, and unset `in_flight`, `quorum` and `floor` follow the number of sites, so that the others go on without it.
     keep_latest: while a slow owner works, its latest model stays in the mean of every version. Late updates then get no
-    discount by default. It needs a method that simply averages models (docs/combinations.md). It does not work with
-    privacy, `at_arrival` or `mix`, and secure aggregation needs `secure_aggregation.running_sum`.
+    discount by default. It needs a method that simply averages models (docs/reference/combinations.md). It does not
+    work with privacy, `at_arrival` or `mix`, and secure aggregation needs `secure_aggregation.running_sum`.
     grace_factor: extends the grace period by so many times the time that the quorum took, so that it suits short and
     long tasks. The deadline does not cut it short. An owner that has already missed a round gets only `grace_s`.
     restart: for `fedclip` and `lora`. The ready sites train an early model without a slow one, and the training starts

@@ -1,7 +1,7 @@
 """Hooks of MkDocs that make a site of the Markdown files, which are written to be read in the repository.
 
-The README becomes the home page, and its lists of pages become the navigation. Files outside docs/ that a page links
-to are copied into the site: Markdown as pages, and everything else as plain text.
+The README becomes the home page. Files outside docs/ that a page links to are copied into the site: Markdown as pages,
+and everything else as plain text.
 """
 
 import posixpath
@@ -17,8 +17,8 @@ from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).parent.parent
 
-FOLDERS = {"reference": "Reference", "methods": "All methods", "plugins": "Other plugins"}
-"""Folders of docs/ whose pages the README need not name, and the sections that they go into."""
+FOLDERS = {"methods": "All methods", "plugins": "Other plugins"}
+"""Folders of docs/ with a generated page for each plugin or family, and the titles of their sections."""
 
 LINK = re.compile(r"(?ms)^ *```.*?^ *```$|`[^`\n]*`|\]\((?![a-z]+:)(?P<path>[^)\s#]+)")
 """The path of a relative link. Code is matched too, so that nothing in it is taken for a link."""
@@ -32,14 +32,14 @@ class NoInlineHtml(Extension):
 
 
 def on_config(config: MkDocsConfig) -> None:
-    """Set the navigation, and how Markdown is read."""
+    """Complete the navigation, and set how Markdown is read."""
     config.markdown_extensions.append(NoInlineHtml())
-    config.nav = navigation((ROOT / "README.md").read_text(encoding="utf-8"))
+    config.nav = [*(config.nav or []), *generated_sections()]
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
-    """Add the README, and all files outside docs/ that can be reached by links."""
-    waiting = ["README.md", *(f"docs/{file.src_uri}" for file in files.documentation_pages())]
+    """Add the README, the security policy, and all files outside docs/ that can be reached by links."""
+    waiting = ["README.md", "SECURITY.md", *(f"docs/{file.src_uri}" for file in files.documentation_pages())]
     seen = set(waiting)
     while waiting:
         source = waiting.pop()
@@ -58,26 +58,12 @@ def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
     return relinked(markdown, source)
 
 
-def navigation(readme: str) -> list[Any]:
-    """A section for the guide, for each row of the README's table of pages, and for each of FOLDERS."""
-    steps = guide(readme)
-    sections: dict[str, list[Any]] = {"Guide": [{title: place(path)} for title, path in steps.items()]}
-    listed = set(steps.values())
-    for topic, cell in re.findall(r"(?m)^\| (.+?) \| (.*\]\(.*) \|$", readme.partition("\n## Documentation\n")[2]):
-        for title, path in re.findall(r"\[([^]]+)\]\(([^)#]+\.md)\)", cell):
-            if path not in listed:
-                sections.setdefault(topic, []).append({_capitalised(title): place(path)})
-                listed.add(path)
-    for folder, topic in FOLDERS.items():
-        paths = (f"docs/{folder}/{page.name}" for page in sorted((ROOT / "docs" / folder).glob("*.md")))
-        sections.setdefault(topic, []).extend(place(path) for path in paths if path not in listed)
-    return [{"Home": "index.md"}, *({topic: pages} for topic, pages in sections.items())]
-
-
-def guide(readme: str) -> dict[str, str]:
-    """The path of each page in the README's numbered list, by its number and title."""
-    steps = re.findall(r"(?m)^(\d+\. )\[([^]]+)\]\(([^)]+)\)$", readme)
-    return {number + title: path for number, title, path in steps}
+def generated_sections() -> list[dict[str, list[str]]]:
+    """A section of the navigation for each of FOLDERS, so that a new plugin needs no line in mkdocs.yml."""
+    return [
+        {title: sorted(f"{folder}/{page.name}" for page in (ROOT / "docs" / folder).glob("*.md"))}
+        for folder, title in FOLDERS.items()
+    ]
 
 
 def place(source: str) -> str:
@@ -120,8 +106,3 @@ def _targets(source: str) -> Iterator[str]:
 
 def _resolved(link: str, source: str) -> str:
     return posixpath.normpath(posixpath.join(posixpath.dirname(source), link))
-
-
-def _capitalised(title: str) -> str:
-    """A title for the navigation. The name of a file or a plugin keeps its spelling."""
-    return title.replace("`", "") if title.startswith("`") else title[0].upper() + title[1:].replace("`", "")

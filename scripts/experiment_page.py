@@ -1,4 +1,4 @@
-"""The page docs/experiment.md: the keys of `quorate list experiment`, and a table of the methods' best settings."""
+"""The page docs/reference/experiment.md: the keys of `quorate list experiment`, and the methods' best settings."""
 
 import json
 from typing import Any
@@ -32,7 +32,6 @@ SECTION = """\
 Write `"{newest}"`, the newest. The value names the release that introduced a set of defaults, so it stays the same in
 releases that change none. The older values keep existing files running as before. From the oldest to the newest, they
 are {older}.
-A file without the key gets `"0.4"`: the plain defaults of release 0.4, which is much older than release {newest}.
 
 ### The best values
 
@@ -40,16 +39,14 @@ These hold for sites, SigLIP and one class per image. An empty cell stands for t
 
 {table}
 - Other methods that simply average models are like `fedavg`, and `ridge` is like `gda`.
-- With [standardised features](methods.md#standardised-features), `fedins`, `perada` and `zoopfl` get other parameters.
-  `quorate check FILE --verbose` shows them.
-- With secure aggregation and without `privacy`, the averaging methods get a [running sum](masked-rounds.md).
-- `fedclip` and `lora` get `rounds.restart` if the run can spare a site and has neither masks nor `privacy`.
-- With sites, a run with `rounds.keep_latest` gets `rounds.short_tasks`, unless every round needs all owners.
-- `in_flight`, `quorum` and `floor` [follow the number of owners](rounds.md#how-many-owners-a-round-needs).
+- With [standardised features](../methods.md#standardised-features), `fedins`, `perada` and `zoopfl` get other
+  parameters. `quorate check FILE --verbose` shows them.
+- With secure aggregation and without `privacy`, the averaging methods get a [running sum](rounds.md#masked-sums).
+- `in_flight`, `quorum` and `floor` [follow the number of owners](../rounds.md#how-many-owners-a-round-needs).
 - A bundled backbone gets no preset, and none of the values under `model`. FedCLIP then has no folds either, and the
   rounds of `fedavg`.
 - A simulation keeps the plain grace period. It counts its images, and so decides on
-  [cross-validation](scale.md#when-cross-validation-is-off) at once. Up to {images:,} images, it needs no
+  [cross-validation](limits.md#when-cross-validation-is-off) at once. Up to {images:,} images, it needs no
   `tuning_images`.
 - With `start_from`, the backbone's parameters are those of the earlier run. So are `standardise` and `inner_blocks`, if
   that run's method could use them.
@@ -64,7 +61,7 @@ def pages() -> dict[str, str]:
     start, keys = key_list.as_markdown().rpartition("<!--")[0].split(NEXT_HEADING)
     older = ", ".join(f'`"{release}"`' for release in RELEASES[:-1])
     section = SECTION.format(table=_table(), images=4 * TUNING_IMAGES, newest=NEWEST_DEFAULTS, older=older)
-    return {"experiment.md": f"{start}{section}{NEXT_HEADING}{keys}{GENERATED}\n"}
+    return {"reference/experiment.md": f"{start}{section}{NEXT_HEADING}{keys}{GENERATED}\n"}
 
 
 def _table() -> str:

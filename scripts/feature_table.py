@@ -1,7 +1,6 @@
-"""The page docs/combinations.md. Each cell comes from resolving and planning an experiment. Downloads nothing."""
+"""The page docs/reference/combinations.md. Each cell comes from planning an experiment, which downloads nothing."""
 
-from collections.abc import Iterable, Mapping
-from itertools import product
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -44,26 +43,18 @@ default parameters, and that one feature. `no` means that it refuses the experim
 {table}
 After a `yes`, the cell names what the feature changes:
 
-- **rounds wait:** each round waits for the [slowest site](rounds.md#slow-sites), for a
-  [reason below](#why-rounds-wait).
+- **rounds wait:** each round waits for the [slowest site](../rounds.md#slow-sites). `quorate check` says why.
 - **no folds:** the run does without [cross-validation](how-logistic-works.md#cross-validation).
-- **preset `default`:** [FedCLIP](methods/fedclip.md) cannot use its preset `narrow`. It takes the less accurate one,
-  which reads no [inner blocks](backbones.md#inner-blocks).
-
-## Why rounds wait
-
-`quorate check` and a waiting run give one of these reasons for the cells that say "rounds wait":
-
-{reasons}
+- **preset `default`:** [FedCLIP](../methods/fedclip.md) cannot use its preset `narrow`. It takes the less accurate one,
+  which reads no [inner blocks](../accuracy.md#inner-blocks).
 
 ## What the table leaves out
 
-- The others go on only if they [reach the floor](rounds.md#how-many-owners-a-round-needs). With secure aggregation, a
-  run of three sites needs all three, and the start waits for every site to encode. The methods with an opening round
-  [go on without a site](masked-rounds.md#the-rules) if you set `model.standardise: false`.
-- Privacy per patient works wherever privacy per image does. Neither takes multi-label data or `start_from`.
+- The others go on only if they [reach the floor](../rounds.md#how-many-owners-a-round-needs).
+- With secure aggregation, the methods with an opening round go on without a site if you set
+  `model.standardise: false`.
+- Privacy per patient works wherever privacy per image does.
 - With privacy per image, `logistic` also takes secure aggregation.
-- [Large sets](scale.md#when-cross-validation-is-off) get no folds by default.
 
 {generated}
 """
@@ -73,15 +64,14 @@ def pages() -> dict[str, str]:
     """Return the page by its path below docs/."""
     methods = plugins.names(FAMILIES["method"])
     ordered = [name for name in dict.fromkeys([*CHOICES, *methods]) if name in methods]
-    rows = [[f"[`{name}`](methods/{name}.md)", *cells(name).values()] for name in ordered]
+    rows = [[f"[`{name}`](../methods/{name}.md)", *cells(name).values()] for name in ordered]
     page = PAGE.format(
         table=table(["method", "slow sites", *FEATURES], rows),
-        reasons="\n".join(f"- {reason}" for reason in _reasons(ordered)),
         defaults=NEWEST_DEFAULTS,
         sites=len(SITES["sites"]),
         generated=GENERATED,
     )
-    return {"combinations.md": page}
+    return {"reference/combinations.md": page}
 
 
 def cells(method: str) -> dict[str, str]:
@@ -133,16 +123,6 @@ def _slow_sites(plan: Plan) -> str:
     if not plan.method.traits.trains:
         return "no rounds"
     return "rounds wait" if _why_rounds_wait(plan) else "others go on"
-
-
-def _reasons(methods: Iterable[str]) -> list[str]:
-    """The distinct reasons for which rounds wait, in the order of the table. NAME stands for the method's name."""
-    found = []
-    for method, keys in product(methods, ({}, *FEATURES.values())):
-        plan = _accepted(method, {**SITES, **keys})
-        if plan and plan.method.traits.trains and (reason := _why_rounds_wait(plan)):
-            found.append(reason.replace(f"method {plan.experiment.method.name} ", "method NAME "))
-    return list(dict.fromkeys(found))
 
 
 def _why_rounds_wait(plan: Plan) -> str:

@@ -1,6 +1,6 @@
 """Makes docs/images/maps.png with SigLIP, in a minute or two: python -m scripts.maps_picture
 
-It also prints the answers for clean drawings with a pasted stamp, which docs/maps.md counts.
+It also prints the answers for clean drawings with a pasted stamp, which docs/predict.md counts.
 """
 
 import io

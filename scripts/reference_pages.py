@@ -1,6 +1,5 @@
 """The references that are made from schemas: site.yaml, report.json, and what leaves a site."""
 
-import re
 from collections.abc import Iterator, Sequence
 from typing import Any, get_args
 
@@ -17,16 +16,9 @@ SITE = """\
 # site.yaml
 
 The file `site.yaml` tells a site's worker where its images are, and which runs it may work for. It never leaves the
-site. `quorate init FOLDER --site` writes one, and `quorate check site.yaml` checks it.
-[Run a site](../sites.md) explains how to use it.
+site. [Run a site](../sites.md) has examples.
 
-Only `data` is required. It has the same keys as [in an experiment](../experiment.md#data). Paths are relative to
-the folder of this file.
-
-```yaml
-data: {name: folder, params: {root: images}}
-policy: {methods: [logistic], approve: true}
-```
+Only `data` is required. Paths are relative to the folder of this file.
 
 Give all workers of a site the same `private` folder, which also holds the ledger and the models. Otherwise they compare
 their data only by the number of files, and cannot work for runs with `logistic` or `start_from`. Each further worker
@@ -54,9 +46,8 @@ the site itself adds under `plugins`. It may report further training metrics, un
 - The conditions are keys of the coordinator's experiment or of the site's policy. The policy wins: `per_class: false`
   withholds the rows that need `evaluate.per_class`, and the row on rare classes.
 - `evaluate.per_class` is on by default, unless the run has `privacy`. With `defaults: "0.38"`, so is
-  `use_all_labels` for small data sets, if the [method allows it](../combinations.md).
-- The updates of `logistic` hold the number of images per class, the second moments of the features, weighted sums of
-  the features per class, and validation scores. Each [method's page](../methods.md) says what it sends.
+  `use_all_labels` for small data sets, if the [method allows it](combinations.md).
+- Each [method's page](../methods.md) says what its updates hold.
 - The secret key of the digests never leaves the site, so nobody else can test a file against them.
 - A *domain* is a kind of image, often named after a folder. A *private state* is an owner's own tensors, which stay at
   the site.
@@ -66,20 +57,24 @@ the site itself adds under `plugins`. It may report further training metrics, un
 | when | the site sends | in its ledger |
 |---|---|---|
 | it joins | its public key, and a hash of its password | no |
-| a worker with [keys](../access.md) starts | its class names, and whether it has several labels or captions | yes |
+| a worker with keys starts | its class names, and whether it has several labels or captions | yes |
 | a worker runs | heartbeats and events for Celery Flower, without host names or paths | no |
 
 The site does not announce its classes if its policy has `approve: true`, `per_class: false` or a `min_count`, or allows
-no run. A site without keys also answers the requests of Celery's monitors.
+no run. A site without [keys](../deploy.md#access-control) also answers the requests of Celery's monitors.
 
 ## Connections
 
 A site opens no port, and sends no telemetry. It connects to these parties, which see its network address:
 
 - **The coordinator** receives what is listed above.
-- **The Hugging Face hub** is asked only for a backbone that is neither cached nor [copied in](../offline.md). It sees
-  the model's name, the versions of the libraries, and the machine's Hugging Face token if there is one.
+- **The Hugging Face hub** is asked only for a backbone that is neither cached nor
+  [copied in](../sites.md#a-site-without-internet). It sees the model's name, the versions of the libraries, and the
+  machine's Hugging Face token if there is one. It lists its storage hosts at `/.well-known/meta.json`.
 - **A black-box model** receives the images, but only if both `site.yaml` and the experiment name it.
+
+Quorate [turns off its libraries' telemetry](../../infra/telemetry.py), unless you have set those variables yourself. If
+your program imports such a library first, set them before that import.
 
 ## Small counts
 
@@ -97,8 +92,11 @@ A site with a `min_count` never rounds a count from which a score is computed. I
 | the patients in an owner's test | withholds that owner's part of the verdict |
 | unreadable files; with `start_from`, new images or those left out of the test | sends 0, so the run does not warn |
 
-Here *patients* means any kind of [group](../splits.md). If the groups differ in size, the site uses their effective
-number, which is smaller. Confidence intervals use the same number.
+Here *patients* means any kind of [group](../data.md#patients-and-splits). If the groups differ in size, the site uses
+their effective number, which is smaller.
+
+Plain accuracies and the number of encoded images stay exact. The totals of two runs show how many images you have
+added, and the number of files can suggest that you left some out.
 
 With a `min_count` or `per_class: false`, the site also refuses runs with `evaluate.thresholds: true`, or with an
 `evaluate.score` other than accuracy. With `thresholds: auto` it takes part, and the other sites choose the thresholds.
@@ -107,7 +105,7 @@ With a `min_count` or `per_class: false`, the site also refuses runs with `evalu
 
 With `share_own_model: true`, a site uploads two linear probes per owner, for at most 16 owners. One gives every image
 the same weight, and the other every class. With 10 classes and SigLIP, a pair has 62 kB, or 430 kB with inner blocks.
-The ledger records it as `own model`. It stays in the coordinator's store until the run is deleted.
+It goes to the other sites that share theirs, and stays in the coordinator's store until the run is deleted.
 """
 
 REPORT = """\
@@ -131,7 +129,7 @@ while they are empty. Later releases may add keys, so ignore those that you do n
 RANKING = """\
 # report.json of a multi-label run
 
-With [multi-label data](../labels.md), [report.json](report-json.md) also has the key `ranking`.
+With [multi-label data](../data.md#multi-label-data), [report.json](report-json.md) also has the key `ranking`.
 """
 
 MEANINGS = {
@@ -174,7 +172,7 @@ def pages() -> dict[str, str]:
     """The text of each page, by its path below docs/."""
     site = "\n".join([SITE, *key_list._site_sections()])
     in_report = _models(Report, without=[Ranking])
-    report = "\n".join([REPORT, *map(_section, in_report)])
+    report = "\n".join([REPORT, *(_section(model, in_report) for model in in_report)])
     ranking = "\n".join([RANKING, *map(_section, _models(Ranking, without=in_report))])
     for model in in_report:
         anchor = f"#{model.__name__.lower()}"
@@ -204,13 +202,21 @@ def _models_in(annotation: Any) -> Iterator[type[BaseModel]]:
         yield from _models_in(argument)
 
 
-def _section(model: type[BaseModel]) -> str:
+def _section(model: type[BaseModel], listed: Sequence[type[BaseModel]] = ()) -> str:
+    """The table of a model. It leaves out the keys of a base class that is `listed` on the same page."""
     fields, prefix = model.model_json_schema()["properties"], "" if model is Report else f"{model.__name__}."
     rows = ["key | type | meaning", "--- | --- | ---"]
-    for key in parameters(model):
+    base = next((base for base in model.__bases__ if base in listed), None)
+    for key in (key for key in parameters(model) if base is None or key.name not in base.model_fields):
         meaning = model.model_fields[key.name].description or key.meaning or MEANINGS.get(prefix + key.name, "")
-        rows.append(f"`{key.name}` | {_type(fields[key.name])} | {_linked(meaning) or '|'}")
-    head = "## Keys of the file" if model is Report else f"## {model.__name__}\n\n{_linked(introduction(model))}"
+        rows.append(f"`{key.name}` | {_type(fields[key.name])} | {key_list.with_page_links(meaning) or '|'}")
+    head = (
+        "## Keys of the file"
+        if model is Report
+        else f"## {model.__name__}\n\n{key_list.with_page_links(introduction(model))}"
+    )
+    if base:
+        head += f" It also has the keys of [{base.__name__}](#{base.__name__.lower()})."
     return "\n".join([head.rstrip(), "", *rows, ""]).replace(", 0 to 1", "")  # the introduction gives that range
 
 
@@ -226,7 +232,3 @@ def _type(field: dict[str, Any]) -> str:
     inner = [field.get("items"), field.get("additionalProperties"), *field.get("patternProperties", {}).values()]
     joint = " to " if kind == "object" else " of "
     return joint.join([TYPES.get(kind, kind), *(_type(part) for part in inner if isinstance(part, dict))])
-
-
-def _linked(text: str) -> str:
-    return re.sub(r"\bdocs/([\w-]+)\.md\b", r"[\1](../\1.md)", text)

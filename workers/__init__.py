@@ -5,7 +5,7 @@ scoring     answers an evaluation task, beginning in `evaluator`
 governance  a site's policy, approvals and ledger
 privacy     protects an update before it leaves
 
-It may import `learning` and the layers below that (docs/architecture.md).
+It may import `learning` and the layers below that (docs/reference/architecture.md).
 """
 
 from quorate.infra import telemetry

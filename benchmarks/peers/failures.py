@@ -101,8 +101,7 @@ def _strike(product: Product, job: Job, failure: str) -> tuple[Job, float]:
     return job, began
 
 
-def summary(found: Failures) -> str:
-    """The table."""
+def _table(found: Failures) -> str:
     cells = {(run.failure, run.product): _cell(run) for run in found.runs}
     rows = [
         [text, *(cells.get((failure, product), "not measured") for product in PRODUCTS)]
@@ -119,7 +118,7 @@ The same job, in which something happens in round {AT}. Seconds from then until 
 round may be closed one second after three of four clients have answered, except in the last line, where it waits for
 all. Every client has data that nobody else has: for Quorate four sites.
 
-{summary(found)}
+{_table(found)}
 {place(found.where)}
 """
 

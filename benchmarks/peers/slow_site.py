@@ -3,7 +3,7 @@
 from math import inf
 from statistics import median
 
-from benchmarks.markdown import stamp, table
+from benchmarks.markdown import by_commit, stamp, table
 from benchmarks.peers.comparison import Part
 from quorate.infra.terminal.formatting import counted
 from quorate.schemas.base import Frozen
@@ -13,6 +13,8 @@ APPFL_S = 10.0
 """How long FedCompass runs. It has no rule for when to end."""
 TOLERANCE = 0.01
 """How far the target is below Quorate's lowest final accuracy."""
+SHOWN = 4
+"""How many of the table's columns docs/benchmarks.md has."""
 
 
 class Run(Frozen):
@@ -61,20 +63,41 @@ class SlowSite(Part):
         return median(run.keeps(self.target) for run in self.of(product, release))
 
 
-def section(found: SlowSite, level: str = "###") -> str:
-    """Its subsection. level: the marks of its heading."""
-    heads = ["", "final accuracy", "first version", f"reaches {100 * found.target:.1f} %", "stays there from"]
-    heads.append("has its final accuracy from")
+def summary(found: SlowSite) -> str:
+    """Its subsection of docs/benchmarks.md, without the release of `--beside`."""
+    found = found.model_copy(update={"runs": tuple(run for run in found.runs if not run.release)})
+    rows = [_row(found, product, "")[:SHOWN] for product in (APPFL, *METHODS)]
+    return f"""### A slow site, beside APPFL
+
+APPFL's FedCompass (arXiv 2309.14675) is built for stragglers. In
+`python -m benchmarks.peers.compass SETS/{found.images} --split` (Linux, root), both products train on the same features
+of four sites, without masks. One site is {found.slower_by:g} times slower.
+
+{_winner(found)}
+
+{table(_heads(found)[:SHOWN], rows)}
+These are medians of {counted(len(found.of(APPFL)), "run")}, scored on {found.tested} held-out images, so a point is
+about one image. The target is a point below Quorate's lowest final accuracy.
+{by_commit(found.where)}
+
+We tuned APPFL {found.where.versions["appfl"]} for accuracy in the first two seconds, so other settings may be steadier.
+It starts with its features in memory, and stores nothing. Quorate's times include starting the run, reading the
+features, and storing each version.
+"""
+
+
+def section(found: SlowSite) -> str:
+    """Its part of the full report, which the command prints too."""
     others = dict.fromkeys((run.product, run.release) for run in found.runs if run.release)
     rows = [_row(found, *which) for which in (*((product, "") for product in (APPFL, *METHODS)), *others)]
     runs, version = counted(len(found.of(APPFL)), "run"), found.where.versions["appfl"]
-    return f"""{level} A slow site, beside APPFL
+    return f"""### A slow site, beside APPFL
 
 APPFL's FedCompass (arXiv 2309.14675) is built for stragglers. Both products train on four real sites without masks, and
 one site is {found.slower_by:g} times slower.
 {_winner(found)}
 
-{table(heads, rows)}
+{table(_heads(found), rows)}
 - Accuracy is the owners' mean on {found.tested} images that neither product has trained or tuned on. The target is a
   point below Quorate's lowest final accuracy. A point is about one image, so small differences mean little. The last
   column allows each run a point below its own final accuracy.
@@ -86,9 +109,14 @@ one site is {found.slower_by:g} times slower.
   `quorate submit`. It includes starting the run, reading the features, and storing each update and version.
   Its first version is the zero-shot model.
 
-`python -m benchmarks.peers.compass {found.images} --split` (Linux, root) measures this.
+`python -m benchmarks.peers.compass SETS/{found.images} --split` (Linux, root) measures this.
 Each figure is the median of {runs}. {stamp(found.where)}
 """
+
+
+def _heads(found: SlowSite) -> list[str]:
+    reaches = f"first reaches {100 * found.target:.1f} %"
+    return ["", "final accuracy", reaches, "stays there from", "first version", "has its final accuracy from"]
 
 
 def _row(found: SlowSite, product: str, release: str) -> list[str]:
@@ -96,7 +124,7 @@ def _row(found: SlowSite, product: str, release: str) -> list[str]:
     first, reached = median(run.curve[0][0] for run in runs), median(run.reaches(found.target) for run in runs)
     name = "APPFL, FedCompass" if product == APPFL else f"Quorate{release and f' {release}'}, `{product}`"
     final = median(run.keeps(run.accuracy - TOLERANCE) for run in runs)
-    times = map(_time, (first, reached, found.seconds(product, release), final))
+    times = map(_time, (reached, found.seconds(product, release), first, final))
     return [name, f"{100 * median(run.accuracy for run in runs):.1f} %", *times]
 
 
@@ -110,6 +138,7 @@ def _winner(found: SlowSite) -> str:
     (first_s, first), (second_s, second) = sorted([(theirs, APPFL), (min(of_methods), "Quorate")])
     low, high = (100 * end(run.accuracy for run in found.of(APPFL)) for end in (min, max))
     return (
-        f"**{first} reaches the same accuracy sooner:** in {_time(first_s)}, against {second}'s {_time(second_s)}.\n"
-        f"APPFL has no rule for when to end, and its runs stopped at {low:.0f} to {high:.0f} %."
+        f"**{first} reaches the target accuracy sooner,** in {_time(first_s)} against {second}'s {_time(second_s)}.\n"
+        f"APPFL has no rule for when to end. When we stopped it after {APPFL_S:g} s, its runs stood at {low:.0f} to "
+        f"{high:.0f} %."
     )

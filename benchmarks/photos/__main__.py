@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from benchmarks import machine, saved_results
-from benchmarks.photos import all_methods, choice, experiments, page, plot, results, unseen_owner
+from benchmarks.photos import all_methods, choice, experiments, page, plot, results
 from benchmarks.photos.runner import Numbers, Runner
 from benchmarks.photos.sets import sets_in
 from quorate.infra import logs, settings
@@ -19,7 +19,6 @@ ON_OUTSIDE_IMAGES: dict[str, Callable[[Sequence[Path], Path], Iterable[experimen
     "methods": all_methods.cells,
     "prompts": all_methods.prompt_cells,
     "choice": choice.cells,
-    "unseen": unseen_owner.cells,
 }
 TABLES = [*experiments.ON_SETS, *ON_OUTSIDE_IMAGES]
 
@@ -45,8 +44,7 @@ def main(sets: Path, wanted: tuple[str, ...], out: Path | None) -> None:
                     measure(experiments.ON_SETS[name](folders), run, results.file_of(name, kept))
                 elif real:
                     cells = ON_OUTSIDE_IMAGES[name](real, Path(stores, name))
-                    score = unseen_owner.on_its_images if name == "unseen" else all_methods.on_outside_images
-                    measure(cells, score, results.file_of(name, kept))
+                    measure(cells, all_methods.on_outside_images, results.file_of(name, kept))
                 (docs / page.PAGE.name).write_text(page.text(kept), encoding="utf-8")
         except QuorateError as e:
             raise click.UsageError(str(e)) from None

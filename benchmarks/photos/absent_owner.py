@@ -1,4 +1,4 @@
-"""How well the published versions of a masked run approximate one owner's update: docs/masked-rounds.md.
+"""How well the published versions of a masked run approximate one owner's update: docs/reference/rounds.md.
 
 The attack gets the true values to choose its linear combination, so no real linear attack does better. The runs have
 no opening round, because all masked rounds would then wait for the owner.

@@ -1,7 +1,8 @@
 """What `use_all_labels` gains: see docs/photos.md. No setting was chosen on these figures.
 
-The published means are of blood-cells, solar-cells and cracks. With privacy, on eight sets, training on the validation
-images too gained 7 points at epsilon 1, and about 1 point at 3 and 8.
+The published means are of 25 runs each on blood-cells, solar-cells and cracks. The interval of the gain over the
+local-only baseline narrowed from ±9.9 to ±5.5 points. With privacy, on eight sets, training on the validation images
+too gained 7 points at epsilon 1, and about 1 point at 3 and 8.
 """
 
 import random

@@ -27,9 +27,6 @@ ELSEWHERE = ("cca", "clipped_logistic", "lora", "promptfl")
 """These have their own measurements."""
 PROMPT_VERSIONS = 3
 """Rounds of a method whose steps pass through the text tower. Twenty take an hour on a CPU."""
-
-
-FAMILY = ("feddf", "fedins", "fedlalr", "fedmd", "licfl", "perada", "pfedmac", "tripleplay", "user_centric", "zoopfl")
 PERSONAL = "logistic, personal"
 """The row in which each owner has adapted the model of `logistic`."""
 
@@ -46,15 +43,15 @@ def cells(sets: Sequence[Path], scratch: Path, rows: Sequence[str] = ()) -> Iter
     names = [name for name in plugins.names(FAMILIES["method"]) if name not in ELSEWHERE]
     for (i, root), row in product(enumerate(roots), rows or (*names, PERSONAL)):
         name = row.partition(",")[0]
-        experiment = experiment_of(name, root, roots[i - 1], evaluate=LAST_ONLY | {"personal": row == PERSONAL})
+        experiment = _experiment(name, root, roots[i - 1], is_personal=row == PERSONAL)
         if len(roots) > 1 or not experiment.public:
             yield Cell(row, root.parent.name, experiment)
 
 
-def experiment_of(name: str, root: Path, public: Path, **keys: object) -> Experiment:
-    """The file from `init` with this method and these keys, and with the public images if the method needs some."""
+def _experiment(name: str, root: Path, public: Path, *, is_personal: bool) -> Experiment:
+    """The file from `init` with this method, and with the public images if the method needs some."""
     method = plugins.load(FAMILIES["method"], Choice(name=name))
-    changes: Changes = {"method": name, "evaluate": LAST_ONLY, **keys}
+    changes: Changes = {"method": name, "evaluate": LAST_ONLY | {"personal": is_personal}}
     if method.learns_words:
         changes["rounds"] = {"versions": PROMPT_VERSIONS}
     if method.traits.needs_public:

@@ -8,15 +8,18 @@ from statistics import fmean, variance
 
 import numpy as np
 
-from benchmarks import markdown
 from benchmarks.photos import all_methods
-from benchmarks.photos.all_methods import FAMILY, PERSONAL
+from benchmarks.photos.all_methods import PERSONAL
 from benchmarks.photos.experiments import Cell
 from benchmarks.photos.results import Measured, Table
 
 OWNERS, CONCENTRATION, SETS = "abcd", 0.5, 2
-METHODS = ("logistic", PERSONAL, "fedclip", "fedavg", *FAMILY)
+METHODS = (
+    "logistic", PERSONAL, "fedclip", "fedavg", "feddf", "fedins", "fedlalr", "fedmd", "licfl", "perada", "pfedmac",
+    "tripleplay", "user_centric", "zoopfl",
+)  # fmt: skip
 
+ByMethod = dict[str, list[Measured]]
 Deal = Callable[[int, int, np.random.Generator], list[tuple[int, int]]]
 """The number of a class, and how many images it has -> the owner and the class of each."""
 
@@ -68,40 +71,40 @@ def gain(ours: Sequence[Measured], theirs: Sequence[Measured]) -> tuple[float, f
     return 100 * fmean(means), 196 * sqrt(sum(squared_errors)) / len(ours)
 
 
+def accuracies(found: Table, method: str) -> list[str]:
+    """The method's cell for each way of dealing; empty if it was not measured."""
+    return [f"{_accuracy(runs[method]):.1f}" if method in METHODS else "" for runs in _by_way(found)]
+
+
 def section(real: Table, found: Table) -> str:
-    """The section of the page. real: the table of all methods."""
-    columns = {"real owners": real.runs} | {way: [r for r in found.runs if r.column.startswith(way)] for way in DEALS}
-    runs = {way: {m: [run for run in own if run.row == m] for m in METHODS} for way, own in columns.items()}
-    rows = [[all_methods.label(method), *(_cell(own, method) for own in runs.values())] for method in METHODS]
-    sets = " and ".join(dict.fromkeys(f"`{column.partition(': ')[2]}`" for column in found.columns))
-    return f"""## When to choose which
+    """What follows from the page's table. real: the table of all methods."""
+    columns = dict(zip(("real owners", *DEALS), (_by_method(real.runs), *_by_way(found)), strict=True))
+    gains = {(way, m): _against_best(runs, m) for way, runs in columns.items() for m in METHODS[2:]}
+    winners = [f"`{method}` with {way}" for (way, method), (mean, margin) in gains.items() if mean > margin]
+    margins = [margin for _, margin in gains.values()]
+    sets = " and ".join(dict.fromkeys(column.partition(": ")[2] for column in found.columns))
+    return f"""### When to choose which
 
-`python -m benchmarks.photos SETS --table choice` deals the images of {sets} out to four new
-owners. With *skewed classes*, each owner has other shares of the classes. With *other labels*, two owners swap the
-names of two classes. The first column is the table above. {markdown.by_commit(found.where)}
+For the last two columns, `--table choice` deals the images of {sets} out to four new owners. With
+*skewed classes*, the owners have different shares of each class. With *other labels*, two owners swap the names of two
+classes. No shared model can suit all owners then, so use personal models.
 
-{markdown.table(["", *columns], rows)}
-The first two rows are accuracies. The others are differences from the better of these two, with 95 % intervals over
-the test images. They come from one run for each set, and are not corrected for multiple comparisons.
+Compared with the better of the two `logistic` rows, {" and ".join(winners) or "no method"} won clearly. The 95 %
+intervals of these differences are ±{min(margins):.1f} to ±{max(margins):.1f} points.
+"""
 
-{"".join(f"- With {way}, {_winners(own)}.{chr(10)}" for way, own in runs.items())}"""
+
+def _by_way(found: Table) -> list[ByMethod]:
+    return [_by_method([run for run in found.runs if run.column.startswith(way)]) for way in DEALS]
+
+
+def _by_method(runs: Sequence[Measured]) -> ByMethod:
+    return {method: [run for run in runs if run.row == method] for method in METHODS}
 
 
 def _accuracy(runs: Sequence[Measured]) -> float:
     return 100 * fmean(run.numbers["joint"] for run in runs)
 
 
-def _against_best(runs: dict[str, list[Measured]], method: str) -> tuple[float, float]:
+def _against_best(runs: ByMethod, method: str) -> tuple[float, float]:
     return gain(runs[method], max(runs["logistic"], runs[PERSONAL], key=_accuracy))
-
-
-def _cell(runs: dict[str, list[Measured]], method: str) -> str:
-    if method in ("logistic", PERSONAL):
-        return f"{_accuracy(runs[method]):.1f} %"
-    return "{:+.1f} ± {:.1f}".format(*_against_best(runs, method))
-
-
-def _winners(runs: dict[str, list[Measured]]) -> str:
-    gains = {method: _against_best(runs, method) for method in METHODS[2:]}
-    winners = [f"`{method}`" for method, (mean, margin) in gains.items() if mean > margin]
-    return f"{', '.join(winners)} beat both" if winners else "no method clearly beats both"

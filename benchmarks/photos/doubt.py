@@ -1,4 +1,4 @@
-"""For docs/measured-checks.md: calibration, unfamiliar images, membership, and the error rate.
+"""For docs/reference/measurements.md: calibration, unfamiliar images, membership, and the error rate.
 
 `logistic` chooses its penalty by the quality of its probabilities, so the temperature changed little. With 45 to 70
 certifying images, three of seven sets could not promise an error rate of 5 % (0.9.0, without cross-validation).

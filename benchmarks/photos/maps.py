@@ -1,6 +1,19 @@
-"""Whether heat maps find real cracks and a planted cross, are true of the model, and what they cost: docs/maps.md.
+"""Whether heat maps find real cracks and a planted cross, and what they cost: docs/reference/measurements.md.
 
-The form of the maps was chosen on other images: on later ones of CrackForest, and with crosses on eosinophils.
+The form of the maps was chosen on other images: on later ones of CrackForest, and with crosses on eosinophils. The
+cracks are of an owner that took no part. The small white cross was on all monocytes among the blood cells. Multi-label
+and adapted models are tested only on drawn images. The short run of `lora` has these options:
+
+    --method lora --most 40 --changes '{method: {name: lora, params: {blocks: 2}}, augment: [], rounds: {versions: 6}}'
+
+It also checks that the maps are true of the model (0.37.0, Intel Xeon):
+
+- With a random head, the hottest patch found at most 8 cracks and 6 crosses. A random gate alone leaves `fedclip` near
+  zero-shot, and its maps still found 27 and 17. So they show what CLIP already knew as well as what it has learnt.
+- Hiding the hottest tenth of the patches lowered `logistic`'s probability of a crack from 98 to 63 %, and `fedclip`'s
+  from 93 to 82 %. Hiding a random tenth cost at most a point.
+- Training `lora` on all images raised its 9 cracks only to 10, and Grad-CAM did no better. Its maps still rank cracked
+  patches above the others, with an AUC of 0.78 against 0.91 for `logistic`.
 """
 
 import copy

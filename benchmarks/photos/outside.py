@@ -1,4 +1,4 @@
-"""The accuracy of what `quorate init` writes, on images that the run has never seen: docs/photos.md.
+"""The accuracy of what `quorate init` writes, on images that the run has never seen: docs/reference/measurements.md.
 
 A set without folders for owners counts as one owner here, so each of its images has the same weight.
 """

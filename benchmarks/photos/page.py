@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 from benchmarks import machine, markdown
-from benchmarks.photos import all_methods, choice, experiments, unseen_owner
+from benchmarks.photos import all_methods, choice, experiments
 from benchmarks.photos.results import QUESTIONS, Table, newest
 
 RESULTS, PAGE = machine.ROOT / "benchmarks" / "results", machine.ROOT / "docs" / "photos.md"
@@ -20,12 +20,11 @@ def text(folder: Path) -> str:
     default: Sections = {
         _default: ("default",),
         _questions: ("default",),
-        _methods: ("methods", "prompts"),
+        _methods: ("methods", "prompts", "choice"),
         choice.section: ("methods", "choice"),
-        unseen_owner.section: ("unseen",),
     }
     fixed_split: Sections = {
-        _fixed_split: ("recommended",),
+        _inner_blocks: ("recommended",),
         _visitors: ("visitors",),
         _siglip2: ("siglip2", "recommended"),
     }
@@ -42,60 +41,63 @@ def _written(sections: Sections, folder: Path) -> Iterator[str]:
 def _default(found: Table) -> str:
     names = {"zero_shot": "zero-shot", "own_images_alone": "local-only", "pooled": "pooled", "joint": JOINT}
     rows = _named(found, names | {"personal": "`logistic`, personal"})
-    rows["rounds"] = [mean / 100 for mean in found.means("logistic", "versions")]
     return f"""## The default beside pooled data
 
-`python -m benchmarks.photos SETS --table default` tests each image once, by cross-validation. These are means of
-{experiments.CONDITION_SEEDS} seeds. {markdown.by_commit(found.where)}
+Each image is tested once, by cross-validation. These are means of {experiments.CONDITION_SEEDS} seeds.
+{markdown.by_commit(found.where)}
 
 {_table(found, rows)}
-*Pooled* is scikit-learn's logistic regression on all owners' frozen features, with the same folds. A nested
-cross-validation chooses its penalty, and whether it uses inner blocks. *Local-only* is each owner's own model.
-*Personal* is the joint model after each owner has adapted it.
+*Local-only* is each owner's own model. *Pooled* is scikit-learn's tuned logistic regression on all owners' features in
+one place. *Personal* is the joint model after each owner has adapted it.
 """
 
 
 def _questions(found: Table) -> str:
-    rows = Rows()
-    for key, words in list(QUESTIONS.items())[1:]:
-        rows |= _named(found, {f"{key}_alone": f"{words}: local-only", f"{key}_joint": f"**{words}: joint**"})
-    signs = {words: [run.numbers[f"{key}_sign"] for run in found.runs] for key, words in QUESTIONS.items()}
-    counts = [[words, str(each.count(1)), str(each.count(-1))] for words, each in signs.items()]
+    names = {
+        "equal_classes_alone": "balanced accuracy: local-only",
+        "equal_classes_joint": "**balanced accuracy: joint**",
+        "other_owners_alone": "other owners' images: local-only",
+    }
+    own, balanced, others = (_significant(found, key) or "none" for key in QUESTIONS)
+    losses = sum(_significant(found, key, -1) for key in QUESTIONS)
     return f"""## Where joining helps
 
-Every run answers [three questions](reports.md#the-three-questions). The table above shows the first, and this one shows
-the other two.
+On an owner's own images, joining gains little. Every run also answers
+[two more questions](reports.md#the-three-questions):
 
-{_table(found, rows)}
+{_table(found, _named(found, names))}
+Balanced accuracy gives each class the same weight. By that measure, joining helps a lot only on the last four sets,
+whose owners are simulated. The last row shows how badly a local-only model transfers to the other owners; compare it
+with the joint model in the first table.
+
 ![The local-only and the joint model on each set](images/photos.png)
 
-- **Balanced accuracy** gives each class the same weight. By that measure, joining helps a lot only on the last four
-  sets, whose owners are simulated.
-- **The other owners' images** show how badly a local-only model transfers. The other owners' local-only models classify
-  each owner's test images, and so does the joint model. All these owners trained the joint model, so its row repeats
-  the table above. It says nothing about [a new owner](#a-new-owner).
-
-With a few hundred images per owner, even a large gain may not be significant. This table counts how many of the
-{len(found.runs)} runs found a significant difference between the joint and the local-only model:
-
-{markdown.table(["question", "significant gain", "significant loss"], counts).strip()}
+With a few hundred images per owner, even a large gain may not be significant. Of the {len(found.runs)} runs,
+{others} gained significantly on the other owners' images, {own} on the owners' own images, and {balanced} in balanced
+accuracy. There were {losses or "no"} significant losses.
 """
 
 
-def _fixed_split(found: Table) -> str:
-    rows = _named(found, {"pooled": "pooled", "embedding": "`logistic` without inner blocks", "joint": JOINT})
+def _significant(found: Table, question: str, sign: int = 1) -> int:
+    return sum(run.numbers[f"{question}_sign"] == sign for run in found.runs)
+
+
+def _inner_blocks(found: Table) -> str:
+    *without, mean_without = found.means("logistic", "embedding")
+    *inner, mean_inner = found.means("logistic", "joint")
+    gains = [after - before for before, after in zip(without, inner, strict=True)]
     return f"""## Inner blocks
 
-`make bench-photos SETS=FOLDER` also measures what the features of intermediate layers add. These runs have a 60/20/20
-split, fp32 and 20 rounds, and the table has means of {experiments.SEEDS} seeds. {markdown.by_commit(found.where)}
-
-{_table(found, rows)}"""
+[Inner blocks](accuracy.md#inner-blocks) added {mean_inner - mean_without:.1f} points on average, and between
+{min(gains):.1f} and {max(gains):.1f} on each of {len(gains)} sets (`--table recommended`).
+{markdown.by_commit(found.where)}
+"""
 
 
 def _visitors(found: Table) -> str:
     gains = [100 * (run.numbers["held_out_owners"] - run.numbers["held_out_visitors"]) for run in found.runs]
-    return f"""For a new owner, who took no part, inner blocks changed the balanced accuracy by {min(gains):+.0f} to
-{max(gains):+.0f} points.
+    return f"""For a new owner, they changed the balanced accuracy by {min(gains):+.0f} to {max(gains):+.0f} points
+(`--table visitors`).
 """
 
 
@@ -103,35 +105,30 @@ def _siglip2(found: Table, main: Table) -> str:
     validation, test = (_mean(found, number=n) - _mean(main.like(found), number=n) for n in ("validation", "joint"))
     return f"""## SigLIP 2
 
-The same command replaces SigLIP with SigLIP 2 on {len(found.columns)} sets, with {experiments.CONDITION_SEEDS} seeds.
-That changes the validation accuracy by {validation:+.1f} points, and the test accuracy by {test:+.1f}.
-So `init` chooses SigLIP, which is smaller.
+On {len(found.columns)} sets, SigLIP 2 changed the validation accuracy by {validation:+.1f} points, and the test
+accuracy by {test:+.1f} (`--table siglip2`). {markdown.by_commit(found.where)}
 """
 
 
-def _methods(found: Table, prompts: Table) -> str:
-    rows = {all_methods.label(row): found.means(row, "joint") for row in found.rows} | {
-        "*pooled*": found.means("logistic", "pooled")
-    }
+def _methods(found: Table, prompts: Table, dealt: Table) -> str:
+    means = {row: _mean(found, row) for row in found.rows}
+    ranked = sorted(means, key=lambda row: -means[row])
+    rows = [[all_methods.label(row), f"{means[row]:.1f}", *choice.accuracies(dealt, row)] for row in ranked]
     images = sum(run.numbers["images"] for run in found.runs if run.row == "logistic")
+    stamps = " ".join(dict.fromkeys(markdown.by_commit(table.where) for table in (found, dealt)))
     return f"""## All methods
 
-`python -m benchmarks.photos SETS --table methods` takes the sets with real owners, and sets a third of each aside.
-Every method runs once on the rest, with the file from `init` and its own name after `method:`. Each owner's model
-then classifies its share of the same {images:,.0f} images. {markdown.by_commit(found.where)}
+With `--table methods`, each method runs once on the sets with real owners, and classifies the same {images:,.0f}
+held-out images. Pooled data reach {_mean(found, number="pooled"):.1f} % there. {stamps}
 
-{_table(found, dict(sorted(rows.items(), key=lambda row: -row[1][-1])))}
-- **The table compares Quorate's defaults, and not the papers' ideas.** `logistic`, `fedclip` and *pooled* train on
-  all of the run's images, and the methods with [standardised features](methods.md#standardised-features) on seven
-  eighths. We chose the settings of these on the training images of all sets but `pacs`. We had seen an earlier
-  table when we chose the last ones, so the figures may flatter these methods a little.
-- `gda`, `ridge` and `local_only` read only the embedding, and train on 60 %. So use the first table to
-  judge what joining gains.
-- `promptfl` is slow, so `--table prompts` gives it only {all_methods.PROMPT_VERSIONS} rounds. Its mean was
-  {_mean(prompts, "promptfl"):.1f} %. {markdown.by_commit(prompts.where)}
-- Methods that need public images got those of another set, which is a poor choice for distillation.
-- [`lora`](lora.md#measurements) and [`clipped_logistic`](private-runs.md#the-cost-in-accuracy) have their own
-  measurements.
+{markdown.table(["", "real owners", *choice.DEALS], rows)}
+**The table compares Quorate's defaults, and not the papers' ideas.** We tuned most methods with three of these sets,
+which may flatter them. `logistic` and `fedclip` train on all of a run's images, and most others on seven eighths.
+`gda`, `ridge` and `local_only` train on 60 % and have no inner blocks. Distillation used another set as its
+public images, which is a poor choice.
+
+`promptfl` is slow, and reached {_mean(prompts, "promptfl"):.1f} % in {all_methods.PROMPT_VERSIONS} rounds
+(`--table prompts`). {markdown.by_commit(prompts.where)}
 """
 
 

@@ -1,4 +1,4 @@
-"""What epsilon 3 costs with more and more images, beside Opacus, on the same test images: docs/private-runs.md."""
+"""What epsilon 3 costs with more and more images, beside Opacus, on the same test images: docs/privacy.md."""
 
 import json
 import shutil

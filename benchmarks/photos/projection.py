@@ -1,4 +1,4 @@
-"""Whether the sums without an owner give away the constants that it has sent in round 1: docs/masked-rounds.md.
+"""Whether the sums without an owner give away the constants that it sent in round 1: docs/reference/rounds.md.
 
 If the rows of an update are weighted sums of features, the sums without one owner span the others' features. A
 projection then takes the others out of the first sum. Each cell has two figures:

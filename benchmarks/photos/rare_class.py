@@ -1,4 +1,4 @@
-"""What a run says and delivers with two tiny owners and a rare class: docs/small-owners.md.
+"""What a run says and delivers with two tiny owners and a rare class: docs/accuracy.md.
 
 Each class in turn has 12 images, and the others 40. Two owners have three images each, and a third has the rest.
 All other images of the set are the fresh ones, weighted like the classes of the run.

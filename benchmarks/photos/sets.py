@@ -18,7 +18,9 @@ def sets_in(folder: Path) -> list[Path]:
     visible = (path for path in folder.iterdir() if path.is_dir() and not path.name.startswith((".", "_")))
     sets = sorted(path for path in visible if path.name not in OTHER_SAMPLES)
     if not sets:
-        raise click.UsageError(f"{folder} has no set for this benchmark: build one as docs/samples.md describes")
+        raise click.UsageError(
+            f"{folder} has no set for this benchmark: build one as docs/reference/measurements.md describes"
+        )
     return sets
 
 

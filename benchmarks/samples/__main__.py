@@ -1,4 +1,4 @@
-"""The command that builds the samples. docs/samples.md describes it."""
+"""The command that builds the samples. docs/reference/measurements.md describes it."""
 
 import sys
 from pathlib import Path

@@ -1,6 +1,6 @@
 """The results as a Markdown table, and the sentences that follow from them."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from statistics import fmean, median
 from textwrap import fill
@@ -12,22 +12,26 @@ from benchmarks.stragglers.results import Measured, Release, Trial
 from quorate.infra.terminal.formatting import counted
 
 IN_WORDS: dict[cases.Trouble, str] = {
-    "slow": "one site is slow",
-    "random": "tasks are slow at random",
-    "encodes": "one site has an empty cache",
-    "slow-line": "one site has a slow line",
-    "dies-in-training": "one site dies",
-    "healthy": "nothing",
+    "slow": "a slow site",
+    "random": "random delays",
+    "encodes": "an empty cache",
+    "slow-line": "a slow line",
+    "dies-in-training": "a dead site",
+    "healthy": "healthy sites",
 }
 """In the order of the table."""
 MEANINGS = {
     "slow": f"A slow site is stopped for {SLOWER_BY - 1}/{SLOWER_BY} of the time.",
-    "random": f"At random, each training task is slowed like that with a chance of {cases.SLOW_CHANCE:g}, with the "
-    "same draws in both runs.",
-    "encodes": "The site with the empty cache has just started, and is not slowed. Both runs wait for it.",
-    "slow-line": f"The slow line carries {cases.LINE_BITS_PER_S / 1e6:g} Mbit/s in each direction.",
-    "dies-in-training": f"A site dies at version {cases.DIES_AFTER_VERSION}, and the mean accuracy then lacks it.",
+    "random": f"With random delays, {100 * cases.SLOW_CHANCE:.0f} % of the training tasks are slowed like that.",
+    "encodes": "A site with an empty cache must first encode its images, and both runs wait for it.",
+    "slow-line": f"The slow line carries {cases.LINE_BITS_PER_S / 1e6:g} Mbit/s.",
+    "dies-in-training": f"The dead site is killed at version {cases.DIES_AFTER_VERSION}, and has no accuracy.",
 }
+SAME_MEMBERS_MEANING = "With [`same_members`](masked-rounds.md#demand-the-same-members), every sum has all sites."
+COLUMNS = (
+    "case", "method", "default", "synchronous", "ratio", "first model", "report", "MB", "mean accuracy, %",
+    "at that site, %",
+)  # fmt: skip
 CLEAR_SHARE = 0.1
 """A smaller difference of two times counts as none."""
 BUSY = 5.0
@@ -48,7 +52,7 @@ class Row:
 
     @property
     def method(self) -> str:
-        return f"`{self.case.method}`" + " with `same_members`" * self.case.has_same_members
+        return f"`{self.case.method}`" + ", `same_members`" * self.case.has_same_members
 
     @property
     def arms(self) -> list[Trial]:
@@ -71,7 +75,7 @@ class Row:
 
 
 def rows(results: Mapping[str, Measured]) -> list[Row]:
-    """Those of the cases that were measured. A first run has a sentence instead."""
+    """Those of the cases that were measured. A first run has a sentence in the full report instead."""
     found, listed = [], (case for case in CASES.values() if case.trouble in IN_WORDS)
     for case in sorted(listed, key=lambda case: (list(IN_WORDS).index(case.trouble), case.method)):
         if not case.is_synchronous and (measured := results.get(case.name)):
@@ -87,45 +91,51 @@ def section(results: Mapping[str, Measured]) -> str:
     used = {row.case.method for row in shown}
     backbones = [f"`{method}` has the backbone `{name}`." for method, name in cases.BACKBONES.items() if method in used]
     usual = [row for row in shown if not row.case.has_same_members]
-    findings = (
-        *_comparison(usual),
-        *_same_draws(results),
-        *_same_members(results),
-        *_slowness(usual),
-        *_limits(shown),
-        *_deaths(shown),
-        *_first_run(results),
-        *_beside(shown),
-    )
-    lacking = any(trial.bytes_key_holder is None for row in shown for trial in row.arms)
+    meanings += [SAME_MEMBERS_MEANING] if usual != shown else []
+    findings = (*_comparison(usual), *_same_draws(results), *_slowness(usual), *_deaths(shown))
+    columns = ["case", "method", "runs", "default", "synchronous", "mean accuracy, %", "at that site, %"]
     legend = (
-        "Times are seconds from `submit`. The first two are those to the final model, and the ratio is theirs. In the "
-        "later columns, the synchronous figure is in parentheses. The *first model* is the first trained version. "
-        + ("MB with a + lack the key holder's." if lacking else "MB include the key holder's.")
+        "Times run from `quorate submit` to the final model, in the median run. The synchronous accuracy is "
+        f"in parentheses. {_origins(shown)} {_busy(shown)}"
     )
     return f"""## Real sites
 
-`python -m benchmarks.stragglers SETS/blood-cells --split` runs a coordinator, a key holder and four invited sites,
-which share one machine. The largest of the three laboratories is split into two sites, and features are cached. The
-*default* run is what `init --method` writes, so it uses secure aggregation. Its rounds are asynchronous, except that
-masked `logistic` [waits for every site](masked-rounds.md#the-rules). The *synchronous* run only adds
-`rounds.quorum: 4`, so that each round waits for a whole task of every live site.
+A coordinator, a key holder and four sites share one machine, and the features are cached. The *default* run is what
+`quorate init --method METHOD` writes, with secure aggregation. Its rounds are asynchronous, except that masked
+`logistic` [waits for every site](masked-rounds.md#rounds-that-wait). The *synchronous* run adds `rounds.quorum: 4`, so
+each round waits for every live site.
 
 {_wrapped(" ".join([*meanings, *backbones]))}
 
+{_table(shown, columns)}
+{_wrapped(legend)}
+
+**The times are noisy:** runs of one case can differ by half. They also depend on the machine, and on a slower one we
+have seen asynchronous rounds lose with random delays. With `lora`, one test image of the slow site is worth 9 points.
+
+{_bullets(findings)}
+![FedCLIP's tasks at four sites, of which one is slow](images/timelines.svg)
+"""
+
+
+def details(results: Mapping[str, Measured]) -> str:
+    """The section of the full report."""
+    shown = rows(results)
+    return f"""## Real sites
+
+docs/benchmarks.md describes the cases. Times are seconds from `submit`. The first two are those to the final model, and
+the ratio is theirs. In the later columns, the synchronous figure is in parentheses. The *first model* is the first
+trained version. MB include the key holder's, unless they have a +.
+
 {summary(results)}
-{_wrapped(f"{legend} {_origins(shown)} {_busy(shown)}")}
+{_wrapped(f"{_origins(shown)} {_busy(shown)}")}
 
-**The times are noisy, and depend on the machine.** Runs of one case can differ by half. With `lora`, one test image of
-the slow site is 9 points.
-
-""" + "".join(f"{_wrapped(f'- {finding}', '  ')}\n" for finding in findings)
+{_bullets([*_same_members(results), *_first_run(results)])}"""
 
 
 def summary(results: Mapping[str, Measured]) -> str:
-    """The table in docs/benchmarks.md."""
-    heads = ["what happens", "method", "default", "synchronous", "ratio", "first model", "report", "MB"]
-    return table([*heads, "mean accuracy, %", "at that site, %"], [_cells(row) for row in rows(results)])
+    """The whole table."""
+    return _table(rows(results), COLUMNS)
 
 
 def goals(results: Mapping[str, Measured]) -> Iterator[str]:
@@ -154,23 +164,28 @@ def duration(trial: Trial) -> str:
     return f"the model after {trial.final_seconds:.0f} s, the report after {trial.seconds:.0f} s, {facts}"
 
 
-def _cells(row: Row) -> list[str]:
+def _table(shown: list[Row], columns: Sequence[str]) -> str:
+    return table(list(columns), [[cells[name] for name in columns] for cells in map(_cells, shown)])
+
+
+def _cells(row: Row) -> dict[str, str]:
     def both(figure: Callable[[Trial], str]) -> str:
         ours, *others = (figure(trial) if trial.has_result else "" for trial in row.arms)
         return " ".join(filter(None, [ours, *(f"({other})" for other in others if other)]))
 
-    return [
-        IN_WORDS[row.case.trouble],
-        row.method,
-        _final(row.trial),
-        _final(row.baseline) if row.baseline else "",
-        f"**{row.ratio:.2f}**" if row.ratio else "",
-        both(lambda trial: f"{trial.first_seconds:.0f}" if trial.first_seconds else ""),
-        both(lambda trial: f"{trial.seconds:.0f}"),
-        both(_megabytes),
-        both(lambda trial: _percent(trial.accuracy)),
-        both(lambda trial: _percent(row.own_accuracy(trial))),
-    ]
+    return {
+        "case": IN_WORDS[row.case.trouble],
+        "method": row.method,
+        "runs": str(len(row.measured.releases[0].trials)),
+        "default": _final(row.trial),
+        "synchronous": _final(row.baseline) if row.baseline else "",
+        "ratio": f"**{row.ratio:.2f}**" if row.ratio else "",
+        "first model": both(lambda trial: f"{trial.first_seconds:.0f}" if trial.first_seconds else ""),
+        "report": both(lambda trial: f"{trial.seconds:.0f}"),
+        "MB": both(_megabytes),
+        "mean accuracy, %": both(lambda trial: _percent(trial.accuracy)),
+        "at that site, %": both(lambda trial: _percent(row.own_accuracy(trial))),
+    }
 
 
 def _final(trial: Trial) -> str:
@@ -187,23 +202,20 @@ def _percent(share: float | None) -> str:
 
 
 def _origins(shown: list[Row]) -> str:
-    names: dict[str, list[str]] = {}
-    for row in shown:
-        runs = len(row.measured.releases[0].trials)
-        which = f"the median of {runs} runs" if runs > 1 else "a single run"
-        name = f"{row.method} (*{IN_WORDS[row.case.trouble]}*)"
-        names.setdefault(f"{which} {by_commit(row.measured.where)}", []).append(name)
-    if not names:
-        return ""
-    usual, *others = sorted(names, key=lambda origin: -len(names[origin]))
-    return " ".join(
-        [f"Each figure is from {usual}.", *(f"For {' and '.join(names[o])}, it is from {o}." for o in others)]
+    """The commit and machine of most rows, and then those of each other row."""
+    stamps = [by_commit(row.measured.where) for row in shown]
+    usual = max(stamps, key=stamps.count, default="")
+    others = (
+        f"{row.method} with {IN_WORDS[row.case.trouble]} was measured separately. {own}"
+        for row, own in zip(shown, stamps, strict=True)
+        if own != usual
     )
+    return " ".join([usual, *others])
 
 
 def _busy(shown: list[Row]) -> str:
     troubles = dict.fromkeys(IN_WORDS[row.case.trouble] for row in shown if any(t.load > BUSY for t in row.arms))
-    return f"Other work shared the machine in the runs where *{'* or *'.join(troubles)}*." if troubles else ""
+    return f"Other work shared the machine in the runs with {' or '.join(troubles)}." if troubles else ""
 
 
 def _comparison(shown: list[Row]) -> Iterator[str]:
@@ -212,14 +224,13 @@ def _comparison(shown: list[Row]) -> Iterator[str]:
         return
     faster = sum(ratio <= 1 - CLEAR_SHARE for _, _, ratio in pairs)
     slower = sum(ratio >= 1 + CLEAR_SHARE for _, _, ratio in pairs)
-    yield (
-        f"Asynchronous rounds were at least {100 * CLEAR_SHARE:.0f} % faster in {faster or 'none'} of {len(pairs)} "
-        f"comparisons, and that much slower in {slower or 'none'}."
-    )
     means = _changes([(row.trial.accuracy, baseline.accuracy) for row, baseline, _ in pairs])
     own = _changes([(row.own_accuracy(row.trial), row.own_accuracy(baseline)) for row, baseline, _ in pairs])
-    if means:
-        yield f"They changed the mean accuracy by {means}" + (f", and that site's by {own}." if own else ".")
+    accuracy = f" They changed the mean accuracy by {means}" + (f", and that site's by {own}." if own else ".")
+    yield (
+        f"Asynchronous rounds were at least {100 * CLEAR_SHARE:.0f} % faster in {faster or 'none'} of {len(pairs)} "
+        f"comparisons, and that much slower in {slower or 'none'}.{accuracy if means else ''}"
+    )
 
 
 def _changes(pairs: list[tuple[float | None, float | None]]) -> str:
@@ -233,25 +244,11 @@ def _slowness(shown: list[Row]) -> Iterator[str]:
     for row in shown:
         seconds = dict(row.baseline.training_s) if row.baseline and row.case.trouble == "slow" else {}
         if (own := seconds.pop(row.measured.troubled, None)) and seconds:
-            factors.append(f"{own / median(seconds.values()):.1f} for `{row.case.method}`")
+            factors.append(f"{own / median(seconds.values()):.1f} with `{row.case.method}`")
     if factors:
         yield (
-            "The sites share the cores, so the slow one gains while the others wait. In synchronous rounds, its tasks "
-            f"were longer than theirs by a factor of {', '.join(factors)}."
-        )
-
-
-def _limits(shown: list[Row]) -> Iterator[str]:
-    """What a run with a slow site cannot save."""
-    valid = {row.case: row.trial for row in shown if row.trial.is_valid}
-    pairs = {m: (valid.get(Case(m, "slow")), valid.get(Case(m, "healthy"))) for m in cases.METHODS}
-    lost = [
-        f"{slow.final_seconds - ok.final_seconds:.0f} s with `{m}`" for m, (slow, ok) in pairs.items() if slow and ok
-    ]
-    if lost:
-        yield (
-            f"Against a healthy run, the slow site cost {', '.join(lost)}. Its first task is whole, and the run waits "
-            "for its last scores."
+            "The sites share the cores, so the slow one catches up while the others wait. Its whole tasks were "
+            f"longer than theirs by a factor of {' and '.join(factors)}."
         )
 
 
@@ -266,9 +263,8 @@ def _same_draws(results: Mapping[str, Measured]) -> Iterator[str]:
     if len(pairs) > 1:
         ratios = ", ".join(f"{ours.final_seconds / theirs.final_seconds:.2f}" for ours, theirs in pairs)
         yield (
-            f"With random delays, the runs took {ratios} of the time of the synchronous run with the same draws, and "
-            f"changed the accuracy by {_changes([(ours.accuracy, theirs.accuracy) for ours, theirs in pairs])}. "
-            "With masks, a round needs three of four sites, so two slow tasks at once still hold it up."
+            f"With the same random delays in both, the default runs took {ratios} of the synchronous time. A masked "
+            "round needs three of the four sites, so two slow tasks at once hold it up."
         )
 
 
@@ -279,12 +275,9 @@ def _same_members(results: Mapping[str, Measured]) -> Iterator[str]:
     if len(found) < 3 or not all(one.is_like(found[0]) and one.typical.is_valid for one in found):
         return
     demanded, default, synchronous = map(_range_of_times, found)
-    tasks = found[0].typical.timeline.tasks.get(found[0].troubled, [])
     yield (
-        f"If a fast site has [`same_members`](masked-rounds.md#demand-the-same-members), every round waits for the "
-        f"slow one. That took {demanded}, against {default} by default and {synchronous} with synchronous rounds. "
-        f"Of the slow site's {len(tasks)} tasks, {sum(task.share < 1 for task in tasks)} were short. Short tasks "
-        "do not help a slow line, and a dead site pauses such a run."
+        f"If a site demands `same_members`, every round waits for the slow site. Those runs took {demanded}, against "
+        f"{default} by default and {synchronous} with synchronous rounds."
     )
 
 
@@ -299,22 +292,18 @@ def _deaths(shown: list[Row]) -> Iterator[str]:
         healthy = valid.get(Case(case.method, "healthy"))
         if case.trouble == "dies-in-training" and healthy and healthy.measured.is_like(dead.measured):
             after, before = (_percent(row.accuracy_of_others()) for row in (dead, healthy))
-            yield f"After a death, the other sites had {after} % with `{case.method}`, instead of {before} %."
+            yield f"With a dead site, the other sites reached {after} %, against {before} % in a healthy run."
 
 
 def _first_run(results: Mapping[str, Measured]) -> Iterator[str]:
     if (found := results.get(FIRST_RUN.name)) is None or not found.typical.is_valid:
         return
-    ours, *others = found.releases
-    beside = "".join(
-        f" With {other.version} that was {100 * _most_idle(other):.0f} % and {other.typical.final_seconds:.0f} s."
-        for other in others
-    )
+    ours = found.releases[0]
     yield (
         f"In a first run, all caches are empty and one site is slow ({found.images}). Between its list of images and "
-        f"its last feature, no site was idle for more than {100 * _most_idle(ours):.0f} % of the time, and the final "
-        f"model came after {ours.typical.final_seconds:.0f} s.{beside} Times are medians of "
-        f"{counted(len(ours.trials), 'run')} {by_commit(found.where)}."
+        f"its last feature, no site was idle for more than {100 * _most_idle(ours):.0f} % of the time. The final model "
+        f"came after {ours.typical.final_seconds:.0f} s, as the median of {counted(len(ours.trials), 'run')}. "
+        f"{by_commit(found.where)}"
     )
 
 
@@ -323,21 +312,14 @@ def _most_idle(release: Release) -> float:
     return max((share for trial in release.trials for share in trial.idle_shares.values()), default=0.0)
 
 
-def _beside(shown: list[Row]) -> Iterator[str]:
-    for row in shown:
-        if other := _other_release(row.measured):
-            ours, theirs = row.trial.final_seconds, other.final_seconds
-            yield (
-                f"With `--beside`, a healthy `{row.case.method}` run had its model in {ours / theirs:.2f} of the time "
-                f"of {row.measured.releases[1].version}: {ours:.0f} s against {theirs:.0f} s. Their accuracies were "
-                f"{_percent(row.trial.accuracy)} % and {_percent(other.accuracy)} %."
-            )
-
-
 def _other_release(measured: Measured) -> Trial | None:
     """Its run, if both are valid."""
     others = (release.typical for release in measured.releases[1:])
     return next((other for other in others if other.is_valid and measured.typical.is_valid), None)
+
+
+def _bullets(sentences: Iterable[str]) -> str:
+    return "".join(f"{_wrapped(f'- {sentence}', '  ')}\n" for sentence in sentences)
 
 
 def _wrapped(text: str, indent: str = "") -> str:

@@ -3,6 +3,9 @@
 `python -m benchmarks.tower.int8 IMAGES` needs a processor without bf16. Install `openvino` and `nncf` for their rows.
 One thread works, and its CPU time counts. The figures go to benchmarks/results/tower/int8.json.
 
+On the AMD EPYC, each int8 mode of ONNX Runtime 1.32 and OpenVINO 2026.5 was either slower than Quorate's, or had about
+five times the error in its features.
+
 ONNX Runtime with one range per image was faster than Quorate, but we did not measure what its larger error costs in
 accuracy. OpenVINO's calibrated model does run in int8, but those kernels were slow on the AMD EPYC.
 """
@@ -140,7 +143,7 @@ def compare(images: Path, folder: Path, *, with_peers: bool = True) -> Compariso
 
 
 def summary(file: Path = FILE) -> str:
-    """The table of the stored results. docs/measured-speed.md quotes Quorate's times."""
+    """The table of the stored results. docs/reference/measurements.md quotes Quorate's times."""
     row = Comparison.model_validate_json(file.read_text(encoding="utf-8"))
     cells = [
         [name, f"{median(seconds) / FILES:.2f}", f"{1 / row.ratio(name):.2f}",

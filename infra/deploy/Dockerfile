@@ -45,7 +45,7 @@ RUN python -m venv --without-pip /opt/venv
 # With the cache mount, downloads are not part of the layers, and a changed pin does not download gigabytes again.
 RUN --mount=type=cache,target=/root/.cache/pip --mount=type=bind,source=requirements/base.txt,target=/base.txt \
     pip --python /opt/venv install --no-compile --no-deps --require-hashes -r base.txt
-# TORCH_BUILD is auto, cpu, cuda or cuda12 (docs/docker.md). A build sees no GPU, so auto prefers the CPU build.
+# TORCH_BUILD is auto, cpu, cuda or cuda12 (docs/compose.md). A build sees no GPU, so auto prefers the CPU build.
 # TORCH_REQUIREMENTS overrides it: a requirements file in this folder, which may have its own --index-url. Hashes are
 # checked if it has any.
 ARG TORCH_BUILD=auto

@@ -10,6 +10,9 @@ succeeded, and lists lost tasks under a worker named `orchestrator`. `celery eve
 
 After a restart, a key holder keeps its row, and so does a site with a key on the same machine. Other workers get a new
 row. The key holder of compose.yaml cannot reach the broker, so it has none.
+
+With Sentinel, the page Broker counts waiting tasks only in database 0, through the first Sentinel, whose user needs
+`+sentinel|masters`.
 """
 
 import re

@@ -20,7 +20,8 @@ class Ca2fl(Plugin, Aggregator):
     """
 
     when = (
-        "Fast owners answer more often than slow ones that have non-IID data. Try `quorate run experiments/ca2fl.yaml`."
+        "Fast owners answer more often than slow ones that have non-IID data. Try `quorate run stragglers --set "
+        "aggregator=ca2fl`."
     )
     costs = (
         "The last update of each owner stays in the store, and the orchestrator reads it again with the next one, so "

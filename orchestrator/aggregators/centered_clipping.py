@@ -20,7 +20,7 @@ class CenteredClipping(Plugin, StackedAggregator):
 
     when = (
         "Some owners may be hostile, and successive steps are similar. Too low a `tau` slows training. Try `quorate "
-        "run experiments/robust.yaml --set 'aggregator={name: centered_clipping, params: {tau: 0.5}}'`."
+        "run stragglers --set 'aggregator={name: centered_clipping, params: {tau: 0.5}}'`."
     )
     costs = (
         "All decoded updates of a version are in memory at once, with `steps` passes over them. The state holds one "

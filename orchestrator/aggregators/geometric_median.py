@@ -19,8 +19,7 @@ class GeometricMedian(Plugin, StackedAggregator):
 
     when = (
         "Less than half of the weight is hostile, and you trust the reported image counts. Against huge updates, leave "
-        "`steps` high or set `rounds.max_norm`. Try `quorate run experiments/robust.yaml --set 'aggregator={name: "
-        "geometric_median}'`."
+        "`steps` high or set `rounds.max_norm`. Try `quorate run stragglers --set aggregator=geometric_median`."
     )
     costs = (
         "All decoded updates of a version are in memory at once, with up to `steps` passes over them. rounds.floor "

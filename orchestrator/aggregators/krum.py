@@ -16,9 +16,8 @@ class Krum(StackedAggregator):
     """
 
     when = (
-        "Some owners may be hostile, and honest ones are similar. `rounds.floor` must be at least 2 `hostile` + 3. "
-        "Try `quorate run experiments/robust.yaml --set 'aggregator={name: krum, params: {hostile: 2}}' --set "
-        "rounds.floor=7`."
+        "Some owners may be hostile, and honest ones are similar. `rounds.floor` must be at least 2 `hostile` + 3. Try "
+        "`quorate run stragglers --set 'aggregator={name: krum, params: {hostile: 2, multi: 3}}' --set rounds.floor=7`."
     )
     costs = (
         "All decoded updates of a version are in memory at once, and every pair of them is compared. With `multi: 1` "

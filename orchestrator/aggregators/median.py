@@ -16,8 +16,8 @@ class Median(StackedAggregator):
     """
 
     when = (
-        "Fewer than half of the owners may be hostile, and honest ones are similar. Try `quorate run "
-        "experiments/robust.yaml`, which uses it."
+        "Fewer than half of the owners may be hostile, and honest ones are similar. Try `quorate run stragglers --set "
+        "aggregator=median`."
     )
     costs = (
         "All decoded updates of a version are in memory at once, and each number is sorted. rounds.floor must be above "

@@ -16,8 +16,8 @@ class NormBound(StackedAggregator):
     """
 
     when = (
-        "Updates may be far too long, and honest owners differ. It misses wrong updates within the bound. Try "
-        "`quorate run experiments/robust.yaml --set 'aggregator={name: norm_bound, params: {bound: 1.0}}'`."
+        "Updates may be far too long, and honest owners differ. It misses wrong updates within the bound. Try `quorate "
+        "run stragglers --set 'aggregator={name: norm_bound, params: {bound: 1.0}}'`."
     )
     costs = (
         "All decoded updates of a version are in memory at once, and the norm of each is computed. A bound that is too "

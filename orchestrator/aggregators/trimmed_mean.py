@@ -16,7 +16,7 @@ class TrimmedMean(StackedAggregator):
 
     when = (
         "Like `median`, if you know how many owners may be hostile. It uses more of the honest updates. Try `quorate "
-        "run experiments/robust.yaml --set 'aggregator={name: trimmed_mean, params: {hostile: 2}}'`."
+        "run stragglers --set 'aggregator={name: trimmed_mean, params: {hostile: 2}}'`."
     )
     costs = (
         "All decoded updates of a version are in memory at once, and each number is sorted. rounds.floor must be above "

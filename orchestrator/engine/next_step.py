@@ -1,4 +1,4 @@
-"""What a run does next, at its start and once it has version 0 (docs/rounds.md). No I/O, no clock."""
+"""What a run does next, at its start and once it has version 0 (docs/reference/rounds.md). No I/O, no clock."""
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass

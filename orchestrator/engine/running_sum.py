@@ -1,4 +1,4 @@
-"""The weighted mean of the owners' latest models, in a run whose masks hide each of them (docs/privacy.md).
+"""The weighted mean of the owners' latest models, in a run whose masks hide each (docs/reference/rounds.md).
 
 An owner's model is a published version plus its update. So the server only needs the sum of the latest weighted
 updates, the *shares*. An owner masks the difference between its new share and its previous one. Each version adds at

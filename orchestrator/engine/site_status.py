@@ -1,6 +1,6 @@
-"""The status of each site, and until when the run keeps its place (docs/rounds.md). Pure functions: no I/O, no clock.
+"""The status of each site, and until when the run keeps its place. Pure functions: no I/O, no clock.
 
-`_status` is the table of the manual. The start and the rounds differ only in how long they keep a place.
+`_status` is the table of docs/reference/rounds.md. The start and the rounds differ only in how long they keep a place.
 """
 
 from dataclasses import dataclass

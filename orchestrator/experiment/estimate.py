@@ -1,6 +1,6 @@
 """Estimates the memory, the disk space and the traffic of a run from the shapes of its tensors. All sizes are bytes.
 
-It encodes nothing, and loads weights only for the method `lora`. docs/scale.md explains how to read the estimate.
+It encodes nothing, and loads weights only for the method `lora`. docs/operations.md explains how to read the estimate.
 """
 
 import copy

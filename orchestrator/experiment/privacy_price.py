@@ -11,7 +11,7 @@ from quorate.schemas.experiment import Experiment
 
 PRICES = ((400, "up to 4"), (150, "up to 7"), (50, "1 to 15"), (15, "5 to 30"), (0, "15 or more"))
 """Points of accuracy, by the least training units per class and per standard deviation of the whole run's noise.
-The ranges are rounded from the measurements in docs/private-runs.md."""
+The ranges are rounded from the measurements in docs/privacy.md."""
 
 RARE = 0.2
 """A class is rare if it has less than this share of the images of the commonest."""

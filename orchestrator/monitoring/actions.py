@@ -61,15 +61,19 @@ def _cure(run: str, site: str, trouble: Trouble) -> Action:
 
 
 def _upgrades(versions: Mapping[str, str]) -> Iterator[Action]:
-    """Ask each older site to upgrade. docs/upgrade.md has the main limits of such sites, and these are the others.
+    """Ask each older site to upgrade. schemas/worker_needs.py has the keys that it lacks, and these are other limits.
 
+    Before 0.38, its ledger does not say that masked sums single it out.
+    Before 0.33, it does not check the model for new owners class by class, nor learn of a run's end while idle.
+    Before 0.32, it reports neither its privacy budget nor its enrolment before a run.
+    Before 0.25, it does not compare with an earlier model that has other settings.
     Before 0.24, a site finishes a task that is no longer needed.
     Before 0.23, it sends its scores together with its comparison, so the model waits for both.
     Before 0.21, it does not tell the new names of renamed classes.
     Before 0.19, it reports no progress, so it has only `start_s` to describe its data.
     Before 0.16, if it hangs, a run with `min_updates` waits ten deadlines for it instead of two.
     Before 0.12, it may exit when the coordinator's disk is full. Celery Flower shows no tasks of such a key holder.
-    Before 0.9, it does not announce its classes, and its images are not used for calibration.
+    Before 0.9, it supports no flags and does not announce its classes, and its images are not used for calibration.
     Before 0.8, it answers only the first question of the report, and its interval ignores patients.
     """
     for site, version in sorted(versions.items()):

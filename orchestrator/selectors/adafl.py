@@ -28,7 +28,7 @@ class AdaFL(Selector):
 
     when = (
         "Uploads are expensive, and some owners have rare data. It needs `refill: at_close`. Try `quorate run "
-        "experiments/adafl.yaml`."
+        "stragglers --set 'selector={name: adafl, params: {over: 20, start: 0.5, end: 1.0}}'`."
     )
     costs = (
         "The orchestrator computes a norm of each counted update, which it has read anyway. Early versions are made of "

@@ -57,7 +57,7 @@ class Oort(Selector):
 
     when = (
         "Rounds wait for slow owners whose classes others have too. Set `weight: uniform`, because it already favours "
-        "large owners. Try `quorate run experiments/oort.yaml`."
+        "large owners. Try `quorate run stragglers --set selector=oort --set rounds.in_flight=8`."
     )
     costs = (
         "Four numbers per owner in every commit. Owners that are slow or have a low loss are asked less often, some "

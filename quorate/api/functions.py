@@ -40,6 +40,49 @@ Source = str | Path | Mapping[str, Any] | Experiment
 
 FEDCLIP_PARAMS = {"preset", "optimiser", "lr", "weight_decay", "loss", "batch", "epochs", "weight"}
 
+USE_TRAIN = "for datasets in Python, call quorate.train({'north': dataset, 'south': other})"
+
+
+@python_hints()
+def train(
+    owners: Mapping[str, Any],
+    *,
+    classes: Sequence[str] | Mapping[Any, str] | None = None,
+    method: str | Mapping[str, Any] | None = None,
+    backbone: str | None = None,
+    epsilon: float | None = None,
+    public: str | Path | None = None,
+    name: str | None = None,
+    callback: "Callable[[Progress], object] | None" = None,
+    verbose: int = True,
+    **changes: Any,
+) -> Result:
+    """Train on a dataset for each owner, with the current defaults, and return the result.
+
+    owners: by name, a dataset of torch or Hugging Face, or any iterable; or a dict of these by split. An item is
+    `(image, label)`, or a dict with `image`, `label` or `caption`, and optionally `group` and `split`. An image is as
+    in `Result.predict`, but floats must be from 0 to 1. A label is a name, an integer, or a list of these.
+    classes: the names of integer labels, unless the dataset has them. A dict renames classes: `{"n01": "tench"}`.
+    method, backbone, epsilon, public: as in `init`. name, callback, verbose, changes: as in `run`.
+
+    The images are copied to `python/` in QUORATE_CACHE, and stay there. Raises what `init` and `run` raise.
+    """
+    logs.set_up_library()
+    from quorate.api.dataset_copy import copy_datasets, refuse_other_copy, without_table  # noqa: PLC0415
+    from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
+
+    if isinstance(method, Mapping):
+        changes, method = {**changes, "method": method}, method.get("name")
+    if isinstance(classes, set) or not isinstance(classes := _plain(classes), list | dict | None):
+        raise ConfigError("classes is neither a list nor a dict", hint="pass names, as in classes=['cat', 'dog']")
+    training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
+    table, choices = copy_datasets(owners, classes, settings.read().cache)
+    if name is not None:
+        refuse_other_copy(str(name), table, settings.read())
+    proposal = _propose(table, None, choices, training, fields=False, verbose=bool(verbose), edit=without_table)
+    experiment = experiment_dict.as_dict(proposal, NEWEST_DEFAULTS) | {"name": "python"}
+    return run(experiment, name=name, callback=callback, verbose=verbose, **changes)
+
 
 @python_hints()
 def init(
@@ -67,7 +110,7 @@ def init(
     layout, exclude, columns, root, encoding: as in the data sets `folder` and `csv`, if they should not be guessed.
     rename: other names for classes, such as `{"cats": "cat"}`. html: a file for the page with the pictures.
     roles: the [fields](../data.md#choose-the-roles) of `class`, `owner`, `group`, `split`, as in `{"group": "name:1"}`.
-    unknown: what [unknown labels](../labels.md#a-column-for-each-label) mean: "absent", or `{"uncertain": "present"}`.
+    unknown: what [unknown labels](../data.md#unknown-labels) mean: "absent", or `{"uncertain": "present"}`.
     method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
     public: a folder of unlabelled images of no owner, for "fedmd", "feddf" and "perada".
     defaults: "0.38" gives what `quorate init` writes, and "0.4" spells the settings out. epsilon: a privacy budget,
@@ -92,14 +135,17 @@ def _propose(
     *,
     fields: bool,
     verbose: bool,
+    edit: Callable[[str], str] = str,
 ) -> "Proposal":
     from quorate.api.confirmation_page import propose_with_page  # noqa: PLC0415
 
+    if not isinstance(images, str | os.PathLike):
+        raise ConfigError(f"init takes the path of a folder or a table, not {type(images).__name__}", hint=USE_TRAIN)
     source, page = Path(os.path.expanduser(images)).absolute(), Path(html).expanduser() if html else None
     of_public = training.read_public()
     proposal = propose_with_page(source, choices, page, training)
     if verbose:
-        print(*proposal.lines(fields=fields), *of_public, *proposal.privacy, sep="\n", file=sys.stderr)
+        print(*map(edit, proposal.lines(fields=fields)), *of_public, *proposal.privacy, sep="\n", file=sys.stderr)
     return proposal
 
 
@@ -345,7 +391,10 @@ def resolved(experiment: Source, name: str | None, changes: Mapping[str, Any]) -
     if path is not None:
         document, folder = Document(path, "the argument"), path.absolute().parent
     elif not isinstance(experiment, Mapping | Experiment):
-        raise ConfigError(f"an experiment is a YAML file, a dict or 'demo', not {type(experiment).__name__}")
+        message = f"an experiment is a YAML file, a dict or 'demo', not {type(experiment).__name__}"
+        raise ConfigError(message, hint=USE_TRAIN)
+    elif isinstance(experiment, Mapping) and _has_datasets(experiment):
+        raise ConfigError("this dict has none of the keys of an experiment", hint=USE_TRAIN)
     else:
         values = _set_keys(experiment) if isinstance(experiment, Experiment) else experiment
         document = Document({"name": name or "run", **_plain(values)}, "the argument")
@@ -354,6 +403,12 @@ def resolved(experiment: Source, name: str | None, changes: Mapping[str, Any]) -
     if path is None and "method" not in document.changed() and not has_method_defaults:
         _keep_fedclip(document)
     return resolve_document(document, folder)
+
+
+def _has_datasets(values: Mapping[str, Any]) -> bool:
+    """Whether a dict seems to be meant for `train`, and not to be an experiment with a misspelled key."""
+    kinds = set(map(type, values.values())) - {str, int, float, bool, dict}
+    return bool(kinds) and values.keys().isdisjoint(Experiment.model_fields)
 
 
 def _set_keys(experiment: Experiment) -> dict[str, Any]:

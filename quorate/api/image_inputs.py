@@ -51,7 +51,7 @@ def encoded(image: InMemory) -> bytes:
     except Exception as e:  # Pillow raises all kinds of errors, and an empty one for a closed file
         raise DataError(f"cannot read an image in memory: {str(e) or 'its file is closed'}") from e
     kinds = "a path, an image of Pillow, an array, a tensor, bytes or an open file"
-    raise DataError(f"an image is {kinds}, not {type(image).__name__}")
+    raise DataError(f"an image is {kinds}, not {type(image).__name__}", hint="of a dataset, pass only the images")
 
 
 def _each(images: Any) -> Iterable[Any]:

@@ -134,8 +134,13 @@ class Result:
 
     @property
     def accuracy(self) -> float | None:
-        """The mean accuracy of the owners with the last version."""
+        """The mean accuracy of the owners with the last version. With captions, use `recall`."""
         return self.details.accuracy.mean
+
+    @property
+    def recall(self) -> float | None:
+        """With captions: the mean recall. `details.retrieval` has those of zero-shot and of the owners alone."""
+        return self.details.retrieval.main.final["mean"].value if self.details.retrieval else None
 
     @property
     def auc(self) -> float | None:

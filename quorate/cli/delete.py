@@ -225,7 +225,7 @@ def _store_remarks(found: _Found, environment: Settings) -> Iterator[str]:
         yield f"The store {environment.blobs} has nothing of this run. If it ran with other settings, load them first."
     elif not environment.blobs.startswith("file:"):
         yield "The store and Redis may keep deleted data in their files, because they were not started in this folder."
-        yield "docs/leaving.md says how to erase them."
+        yield "docs/maintenance.md says how to erase them."
 
 
 def _confirm(run: str) -> None:

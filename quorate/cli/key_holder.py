@@ -87,6 +87,7 @@ def enrol(clients: tuple[str, ...], folder: Path) -> None:
     lines = yaml.safe_dump({"key_holder": enrolment.model_dump()}, sort_keys=False)
     _protect_output()
     click.echo(lines.replace("\n", "  # delete any earlier key_holder in this file\n", 1), nl=False)
+    click.echo("The key holder now refuses all sites that are not enrolled, so enrol every site.", err=True)
 
 
 def _protect_output() -> None:

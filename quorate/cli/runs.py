@@ -92,7 +92,7 @@ def _print_runs(asking: list[site_runs.OpenRun], to_do: list[Action], *, is_site
             for line in run_rows.footnotes(rows):
                 formatting.print_lines(console, line, wrap=True)
         elif not (own or asking):
-            click.echo(NOT_ASKED if is_site else "no runs here yet: quorate run experiments/demo.yaml")
+            click.echo(NOT_ASKED if is_site else "no runs here yet: quorate run starter")
     warn_if_incomplete(catalog)
 
 

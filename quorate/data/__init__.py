@@ -8,7 +8,7 @@ splitting      gives each image an owner and a split; `image_copies` finds copie
 encoding       what a frozen backbone computes for the images; `feature_cache` keeps that on disk
 shapes         draws the data set `shapes`
 
-It may import `models` and the layers below that (docs/architecture.md).
+It may import `models` and the layers below that (docs/reference/architecture.md).
 """
 
 from quorate.infra import telemetry

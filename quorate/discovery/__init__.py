@@ -7,7 +7,7 @@ show      turns both into lines, the list of fields and the YAML file
 A step imports only earlier ones, and the shared modules `reading`, `options` and `twins`. Start reading at `decision`,
 which runs the first two steps, and asks the user if a doubt is grave.
 
-It may import `status` and the layers below that (docs/architecture.md).
+It may import `status` and the layers below that (docs/reference/architecture.md).
 """
 
 from quorate.infra import telemetry

@@ -7,7 +7,7 @@ codecs      plugins that pack an update; `transforms` change it before that, and
 privacy     the arithmetic of clipping, noise and masks
 inference   a finished model: its file, its classifier and its flags
 
-It may import `data` and the layers below that (docs/architecture.md).
+It may import `data` and the layers below that (docs/reference/architecture.md).
 """
 
 from quorate.infra import telemetry

@@ -6,7 +6,7 @@ previews            decodes files for a quick look, within a limit on the work
 image_transform     resizes and scales pixels
 decoding_processes  does both for many files
 
-It may import `compute` and the layers below that (docs/architecture.md).
+It may import `compute` and the layers below that (docs/reference/architecture.md).
 """
 
 from quorate.infra import telemetry

@@ -3,7 +3,7 @@
 predicting: `predict`. scoring: `evaluate`. adapting: `adapt`. review: `review`. serving: `serve`. export: `export`.
 `labelled` reads the labelled images for them.
 
-It may import `discovery` and the layers below that (docs/architecture.md).
+It may import `discovery` and the layers below that (docs/reference/architecture.md).
 """
 
 from quorate.infra import telemetry

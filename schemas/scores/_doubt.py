@@ -1,7 +1,7 @@
 """How far a model can be trusted: its temperature, and when it calls an image unfamiliar or is unsure of it.
 
-Owners send sums over fixed grids, so one evaluation suffices, and the sums of all owners add up. docs/doubt.md explains
-the method.
+Owners send sums over fixed grids, so one evaluation suffices, and the sums of all owners add up. docs/predict.md
+explains their use.
 
 The images of a patient or other group, and copies, form a unit. Units are independent; images are not. So whatever
 allows for chance counts how many independent images there are, from the pairs of images in one unit (`_units`).

@@ -80,7 +80,7 @@ def test_no_mount_is_taken_over_from_a_replaced_container(services: Services) ->
     assert [n for n, one in services[NEWEST].items() for v in one.get("volumes", ()) if not v.get("source")] == []
 
 
-@pytest.mark.parametrize("page", ["compose.md", "docker.md"])
+@pytest.mark.parametrize("page", ["compose.md"])
 def test_the_manual_asks_for_the_oldest_tested_release_and_for_buildx(page: str) -> None:
     text = " ".join((ROOT / "docs" / page).read_text().split())
     assert f"Compose {OLDEST.removesuffix('.0')} or newer" in text and "buildx 0.17" in text

@@ -29,7 +29,7 @@ TUTORIAL = ROOT / "docs/tutorial.md"  # tests/stack/test_tutorial.py types it
 PAGES = sorted({*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("experiments/*.ipynb")} - {TUTORIAL})
 FENCE = re.compile(r"^(?: *<!-- ([^\n]*) -->\n)? *```([^\n]*)\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
 FIRST_PAGES = ("README.md", "first-steps.md")
-WITHOUT_BASELINE = ("add-data.md", "doubt.md", "first_steps.ipynb", "labels.md", "python.md")
+WITHOUT_BASELINE = ("add-data.md", "first_steps.ipynb", "predict.md", "python.md")
 """Their examples read nothing of the models that each owner fits alone, which take half of a short run."""
 NO_PROGRAMS = ("", "text", "csv", "json", "yaml")  # tests/unit/test_docs.py checks the YAML
 
@@ -142,6 +142,16 @@ def test_a_page_runs_from_top_to_bottom(
         for name in [name for name in sys.modules if name.partition(".")[0] in own]:
             if str(tmp_path) in repr(sys.modules[name]):
                 del sys.modules[name]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [line for page in sorted(ROOT.glob("docs/plugins/*.md")) for line in re.findall("Try `(.+?)`", page.read_text())],
+)
+def test_the_command_that_a_plugin_suggests_runs(line: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(loader, "resolve_document", resolve_document)  # with all owners, whom a selector needs
+    type_line(f"{line} --set rounds.versions=2 --set evaluate.alone=false")
 
 
 @pytest.mark.parametrize(

@@ -230,8 +230,8 @@ def example_in(page, word):
 @pytest.mark.slow
 def test_faiss_finds_the_same_scores(linear):
     archive = linear.archive("archive")
-    exec(example_in("search.md", "np.savez"), {"result": linear, "archive": archive})
-    words = subprocess.check_output([sys.executable, "-c", example_in("search.md", "faiss")], text=True).split()
+    exec(example_in("captions.md", "np.savez"), {"result": linear, "archive": archive})
+    words = subprocess.check_output([sys.executable, "-c", example_in("captions.md", "faiss")], text=True).split()
     expected = {str(image): score for image, score in archive.search("a boat", top=3)}
     assert dict(zip(words[::2], map(float, words[1::2]), strict=True)) == pytest.approx(expected, abs=1e-5)
 

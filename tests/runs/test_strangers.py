@@ -1,4 +1,4 @@
-"""Somebody who has the password of Redis and no other: what he can do is in docs/access.md, and is so here."""
+"""Somebody who has the password of Redis and no other: what he can do is in docs/deploy.md, and is so here."""
 
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer

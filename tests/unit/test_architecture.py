@@ -1,4 +1,4 @@
-"""The import rules of docs/architecture.md, checked on the text of every module, and once in a fresh process.
+"""The import rules of docs/reference/architecture.md, checked on the text of every module, and once in a fresh process.
 
 Names are written without `quorate.`, which they all begin with.
 
@@ -340,7 +340,7 @@ def test_a_layer_names_the_one_below_it_and_has_its_line_in_the_map(package: str
     below = ORDER[: ORDER.index(package)]
     allowed = f"`{below[-1]}`" if below else "no other package"
     assert f"It may import {allowed}" in " ".join(ast.get_docstring(ast.parse(_sources()[package])).split())
-    lines = re.findall(r"(?m)^(?:quorate/)?(\w+)/  ", (ROOT / "docs/architecture.md").read_text())
+    lines = re.findall(r"(?m)^(?:quorate/)?(\w+)/  ", (ROOT / "docs/reference/architecture.md").read_text())
     assert tuple(reversed(lines)) == ORDER
 
 

@@ -92,7 +92,7 @@ def test_an_x_ray_gets_its_findings_and_its_patient(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", SAMPLES)
 def test_a_list_has_the_size_and_the_sources_that_the_page_states(name: str) -> None:
-    page = (Path(__file__).parents[2] / "docs/samples.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs/reference/measurements.md").read_text(encoding="utf-8")
     (row,) = (line for line in page.splitlines() if line.startswith(f"| `{name}`"))
     entries = list(listing.read(name))
     assert f"| {len({entry.target for entry in entries}):,} |" in row

@@ -17,6 +17,7 @@ from benchmarks.__main__ import main
 from benchmarks.chaos_and_soak import Chaos, Injection, Series
 from benchmarks.claims import CLAIMS
 from benchmarks.machine import here
+from benchmarks.stragglers import results as sites
 from benchmarks.studies import ca2fl, cvlc
 from quorate.compute.tensors import generator
 from quorate.learning.adapters.gate import AttentionGate
@@ -60,7 +61,7 @@ def test_the_page_is_what_the_results_say(tmp_path: Path, monkeypatch: pytest.Mo
 def test_the_details_show_every_stored_benchmark() -> None:
     done = CliRunner().invoke(main, ["details"])
     stored = [path for path in page.RESULTS.glob("*.json") if not path.name.startswith(("study_", "photos_"))]
-    assert done.exit_code == 0 and done.output.count("\n## ") == len(stored)
+    assert done.exit_code == 0 and done.output.count("\n## ") == len([*stored, sites.FILE])
 
 
 def test_an_unknown_benchmark_is_named_and_nothing_is_measured() -> None:

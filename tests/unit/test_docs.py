@@ -23,16 +23,18 @@ from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from quorate.orchestrator.experiment.shipped import shipped_files
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.base import Choice
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.messages import ALL
 from quorate.schemas.validation_errors import parse
 from scripts import experiment_page, name_lists, plugin_pages, reference_pages
-from tests.support import embedded
+from tests.support import embedded, sources
 from tests.support.objectives import FOR_CLASSES
 from tests.support.toys import client, experiment, paint, setting
 
 ROOT = Path(__file__).parents[2]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("quorate/models/**/*.md")])
+GUIDE = sorted(ROOT.glob("docs/*.md"))
 IDS = [str(p.relative_to(ROOT)) for p in PAGES]
 
 
@@ -49,7 +51,7 @@ def anchors(text: str) -> set[str]:
 
 def code(text: str) -> Iterator[str]:
     """Shell lines of fenced blocks, and spans of code in the prose, without comments."""
-    for line in "\n".join(blocks(text, "sh")).splitlines():
+    for line in "\n".join(blocks(text, "sh")).replace("\\\n", "").splitlines():
         yield line.partition(" #")[0]
     prose = re.sub(r"^```.*?^```$", "", text, flags=re.DOTALL | re.MULTILINE)
     yield from (span.replace("\n", " ") for span in re.findall(r"`([^`]+)`", prose))
@@ -82,8 +84,28 @@ def read(page: str) -> str:
     return (ROOT / page).read_text()
 
 
-def test_the_readme_names_every_page() -> None:
-    assert [page.name for page in ROOT.glob("docs/*.md") if f"(docs/{page.name})" not in read("README.md")] == []
+def test_the_readme_leads_to_every_page_of_the_guide() -> None:
+    assert [page.name for page in GUIDE if f"(docs/{page.name}" not in read("README.md")] == []
+
+
+def test_the_guide_stays_short() -> None:
+    assert len(GUIDE) <= 24
+    assert sum(len(page.read_text().split()) for page in GUIDE) <= 30_000
+
+
+@pytest.mark.parametrize("page", GUIDE, ids=lambda page: page.name)
+def test_a_page_of_the_guide_starts_with_a_command(page: Path) -> None:
+    introduction, _, rest = page.read_text().partition("\n```")
+    assert rest.startswith(("sh\n", "python\n"))
+    assert len(introduction.split()) <= 120
+
+
+def test_every_page_that_a_message_or_a_comment_names_exists() -> None:
+    patterns = ("compose*.yaml", "Makefile", ".env.example", "experiments/*", "infra/deploy/*.*", "requirements/*.py")
+    files = [*sources.product_files().values(), *(file for pattern in patterns for file in ROOT.glob(pattern))]
+    named = {found for file in files for found in re.findall(r"\b(docs/[\w/-]+\.md)#?([\w-]*)", file.read_text())}
+    assert len(named) > 20
+    assert [(page, anchor) for page, anchor in named if anchor not in {"", *anchors(read(page))}] == []
 
 
 def test_the_page_of_methods_leads_to_every_method() -> None:
@@ -113,12 +135,27 @@ def test_the_page_of_a_method_has_a_command_that_runs_this_method(name: str) -> 
     assert plan(read_experiment(shipped_files()[example], options[1::2])).experiment.method.name == name
 
 
-def test_the_readme_has_at_most_800_words() -> None:
-    assert len(read("README.md").split()) <= 800
+def test_the_readme_stays_short() -> None:
+    text = read("README.md")
+    results, limits = (text.split(f"\n## {title}\n")[1].split("\n## ")[0] for title in ("Results", "Limits"))
+    assert len(text.split()) <= 800
+    assert text.count("](") <= 35 and text.count("![") == 1
+    assert results.count("\n- ") <= 4 and limits.count("\n- ") <= 5
+
+
+@pytest.mark.parametrize("page", PAGES, ids=IDS)
+def test_the_manual_leads_only_to_examples_with_the_newest_defaults(page: Path) -> None:
+    """The exceptions are the demo, whose results stay the same, and the reproductions of the FedCLIP paper."""
+    exceptions = {"demo", "pacs", "pacs_folder", "vlcs", "office_home", "domainnet"}
+    started = {words[1] for words in calls(page.read_text(), "quorate") if words[0] == "run" and words[1:]}
+    names = {re.sub(r"^experiments/(\w+)\.yaml$", r"\1", name) for name in started}
+    files = [file for name, file in shipped_files().items() if name in names - exceptions]
+    assert [file.name for file in files if read_experiment(file).defaults != NEWEST_DEFAULTS] == []
 
 
 def test_the_page_of_the_experiment_file_is_up_to_date() -> None:
-    assert (ROOT / "docs/experiment.md").read_text() == experiment_page.pages()["experiment.md"], "run: make docs"
+    written = experiment_page.pages()
+    assert {path: read(f"docs/{path}") for path in written} == written, "run: make docs"
 
 
 def test_every_key_and_every_parameter_of_a_plugin_has_a_meaning() -> None:
@@ -134,12 +171,11 @@ def test_who_says_when_to_use_it_says_what_it_costs_and_what_it_sends() -> None:
     assert all(facts[name] for facts in said for name in plugin_list.USE)
 
 
-def test_what_the_page_of_methods_says_to_try_would_run(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(ROOT)
+def test_what_the_page_of_methods_says_to_try_would_run() -> None:
     tried = [words for words in calls(plugin_list.as_markdown(), "quorate") if words[0] == "run"]
     assert len(tried) > 5
-    for _, file, *rest in tried:
-        plan(read_experiment(Path(file), rest[1::2]))
+    for _, name, *rest in tried:
+        plan(read_experiment(shipped_files()[name], rest[1::2]))
 
 
 @pytest.mark.parametrize("page", PAGES, ids=IDS)
@@ -192,7 +228,7 @@ def test_no_page_tells_to_install_a_package_of_the_index(page: Path) -> None:
 
 
 def test_the_table_of_settings_is_whole() -> None:
-    named = set(re.findall(rf"`({PREFIX}\w+)`", (ROOT / "docs/settings.md").read_text()))
+    named = set(re.findall(rf"`({PREFIX}\w+)`", (ROOT / "docs/reference/settings.md").read_text()))
     assert named == {PREFIX + name.upper() for name in Settings.model_fields}
 
 

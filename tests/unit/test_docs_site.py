@@ -8,18 +8,15 @@ import yaml
 from scripts import docs_site
 from scripts.docstring_lists import as_list
 
-README = (docs_site.ROOT / "README.md").read_text()
-
 
 def test_the_navigation_has_every_page_once() -> None:
-    home, *sections = docs_site.navigation(README)
-    entries = [entry for section in sections for pages in section.values() for entry in pages]
-    paths = [entry if isinstance(entry, str) else next(iter(entry.values())) for entry in entries]
+    home, *sections = yaml.load((docs_site.ROOT / "mkdocs.yml").read_text(), yaml.BaseLoader)["nav"]
+    paths = [path for section in sections + docs_site.generated_sections() for path in next(iter(section.values()))]
     docs = docs_site.ROOT / "docs"
     assert home == {"Home": "index.md"}
     assert sorted(path for path in paths if not path.startswith("repository/")) == sorted(
         page.relative_to(docs).as_posix() for page in docs.rglob("*.md")
-    ), "link each page of docs/ in the table under `## Documentation` in README.md"
+    ), "name each page of docs/ under `nav` in mkdocs.yml"
 
 
 @pytest.mark.parametrize(
@@ -28,7 +25,7 @@ def test_the_navigation_has_every_page_once() -> None:
         ("README.md", "[a](docs/data.md#names)", "[a](data.md#names)"),
         ("docs/data.md", "[a](../README.md)", "[a](index.md)"),
         ("docs/methods/gda.md", "[`a`](../../CHANGELOG.md)", "[`a`](../repository/CHANGELOG.md)"),
-        ("CONTRIBUTING.md", "[a](docs/glossary.md)", "[a](../glossary.md)"),
+        ("CONTRIBUTING.md", "[a](docs/reference/glossary.md)", "[a](../reference/glossary.md)"),
         ("docs/data.md", '[a](../tests/a.py "name")', '[a](repository/tests/a.py.txt "name")'),
         ("docs/data.md", "[a](../.ci/run)", "[a](repository/ci/run.txt)"),
         ("README.md", "[a](#b) [c](https://example.org/d) `x[0](y)`\n```\nx[0](docs/y)\n```", None),

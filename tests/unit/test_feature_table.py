@@ -1,4 +1,4 @@
-"""The table of docs/combinations.md agrees with what is known about the methods."""
+"""The table of docs/reference/combinations.md agrees with what is known about the methods."""
 
 from pathlib import Path
 

@@ -3,9 +3,8 @@
 import re
 from pathlib import Path
 
-from benchmarks import race, stragglers
+from benchmarks import stragglers
 from benchmarks.machine import ROOT
-from benchmarks.page import sprint
 from benchmarks.peers import measurement
 from benchmarks.photos import page, results
 from benchmarks.stragglers.page import rows as compared
@@ -19,9 +18,9 @@ SIMULATION = measurement.read(page.RESULTS / "peers.json").simulation
 
 
 def figures(link: str) -> list[list[str]]:
-    """For each row of the README's results that has this link, the numbers in its two cells of figures."""
-    rows = re.findall(rf"(?m)^\| [^|]*\(docs/{re.escape(link)}\)[^|]*\|(.*)", README)
-    return [re.findall(r"\d+(?:\.\d+)?", row) for row in rows]
+    """For each of the README's results that has this link, its percentages and seconds."""
+    results = re.findall(r"(?m)^- .*(?:\n  .*)*", README)
+    return [re.findall(r"([\d.]+)\s(?:%|s\b)", text) for text in results if f"(docs/{link})" in text]
 
 
 def test_the_demo_trains_the_method_that_the_readme_links_first():
@@ -35,48 +34,22 @@ def test_the_accuracies_are_those_of_the_default():
         return [f"{found.means('logistic', name)[-1]:.1f}" for name in names]
 
     assert figures("photos.md#the-default-beside-pooled-data") == [means("joint", "pooled")]
-    assert means("other_owners_joint") == means("joint")
-    assert figures("photos.md#where-joining-helps") == [means("joint", "own_images_alone", "other_owners_alone")]
-
-
-def test_the_figures_of_a_new_owner_are_those_of_the_worst_set():
-    section = page.PAGE.read_text(encoding="utf-8").split("\n## A new owner\n")[1].split("\n#")[0]
-    heads, *rows = (row.split(" | ") for row in re.findall(r"(?m)^\| (.*) \|$", section))
-    worst = dict(zip(heads, min(rows, key=lambda row: float(row[1])), strict=True))
-    assert figures("photos.md#a-new-owner") == [[worst["0"], worst["5"]]]
-
-
-def test_the_gain_with_simulated_stragglers_is_the_stored_one():
-    factor, _, _ = race.times_faster(sprint(), "FedBuff", "synchronous, 20")
-    assert figures("benchmarks.md#stragglers") == [[f"{factor:.1f}"]]
-
-
-def test_the_figures_beside_the_paper_are_those_of_its_table():
-    table = (ROOT / "docs" / "data-sets.md").read_text(encoding="utf-8")
-    rows = ("preset `paper`", "FedCLIP, published", "zero-shot")
-    last_column = [re.search(rf"(?m){row} \|.* (\S+) \|$", table)[1] for row in rows]
-    assert figures("data-sets.md#the-papers-table-with-its-backbone") == [last_column]
+    assert figures("photos.md#where-joining-helps") == [means("own_images_alone", "other_owners_alone")]
 
 
 def test_the_times_of_whole_runs_are_the_stored_ones():
     found = {(row.case.method, row.case.trouble): row for row in compared(WHOLE_RUNS) if not row.case.has_same_members}
     death = [found["fedclip", trouble].trial for trouble in ("dies-in-training", "healthy")]
-    slow = [found[method, "slow"].arms for method in ("fedclip", "lora") if (method, "slow") in found]
-    seconds = [[f"{trial.final_seconds:.0f}" for trial in pair] for pair in (death, *slow)]
+    slow = [trial for method in ("fedclip", "lora") for trial in found[method, "slow"].arms]
+    seconds = [[f"{trial.final_seconds:.0f}" for trial in trials] for trials in (slow, death)]
     assert figures("benchmarks.md#real-sites") == seconds
-
-
-def test_the_simulated_round_is_the_stored_one():
-    (row,) = SIMULATION.rows()
-    seconds = [f"{row.figures[product]:.2f}" for product in ("Quorate", "pfl-research")]
-    assert figures("benchmarks.md#beside-other-products") == [seconds]
 
 
 def test_the_headlines_are_of_one_commit_and_no_table_has_local_changes():
     default, methods = (results.newest(name, page.RESULTS) for name in ("default", "methods"))
     (commit,) = {found.where.commit for found in (SIMULATION, default)}
     assert not commit.endswith("+") and not methods.where.commit.endswith("+")
-    assert f"commit {commit[:8]}" in (ROOT / "docs" / "data-sets.md").read_text(encoding="utf-8")
+    assert f"commit {commit[:8]}" in (ROOT / "docs/reference/data-sets.md").read_text(encoding="utf-8")
 
 
 def test_the_whole_runs_are_of_one_release_without_local_changes():

@@ -80,6 +80,12 @@ def test_a_site_file_with_two_enrolments_is_refused(tmp_path):
     assert second.startswith("key_holder:  # delete any earlier")
 
 
+def test_enrolling_one_site_says_that_the_others_need_it_too(tmp_path):
+    KeyHolder(tmp_path)
+    result = CliRunner().invoke(quorate, ["key-holder", "enrol", "north", "--folder", str(tmp_path)])
+    assert "every site" in result.stderr and "every site" not in result.stdout
+
+
 def test_enrolling_in_a_wrong_folder_makes_no_second_key(tmp_path):
     result = CliRunner().invoke(quorate, ["key-holder", "enrol", "north", "--folder", str(tmp_path)])
     assert "holds no key" in str(result.exception)

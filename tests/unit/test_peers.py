@@ -12,7 +12,7 @@ from benchmarks import overview, page
 from benchmarks.peers import measurement
 from benchmarks.peers.comparison import Row, goals
 from benchmarks.peers.processes import descendants, slay
-from benchmarks.peers.slow_site import Run, SlowSite, section
+from benchmarks.peers.slow_site import Run, SlowSite, section, summary
 from benchmarks.peers.work import add_one
 from tests.support.capabilities import needs_proc
 
@@ -56,7 +56,14 @@ def test_an_accuracy_counts_from_the_version_after_which_it_is_never_lost() -> N
 
 @pytest.mark.parametrize(("appfl_s", "winner"), [(4, "APPFL"), (6, "Quorate")])
 def test_the_page_names_whoever_wins_with_a_slow_site(appfl_s: float, winner: str) -> None:
-    assert section(slow_site(appfl_s)).split("**")[1].startswith(winner)
+    assert all(write(slow_site(appfl_s)).split("**")[1].startswith(winner) for write in (summary, section))
+
+
+def test_only_the_full_report_has_the_other_release() -> None:
+    alone, other = slow_site(1), Run(product="logistic", release="0.1.0", curve=((9, 0.5),))
+    beside = alone.model_copy(update={"runs": (*alone.runs, other)})
+    assert summary(beside) == summary(alone)
+    assert "Quorate 0.1.0" in section(beside)
 
 
 @pytest.mark.parametrize("is_stored", [False, True])

@@ -30,7 +30,9 @@ def test_a_measured_run_is_on_the_page_and_is_not_repeated(tmp_path):
     cells, file = [Cell("logistic", "toys", made)], results.file_of("recommended", tmp_path)
     measure(cells, Runner(tmp_path, tmp_path / "cache").last_version, file)
     measure(cells, lambda _: pytest.fail("measured again"), file)
-    assert "| pooled | 100.0 | 100.0 |\n| `logistic` without inner blocks | 100.0 | 100.0 |" in page.text(tmp_path)
+    found = results.newest("recommended", tmp_path)
+    assert [found.means("logistic", name) for name in ("pooled", "embedding", "joint")] == [[100, 100]] * 3
+    assert "added 0.0 points" in page.text(tmp_path)
 
 
 @pytest.mark.slow
@@ -39,8 +41,9 @@ def test_the_default_is_on_the_page_beside_pooled_data(tmp_path):
     cells, file = [Cell("logistic", "toys", made)], results.file_of("default", tmp_path)
     measure(cells, Runner(tmp_path, tmp_path / "cache").cross_validated, file)
     assert "| pooled | 100.0 | 100.0 |\n| **`logistic`, joint** | 100.0 | 100.0 |" in page.text(tmp_path)
-    assert "| **the other owners' images: joint** | 100.0 | 100.0 |" in page.text(tmp_path)
-    assert "| rounds | 2.0 | 2.0 |" in page.text(tmp_path)
+    assert "| **balanced accuracy: joint** | 100.0 | 100.0 |" in page.text(tmp_path)
+    (run,) = results.newest("default", tmp_path).runs
+    assert (run.numbers["other_owners_joint"], run.numbers["versions"]) == (1, 2)
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ from quorate.api.functions import read
 from quorate.api.starting_message import print_starting
 from quorate.orchestrator.experiment.defaults import with_defaults
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.experiment.shipped import shipped, shipped_files
+from quorate.orchestrator.experiment.shipped import as_text, shipped, shipped_files
 from quorate.schemas.errors import ConfigError
 
 FOLDER = Path(__file__).resolve().parents[2] / "experiments"
@@ -29,6 +29,14 @@ def test_none_takes_the_place_of_a_file_of_the_user() -> None:
     Path("lora.yaml").touch()
     Path("experiments").mkdir()
     assert shipped("lora") is shipped("experiments/demo.yaml") is None
+
+
+def test_the_list_explains_the_current_ones_and_names_the_older_ones() -> None:
+    current, older, _ = as_text().split("\n\n")
+    explained = [line.split()[0] for line in current.splitlines()]
+    named = older.partition(": ")[2].split(", ")
+    assert "starter" in explained and "lora" in named
+    assert sorted(explained + named) == list(shipped_files())
 
 
 def test_a_misspelt_name_gets_the_right_one() -> None:

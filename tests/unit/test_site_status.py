@@ -1,4 +1,4 @@
-"""The status of a site and the next step of a run are those of the tables in docs/rounds.md."""
+"""The status of a site and the next step of a run are those of the tables in docs/reference/rounds.md."""
 
 import re
 from math import inf
@@ -19,7 +19,7 @@ from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import Commit, OpenTask
 from tests.support.four_sites import joint
 
-MANUAL = Path(__file__).parents[2] / "docs/rounds.md"
+MANUAL = Path(__file__).parents[2] / "docs/reference/rounds.md"
 MONITOR = SiteMonitor(None, 60.0, is_quick=True)
 ROUNDS = Rounds(versions=4, min_updates=2)
 JOINS_BY = max(ROUNDS.unattended_s, START_S)

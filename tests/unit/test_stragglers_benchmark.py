@@ -13,11 +13,11 @@ import pytest
 from benchmarks.machine import Where
 from benchmarks.stragglers import picture, results
 from benchmarks.stragglers.__main__ import failures
-from benchmarks.stragglers.cases import CASES, SAME_MEMBERS, SLOW_CHANCE, Case
+from benchmarks.stragglers.cases import CASES, FIRST_RUN, SAME_MEMBERS, SLOW_CHANCE, Case
 from benchmarks.stragglers.federation import with_largest_split
 from benchmarks.stragglers.idleness import Sample, idle_share
 from benchmarks.stragglers.line import BURST_S, Direction
-from benchmarks.stragglers.page import goals, section, summary
+from benchmarks.stragglers.page import details, goals, section, summary
 from benchmarks.stragglers.results import Measured, Release, Task, Timeline, Trial
 from benchmarks.stragglers.trial import Events, RandomSlowness, times
 
@@ -158,12 +158,11 @@ def test_the_verdict_follows_from_the_times(seconds: float, counts: tuple[str, s
 
 
 def test_the_same_members_share_the_baseline_and_do_not_count_as_asynchronous() -> None:
-    timeline = Timeline(tasks={"east": [Task(0, 1), Task(1, 2, 0.2), Task(2, 3, 0.2)]})
-    found = pair(trial(50), trial(100)) | {SAME_MEMBERS.name: measured(trial(70, timeline=timeline))}
-    comparison, cost = section(found).split("\n- ")[1:]
+    found = pair(trial(50), trial(100)) | {SAME_MEMBERS.name: measured(trial(70))}
+    (comparison,), (cost,) = (write(found).split("\n- ")[1:] for write in (section, details))
     assert cells(found)[:3] == ["70 s", "100 s", "**0.70**"]
     assert "1 of 1" in comparison and len(list(goals(found))) == 1
-    assert re.findall(r"\d+", cost) == ["70", "50", "100", "3", "2"]
+    assert re.findall(r"\d+", cost) == ["70", "50", "100"]
 
 
 def test_random_delays_are_also_compared_draw_by_draw() -> None:
@@ -181,6 +180,19 @@ def test_a_baseline_of_another_commit_is_left_out() -> None:
 def test_the_goals_are_judged_against_the_baseline_and_the_other_release() -> None:
     found = pair(trial(50), trial(100)) | {Case("fedclip", "healthy").name: measured(trial(80), trial(100))}
     assert [(line.split()[1], line.split()[-1]) for line in goals(found)] == [("0.50", "reached"), ("0.80", "missed")]
+
+
+def test_only_the_command_compares_with_the_other_release() -> None:
+    names = (Case("fedclip", "healthy").name, FIRST_RUN.name)
+    alone, beside = (dict.fromkeys(names, measured(*trials)) for trials in ([trial(80)], [trial(80), trial(100)]))
+    assert (section(alone), details(alone)) == (section(beside), details(beside))
+    assert (len(list(goals(alone))), len(list(goals(beside)))) == (0, 2)
+
+
+def test_a_row_of_another_commit_names_that_commit() -> None:
+    found = {Case(method, "healthy").name: measured(trial(1), commit="usual") for method in ("fedclip", "lora")}
+    found[Case("logistic", "healthy").name] = measured(trial(1), commit="other")
+    assert re.findall(r"commit\s(\w+)", section(found)) == ["usual", "other"]
 
 
 @pytest.mark.parametrize("facts", [{"status": "failed"}, {"is_over": True}, {"flaws": ["images were encoded"]}])

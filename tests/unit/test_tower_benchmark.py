@@ -20,7 +20,7 @@ def test_the_stored_times_can_be_shown() -> None:
 
 
 def test_the_docs_show_the_stored_speed_and_accuracy_of_int8() -> None:
-    page = (Path(__file__).parents[2] / "docs" / "measured-speed.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs/reference/measurements.md").read_text(encoding="utf-8")
     for file in (int8.FILE, int8.FILE.with_name("int8_avx512.json")):
         seconds = dict(re.findall(r"(?m)^\| (.+?) \| ([\d.]+) \|", int8.summary(file)))
         assert f"| {seconds['Quorate in fp32']} | {seconds[QUORATE]} |" in page

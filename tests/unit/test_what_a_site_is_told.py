@@ -65,6 +65,12 @@ def test_approve_lists_only_what_the_policy_allows(tmp_path, allows):
     assert (MATRICES.what in told, "two linear models" in told) == (allows, allows)
 
 
+@pytest.mark.parametrize("allows", [True, False])
+def test_join_says_that_more_than_the_training_images_can_be_trained_on(tmp_path, capsys, allows):
+    site_in(tmp_path, policy={"cross_validation": allows})
+    assert ("train on the validation and test images" in first_screen(capsys)) == allows
+
+
 def test_join_says_it_before_the_invitation_is_used(monkeypatch, capsys):
     monkeypatch.setattr(join.joining, "own_credentials", lambda _: None)
     monkeypatch.setattr(join.joining, "check_connection", lambda _: None)

@@ -6,6 +6,7 @@ from typing import Any, Self
 
 from pydantic import model_validator
 
+from quorate.data.cached_images import cached_image
 from quorate.data.findings import Finding, note
 from quorate.data.images import NO_DOMAIN, Images, ListedImage, OnUnreadable, Part, build_images, check_files
 from quorate.data.reading.cells import parse_cell, split_labels, without_vector
@@ -13,9 +14,7 @@ from quorate.data.reading.image_texts import build_with_texts
 from quorate.data.reading.part_names import part_named
 from quorate.data.train_test_split import complete_split
 from quorate.infra.disk.file_status import exists, is_dir
-from quorate.infra.disk.files import os_errors, write_whole
-from quorate.pixels.decoding import SUFFIXES
-from quorate.schemas.base import Frozen, digest
+from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
 from quorate.schemas.validation_errors import suggestion
@@ -199,10 +198,4 @@ def _file(image: dict[str, Any], folder: Path, at: str) -> Path:
         if not own.name:
             raise DataError(f"{at}no image")
         return own
-    name = digest(data)
-    path = folder / name[:2] / f"{name}{own.suffix.lower() if own.suffix.lower() in SUFFIXES else '.png'}"
-    with os_errors(DataError, f"cannot write an image to {folder}"):
-        if not exists(path):
-            path.parent.mkdir(parents=True, exist_ok=True)
-            write_whole(path, data)
-    return path
+    return cached_image(data, folder, own.suffix)

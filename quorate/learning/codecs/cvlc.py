@@ -35,7 +35,7 @@ class Cvlc(Plugin):
 
     when = (
         "Uploads are expensive, and a few numbers are much larger than the rest. `int8` is simpler, so start there. "
-        "Try `quorate run experiments/cvlc.yaml`."
+        "Try `quorate run stragglers --set codec=cvlc`."
     )
     costs = (
         "For each upload the owner searches for code lengths, which can take as long as training a small head. It "

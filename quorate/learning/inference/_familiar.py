@@ -5,7 +5,7 @@ unexplained, relative to the training images and averaged over the parts.
 
 The outline goes into the adapter, so it must not show who was trained on. The full covariance would: training images
 lie in its span. So it has few directions, and all its numbers are rounded to steps far larger than one image moves
-them. docs/measured-checks.md has the membership tests.
+them. docs/reference/measurements.md has the membership tests.
 
 A blank image can lie within the outline of a broad set, so the features of a black and a white one are kept too.
 """

@@ -18,8 +18,8 @@ class Centralised(LocalTraining):
     """
 
     when = (
-        "To measure, in a simulation, what it costs to keep the images with their owners. Try `quorate run "
-        "experiments/demo.yaml --set method=centralised`."
+        "To measure, in a simulation, what it costs to keep the images with their owners. Try `quorate run starter "
+        "--set method=centralised`."
     )
     costs = "One training on all images per version; versions cannot be trained in parallel."
     sends = "Up and down: the adapter. The worker reads the images of all owners."

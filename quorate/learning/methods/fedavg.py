@@ -13,7 +13,7 @@ class FedAvg(LocalTraining):
 
     when = (
         "Owners have many images per class, or you need a baseline. With very few, choose `logistic`, `fedclip` or "
-        "`gda`. Try `quorate run experiments/demo.yaml --set method=fedavg`."
+        "`gda`. Try `quorate run starter --set method=fedavg`."
     )
     costs = (
         "One local training per update. On domains that no owner trains on, the accuracy may fall below zero-shot: "

@@ -56,14 +56,14 @@ class FedClip(LocalMethod):
     unless you name another. Its gate has few hidden units, which read the standardised embedding and the statistics of
     `model.inner_blocks`. With `use_all_labels` it learns from all images, and cross-validation tests it. It takes one
     class per image. Its means and deviations must arrive exactly. So a run with privacy, transforms, a lossy codec or
-    another `server_lr` takes preset `default` instead, and says so (docs/combinations.md). If you have written both
-    `preset: narrow` and these defaults, such a run is refused.
+    another `server_lr` takes preset `default` instead, and says so (docs/reference/combinations.md). If you have
+    written both `preset: narrow` and these defaults, such a run is refused.
     """
 
     when = (
         "You want an adapter as in the paper, or owners have few images per class. For photographs, take preset "
-        "`narrow`, as a file from `quorate init` does (docs/photos.md). With preset `default` and very few "
-        "images, set `epochs: 5`. Try `quorate run experiments/demo.yaml`."
+        "`narrow`, as a file from `quorate init` does (docs/photos.md). With preset `default` and very few images, set "
+        "`epochs: 5`. Try `quorate run stragglers`."
     )
     costs = "One local training per update, on cached features."
     sends = (

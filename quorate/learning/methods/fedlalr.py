@@ -61,7 +61,7 @@ class FedLalr(LocalTraining):
 
     when = (
         "Owners have non-IID classes, or no single learning rate suits them all, and bytes matter less than rounds. "
-        "For the linear head, start with `lr: 0.001`. Try `quorate run experiments/fedlalr.yaml`."
+        "For the linear head, start with `lr: 0.001`. Try `quorate run starter --set method=fedlalr`."
     )
     costs = (
         "Owners train one after the other, also in common tasks. The model holds the moments, so it takes three times "

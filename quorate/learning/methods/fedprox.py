@@ -15,8 +15,8 @@ class FedProx(PenalisedTraining):
     """FedAvg with the term mu/2 ||w - w_t||^2 in each owner's loss, where w_t is the incoming model."""
 
     when = (
-        "Owners' data differ so much that their models drift apart over several local epochs. Try `quorate run "
-        "experiments/demo.yaml --set 'method={name: fedprox, params: {epochs: 3}}'`."
+        "Owners' data differ so much that their models drift apart over several local epochs. Try `quorate run starter "
+        "--set method=fedprox`."
     )
     costs = (
         "Owners: hardly more than `fedavg`, for the distance to the incoming model in each step. If `mu` is too high, "

@@ -39,7 +39,7 @@ class Gda(SumOfMoments):
 
     when = (
         "Owners have from one to a few hundred images per class, and the result must not depend on chance or timing. "
-        "It needs one round and no learning rate. Try `quorate run experiments/gda.yaml`."
+        "It needs one round and no learning rate. Try `quorate run starter --set method=gda`."
     )
     costs = (
         "Owners: one pass over their features. The orchestrator: one sum of moments, and one linear system per "

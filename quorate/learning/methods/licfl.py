@@ -50,7 +50,7 @@ class Licfl(LocalTraining):
         "A few unknown kinds of owners contradict each other, for example by naming the same things differently. Set "
         "`cohorts` if you know their number, and give version 1 enough images or `epochs`. Use `rule: fedadam` if "
         "owners take small steps, `fedavg` for large ones, and `adaptive` with `selection: loss` if unsure. Try "
-        "`quorate run experiments/licfl.yaml`."
+        "`quorate run starter --set method=licfl`."
     )
     costs = (
         "Owners: no more than `fedavg`; one that joins late trains once only to find its cohort. Each version updates "

@@ -23,10 +23,7 @@ class LocalOnly(LocalTraining):
     are sent in either direction, and the global model stays at version 0.
     """
 
-    when = (
-        "To see whether federation helps at all. Try `quorate run experiments/demo.yaml --set 'method={name: "
-        "local_only}'`."
-    )
+    when = "To see whether federation helps at all. Try `quorate run starter --set method=local_only`."
     costs = "One local training per update; each owner keeps an adapter as private state."
     sends = "Only messages, in both directions."
     paper = "none: the baseline without federation"

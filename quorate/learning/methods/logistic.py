@@ -83,11 +83,10 @@ class Logistic(Method):
     """
 
     when = (
-        "Start here, for single-label or multi-label data (docs/labels.md). It needs no tuning and few "
-        "rounds, even with non-IID data (docs/photos.md). It trains on the images that an owner "
-        "had at its first update, so start a new run for new images. With `model.inner_blocks` it trains one model "
-        "for the owners and one for new owners, who took no part (docs/backbones.md). Try `quorate run "
-        "experiments/logistic.yaml`."
+        "Start here, for single-label or multi-label data (docs/data.md). It needs no tuning and few rounds, even with "
+        "non-IID data (docs/photos.md). It trains on the images that an owner had at its first update, so start a new "
+        "run for new images. With `model.inner_blocks` it trains one model for the owners and one for new owners, who "
+        "took no part (docs/accuracy.md). Try `quorate run starter`."
     )
     costs = (
         "Owners: one pass over their features per update; they keep one number for each image, class and candidate. "

@@ -158,7 +158,7 @@ class FederatedLora(Method):
         """Train in place, and return the mean loss."""
         keep_freed_memory()
         train, recipe, draw = client.train, self.recipe_of(len(client.train)), client.generator("batches")
-        optimiser = recipe.optimise(model.parameters())
+        optimiser = recipe.optimise(model.parameters())  # keeping Adam's moments between rounds gains no accuracy
         optimiser.lr *= lr_factor(client.base, client.setting.experiment.rounds.versions)
         batch_loss = TargetLoss(model, partial(functional.cross_entropy, label_smoothing=SMOOTHING))
         chosen = client.steps.choose(partial(epochs, train, recipe), draw)

@@ -33,7 +33,7 @@ class PerAda(PenalisedTraining):
 
     when = (
         "Each owner has many images per class and wants its own model. Distillation helps only a non-linear adapter; "
-        "without public images, set `distilled: 0`. Try `quorate run experiments/perada.yaml`."
+        "without public images, set `distilled: 0`. Try `quorate run distillation --set method=perada`."
     )
     costs = (
         "Owners train twice, and each keeps an adapter as private state. In each of the first `distilled` versions a "

@@ -37,8 +37,8 @@ class PFedMac(PenalisedTraining):
     """
 
     when = (
-        "Each owner has few classes and wants its own model, but you also need a shared one. Try `quorate run "
-        "experiments/pfedmac.yaml`."
+        "Each owner has few classes and wants its own model, but you also need a shared one. Try `quorate run starter "
+        "--set method=pfedmac`."
     )
     costs = "`outer_steps` times `inner_steps` steps per update. Each owner keeps its model as private state."
     sends = (

@@ -13,7 +13,7 @@ class PromptFl(LocalTraining):
 
     when = (
         "To send as little as possible, if CLIP already knows the classes, perhaps by other names. Try `quorate run "
-        "experiments/demo.yaml --set 'method={name: promptfl}'`."
+        "starter --set method=promptfl`."
     )
     costs = (
         "Every step passes one text per class through the frozen text tower, which takes several times as long as "

@@ -28,8 +28,8 @@ class Ridge(SumOfMoments):
 
     when = (
         "The owners together have dozens of images per class or more, and the result must not depend on chance or "
-        "timing. It needs one round and no learning rate. With fewer images, choose `gda`. Try `quorate run "
-        "experiments/ridge.yaml`."
+        "timing. It needs one round and no learning rate. With fewer images, choose `gda`. Try `quorate run starter "
+        "--set method=ridge`."
     )
     costs = (
         "Owners: one pass over their features. The orchestrator: one sum of moments, and one linear system per "

@@ -86,8 +86,8 @@ class TriplePlay(LocalMethod):
 
     when = (
         "Owners have long-tailed data and very little bandwidth. For more accuracy, set `rank: 64, alpha: 512`. "
-        "Generating features takes most of the time; `rare: 0` skips it. Try `quorate run "
-        "experiments/tripleplay.yaml`."
+        "Generating features takes most of the time; `rare: 0` skips it. Try `quorate run starter --set "
+        "method=tripleplay`."
     )
     costs = (
         "One local training per update, on up to `rare` times as many images as if every class were as common as the "

@@ -39,7 +39,8 @@ class UserCentric(LocalTraining):
 
     when = (
         "Owners' images or labels contradict each other, and you do not know whose are alike. Unlike in `licfl`, an "
-        "owner also learns from those that resemble it only in part. Try `quorate run experiments/user_centric.yaml`."
+        "owner also learns from those that resemble it only in part. Try `quorate run starter --set "
+        "method=user_centric`."
     )
     costs = (
         "Owners: two passes over their images, and then no more than `fedavg`. Each version updates one stream, so a "

@@ -14,10 +14,7 @@ from quorate.schemas.objective import OBJECTIVES
 class ZeroShot(Method):
     """Zero-shot CLIP, by the cosine with the class texts. Nothing is trained, so the run ends at version 0."""
 
-    when = (
-        "To see what CLIP knows without training. Try `quorate run experiments/demo.yaml --set 'method={name: "
-        "zero_shot}'`."
-    )
+    when = "To see what CLIP knows without training. Try `quorate run starter --set method=zero_shot`."
     costs = "Encoding every image once."
     sends = "Only accuracies."
     paper = "Radford et al., Learning Transferable Visual Models From Natural Language Supervision, arXiv 2103.00020"

@@ -1,6 +1,8 @@
 """95 % intervals that count patients. None shrinks to a point at 100 %, as a bootstrap would.
 
 units: for each image a number that it shares with its group and its copies. Units are independent; images are not.
+
+They are conservative if a patient's images vary much, and are not corrected for multiple comparisons.
 """
 
 from statistics import NormalDist, fmean, harmonic_mean

@@ -1,4 +1,8 @@
-"""Finds the record of a run's split, which knows by their contents the images that its model has learned from."""
+"""Finds the record of a run's split, which knows by their contents the images that its model has learned from.
+
+It also knows their patient ids, so if two hospitals use the same id, both patients count as seen. With `--at`, a site
+that has lost its record also scores its training images.
+"""
 
 from pathlib import Path
 

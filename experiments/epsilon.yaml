@@ -1,0 +1,8 @@
+# Differential privacy for each image, with secure aggregation.
+name: epsilon
+defaults: "0.38"
+data: {name: shapes, params: {per_class: 100}, partition: by_domain}
+model: {backbone: small}
+method: logistic
+privacy: {epsilon: 3, unit: image}
+secure_aggregation: true

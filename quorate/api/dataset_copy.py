@@ -1,0 +1,189 @@
+"""Copies the datasets of `quorate.train` into the cache, as image files and a table that lists them.
+
+The table names each file by the hash of its content, and the folder is named by the hash of the table. So equal data
+give the same experiment, and other data never do.
+"""
+
+import csv
+import filecmp
+import hashlib
+import io
+import json
+import re
+import shutil
+import tempfile
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from quorate.api.dataset_items import Classes, Item, read_items
+from quorate.data.cached_images import cached_image
+from quorate.data.reading.caption_files import are_phrases
+from quorate.data.reading.cells import parse_cell
+from quorate.data.reading.part_names import part_named
+from quorate.data.splitting.owner_names import owner_names
+from quorate.discovery.reading import Choices
+from quorate.infra.disk.file_status import is_dir, is_file
+from quorate.infra.disk.files import files_in, os_errors
+from quorate.infra.runtime import connect
+from quorate.infra.settings import Settings
+from quorate.orchestrator.experiment.refused_changes import refusal
+from quorate.orchestrator.run import spent_so_far, stored_experiment
+from quorate.orchestrator.storage import keys
+from quorate.orchestrator.storage.commits import Commits
+from quorate.pixels import decoding
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.names import reading
+
+TABLE = "items.csv"
+KINDS = {"label": "one label", "labels": "a list of labels", "caption": "captions"}
+
+
+def copy_datasets(owners: Any, classes: Classes, cache: Path) -> tuple[Path, Choices]:
+    """Return the table of the copy, and how to read it. Holds one image at a time. Raises ConfigError, DataError."""
+    datasets, kept = _by_owner(owners), cache.absolute() / "python"
+    with os_errors(DataError, f"cannot copy the images to {kept}", hint="QUORATE_CACHE chooses another folder"):
+        kept.mkdir(parents=True, exist_ok=True)
+        building = Path(tempfile.mkdtemp(prefix=".", dir=kept))
+        try:
+            columns = _write_table(_Rows(datasets, classes, building), building / TABLE)
+            with (building / TABLE).open("rb") as file:
+                entry = kept / hashlib.file_digest(file, "sha256").hexdigest()[:16]
+            _publish(building, entry)
+        finally:
+            shutil.rmtree(building, ignore_errors=True)
+    unused = dict.fromkeys(("group", "split", "domain"))
+    return entry / TABLE, Choices(("*/*/*",), columns=unused | {name: name for name in columns}, root=entry)
+
+
+def refuse_other_copy(run: str, table: Path, environment: Settings) -> None:
+    """Raise ConfigError if the run has other data. It would take a copy with further images for its own, moved."""
+    runtime = connect(environment)
+    if keys.experiment(keys.valid_run_name(run)) not in runtime.blobs.keys(keys.experiment(run)):
+        return
+    known, final = stored_experiment(runtime, run), (commits := Commits(run, runtime.blobs)).final()
+    copy = Path(str(known.data.params.get("file", ""))).parent if known.data else Path()
+    if copy.name != table.parent.name and (not final or final.status == "finished"):  # else a new run begins
+        hint = refusal(run, known, known, spent_so_far(commits)).hint
+        raise ConfigError(f"run {run} exists with other data, or with the same items in another order", hint=hint)
+
+
+def without_table(line: str) -> str:
+    """A line on the data, without the part that says where the copy has them."""
+    return re.sub(r"(, labels from|, layout|; from the column) .*", "", line)
+
+
+def _by_owner(owners: Any) -> dict[str, Any]:
+    """The datasets by the checked names of their owners, sorted. Raises ConfigError, DataError."""
+    hint = "pass {'north': dataset, 'south': other}; torch's random_split can divide one dataset"
+    if not isinstance(owners, Mapping) or not owners:
+        raise ConfigError(f"train needs a dict from owners to datasets, not this {type(owners).__name__}", hint=hint)
+    if sum(bool(part_named(str(name))) for name in owners) >= min(2, len(owners)):
+        raise ConfigError(f"{', '.join(owners)}: these are splits, not owners", hint="pass {'north': splits, ...}")
+    names = {parse_cell("client", str(name), f"owner {name!r}: "): dataset for name, dataset in owners.items()}
+    if len(set(map(reading, names))) < len(owners):
+        raise ConfigError(f"two of the owners {list(owners)} have the same name", hint="case and spaces do not count")
+    return dict(sorted(names.items()))
+
+
+class _Rows:
+    """Stores the images while it yields their rows. first: the first item with its place; all others must be alike."""
+
+    def __init__(self, datasets: Mapping[str, Any], classes: Classes, folder: Path) -> None:
+        self.datasets, self.classes, self.folder = datasets, classes, folder
+        self.first: tuple[str, Item] | None = None
+
+    def __iter__(self) -> Iterator[dict[str, str]]:
+        labels, count = Counter[str](), 0
+        for owner, folder in sorted(owner_names(self.datasets, None).items()):
+            for at, number, item in _items_of(owner, self.datasets[owner], self.classes):
+                self._check(at, item)
+                # Without its number, an image that comes once for each of its captions is one image.
+                prefix = "" if item.column == "caption" else f"{number}-"
+                file = cached_image(item.image, self.folder / folder, _suffix(at, item.image), prefix)
+                labels.update(item.texts if prefix else ())
+                count += 1
+                # Escaped, because the reader takes a list with ' ' for one that NumPy has printed.
+                texts = json.dumps(item.texts, ensure_ascii=False).replace("'", r"\u0027")
+                row = {"path": file.relative_to(self.folder).as_posix(), "client": owner}
+                row[item.column] = item.texts[0] if item.column == "label" else texts
+                yield row | {"group": item.group, "split": item.split}
+        if count > 1 and list(labels.values()) == [count, count]:
+            hint = "pass one-hot labels as tensors or arrays, because a list holds the numbers of classes"
+            raise DataError(f"every item has both labels, {' and '.join(labels)}", hint=hint)
+        if 2 * len(labels) > count and are_phrases(labels, 3):
+            hint = "pass each item as {'image': image, 'caption': text}"
+            raise DataError(f"labels such as {min(labels)!r} seem to be captions, not classes", hint=hint)
+
+    def _check(self, at: str, item: Item) -> None:
+        where, first = self.first = self.first or (at, item)
+        if item.column != first.column:
+            message = f"{at} has {KINDS[item.column]}, but {where} has {KINDS[first.column]}"
+            raise DataError(message, hint="give all items the same form")
+        if bool(item.split) != bool(first.split):
+            raise DataError(f"only one of {where} and {at} has a split", hint="give a split for all owners, or none")
+
+
+def _items_of(owner: str, dataset: Any, classes: Classes) -> Iterator[tuple[str, int, Item]]:
+    """The items of an owner, each with its place in words and its index. Raises DataError."""
+    is_split = isinstance(dataset, Mapping)
+    is_empty = True
+    for name, part in sorted(dataset.items(), key=lambda pair: str(pair[0])) if is_split else [("", dataset)]:
+        where, number = f"owner {owner!r}{f' ({name})' if name else ''}", 0
+        if name in ("image", *KINDS):
+            raise DataError(f"owner {owner!r} has a dict of columns", hint="pass zip(images, labels)")
+        split = parse_cell("split", str(name), f"owner {owner!r}: ") if is_split else ""
+        try:
+            for item in read_items(part, classes):
+                if split and item.split not in ("", split):
+                    raise DataError(f"its own split is {item.split}", hint="give the split in only one way")
+                yield f"item {number} of {where}", number, replace(item, split=split or item.split)
+                number, is_empty = number + 1, False
+        except DataError as e:
+            raise DataError(f"item {number} of {where}: {e.message}", hint=e.hint) from None
+        except Exception as e:  # the user's code
+            hint = "repair the dataset, or leave the item out"
+            raise DataError(f"item {number} of {where}: {type(e).__name__}: {e}", hint=hint) from e
+    if is_empty:
+        raise DataError(f"owner {owner!r} has no items", hint="leave it out; a generator can be read only once")
+
+
+def _suffix(at: str, data: bytes) -> str:
+    """The suffix for the format of an image. Raises DataError unless it can be decoded."""
+    try:
+        decoding.verify(data)
+        with decoding.open_image(io.BytesIO(data)) as image:
+            return ".jpeg" if image.format == "MPO" else f".{image.format}"
+    except ValueError as e:
+        raise DataError(f"{at}: cannot read the image: {e}", hint="repair it, or leave the item out") from None
+
+
+def _write_table(rows: _Rows, path: Path) -> list[str]:
+    """Write the table without its empty columns, which are known only at the end. Returns the other ones."""
+    filled: dict[str, None] = {}
+    with tempfile.TemporaryFile("w+", dir=path.parent) as lines:
+        for row in rows:
+            filled |= dict.fromkeys(filter(row.get, row))
+            print(json.dumps(row), file=lines)
+        lines.seek(0)
+        with path.open("w", encoding="utf-8", errors="replace", newline="") as file:
+            writer = csv.DictWriter(file, list(filled), extrasaction="ignore")
+            writer.writeheader()
+            writer.writerows(map(json.loads, lines))
+    return list(filled)
+
+
+def _publish(building: Path, entry: Path) -> None:
+    """Give the copy its name. If an earlier call has done so, only replace the files that were changed or deleted."""
+    try:
+        building.rename(entry)
+    except OSError:
+        if not is_dir(entry):
+            raise
+        for new in files_in(building):
+            old = entry / new.relative_to(building)
+            if not (is_file(old) and filecmp.cmp(new, old, shallow=False)):
+                old.parent.mkdir(parents=True, exist_ok=True)
+                new.replace(old)
