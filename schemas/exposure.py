@@ -45,7 +45,7 @@ _SENTENCES: dict[Case, str] = {
 class Exposure(Frozen):
     """One way in which the sums single sites out."""
 
-    case: Case = Field(description="what singles them out; `schemas/exposure.py` explains each value")
+    case: Case = Field(description="what singles them out (docs/masked-rounds.md)")
     sites: tuple[Name, ...]
     runs: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_, description="the other runs that it takes")
     classes: tuple[str, ...] = Field(default=(), exclude_if=operator.not_, description="those that too few sites have")

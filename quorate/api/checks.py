@@ -257,10 +257,10 @@ def _site_summary(site: SiteData, owners: Owners, exposure: Sequence[str]) -> It
     yield f"What can leave this site: {leaving}. {images}.{names}"
     risks = [*exposure[:2]]
     if _exposure.MASKS_DO_NOT_HELP in exposure:
-        if owners.classes and site.policy.allows_folds:
-            risks.append("small runs train on the validation and test images too")
         privacy = f"privacy per image or patient limits it (`policy: {{epsilon: {USUAL_EPSILON}}}`)"
         risks.append(f"masks do not prevent that; {privacy if owners.classes else _exposure.CLEAN_CAPTIONS}")
+        if owners.classes and site.policy.allows_folds:
+            risks.append("small runs train on the validation and test images too")
     yield " ".join(f"{sentence[0].upper()}{sentence[1:]}." for sentence in risks)
 
 

@@ -72,7 +72,8 @@ def refuse_other_copy(run: str, table: Path, environment: Settings) -> None:
 
 def without_table(line: str) -> str:
     """A line on the data, without the part that says where the copy has them."""
-    return re.sub(r"(, labels from|, layout|; from the column) .*", "", line)
+    line = re.sub(r"^captions from .*", "the images have captions", line)
+    return re.sub(r"(, labels from|, layout|; from the column) .*| from the column '\w+'( of .*\.csv)?", "", line)
 
 
 def _by_owner(owners: Any) -> dict[str, Any]:
@@ -138,7 +139,7 @@ def _items_of(owner: str, dataset: Any, classes: Classes) -> Iterator[tuple[str,
         try:
             for item in read_items(part, classes):
                 if split and item.split not in ("", split):
-                    raise DataError(f"its own split is {item.split}", hint="give the split in only one way")
+                    raise DataError(f"its own split is {item.split}", hint="remove the items' key `split`")
                 yield f"item {number} of {where}", number, replace(item, split=split or item.split)
                 number, is_empty = number + 1, False
         except DataError as e:

@@ -44,7 +44,7 @@ def read_items(dataset: Any, classes: Classes) -> Iterator[Item]:
     if isinstance(dataset, str | bytes | os.PathLike | DataLoader):
         hint = "pass ImageFolder(FOLDER) for a folder, and loader.dataset for a DataLoader"
         raise DataError(f"a {type(dataset).__name__} is not a dataset", hint=hint)
-    if hasattr(dataset, "iloc"):
+    if hasattr(dataset, "iloc") and hasattr(dataset, "columns"):
         raise DataError("a DataFrame is not a dataset", hint="pass frame.to_dict('records')")
     if isinstance(dataset, IterableDataset) or not (hasattr(dataset, "__getitem__") and hasattr(dataset, "__len__")):
         if not (isinstance(dataset, Iterable) or hasattr(dataset, "__getitem__")):
@@ -154,9 +154,13 @@ class _Reader:
 
 
 def _class_names(dataset: Any) -> Any:
-    if isinstance(numbers := getattr(dataset, "class_to_idx", None), Mapping):
+    """`class_to_idx` gives the numbers, unless somebody has renamed the `classes`."""
+    names, numbers = getattr(dataset, "classes", None), getattr(dataset, "class_to_idx", None)
+    if isinstance(names, list):  # ImageNet has several names for each class
+        names = [name[0] if isinstance(name, tuple) else name for name in names]
+    if isinstance(numbers, Mapping) and (names is None or sorted(map(str, names)) == sorted(map(str, numbers))):
         return {number: name for name, number in numbers.items()}
-    return getattr(dataset, "classes", None)
+    return names
 
 
 def _captions(value: Any) -> tuple[str, list[str]]:

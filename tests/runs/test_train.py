@@ -100,5 +100,5 @@ def test_a_given_split_and_a_budget_reach_the_run(owners: dict[str, Any], capsys
     result = quorate.train(splits, epsilon=3, model=TOY, rounds={"versions": 2})
     printed = capsys.readouterr().err
     assert "test (30)" in printed and "north (30)" in printed
-    assert "layout" not in printed and "'client'" not in printed  # the user has made neither
+    assert "layout" not in printed and "column" not in printed  # the user has made neither
     assert recorded(result)["privacy"]["epsilon"] == 3

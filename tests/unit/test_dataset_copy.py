@@ -138,6 +138,13 @@ def test_the_numbers_of_a_dataset_count_more_than_the_order_of_its_classes() -> 
     assert labels(Reversed(paint(Path("images"), per_class=1) / "flat")) == ["amber", "blue", "green"]
 
 
+def test_classes_that_were_renamed_on_the_dataset_keep_their_new_names() -> None:
+    dataset = ImageFolder(paint(Path("images"), per_class=1) / "flat")
+    dataset.classes = ["yellow", ("navy", "dark blue"), "olive"]
+    assert labels(dataset) == ["yellow", "navy", "olive"]
+    assert labels(pandas.Series(pairs("cat", "dog"))) == ["cat", "dog"]
+
+
 def test_numbered_names_must_fit_the_classes_of_the_dataset() -> None:
     root = paint(Path("images"), per_class=1) / "flat"
     with pytest.raises(DataError, match="'amber' is not in `classes`"):
