@@ -80,7 +80,7 @@ def train(
     if name is not None:
         refuse_other_copy(str(name), table, settings.read())
     proposal = _propose(table, None, choices, training, fields=False, verbose=bool(verbose), edit=without_table)
-    experiment = experiment_dict.as_dict(proposal, NEWEST_DEFAULTS) | {"name": "python"}
+    experiment = experiment_dict.as_dict(proposal) | {"name": "python"}
     return run(experiment, name=name, callback=callback, verbose=verbose, **changes)
 
 

@@ -9,7 +9,6 @@ import torch
 from starlette.testclient import TestClient
 
 import quorate
-from benchmarks.photos.all_methods import FAMILY
 from quorate.api.functions import read
 from quorate.cli import serve
 from quorate.learning.adapters.gate import BOTTLENECK_RECIPE
@@ -78,6 +77,7 @@ def test_the_method_gets_features_whose_variances_add_up_to_one(monkeypatch):
     assert standardised.var(dim=0, correction=0).sum() == pytest.approx(1, abs=0.1)
 
 
+FAMILY = ("feddf", "fedins", "fedlalr", "fedmd", "licfl", "perada", "pfedmac", "tripleplay", "user_centric", "zoopfl")
 MORE_STEPS = {"tripleplay": {"epochs": 15}, "zoopfl": {"pretrain_versions": 0, "epochs": 5, "map_epochs": 10}}
 """An epoch is one step here."""
 

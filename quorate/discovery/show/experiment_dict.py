@@ -14,7 +14,7 @@ from quorate.schemas.experiment import Model
 from quorate.schemas.input_parsing import parse_input
 
 
-def as_dict(proposal: Proposal, defaults: str, *, names_method: bool = True) -> dict[str, Any]:
+def as_dict(proposal: Proposal, defaults: str = NEWEST_DEFAULTS, *, names_method: bool = True) -> dict[str, Any]:
     """Return the experiment with these defaults. names_method: the user has chosen it. Raises ConfigError."""
     switches = Switches(defaults)
     if not switches.names_defaults:
