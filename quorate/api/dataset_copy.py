@@ -164,7 +164,7 @@ def _suffix(at: str, data: bytes) -> str:
 def _write_table(rows: _Rows, path: Path) -> list[str]:
     """Write the table without its empty columns, which are known only at the end. Returns the other ones."""
     filled: dict[str, None] = {}
-    with tempfile.TemporaryFile("w+", dir=path.parent) as lines:
+    with tempfile.TemporaryFile("w+", encoding="utf-8", dir=path.parent) as lines:
         for row in rows:
             filled |= dict.fromkeys(filter(row.get, row))
             print(json.dumps(row), file=lines)
