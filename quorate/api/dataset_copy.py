@@ -9,7 +9,6 @@ import filecmp
 import hashlib
 import io
 import json
-import re
 import shutil
 import tempfile
 from collections import Counter
@@ -18,10 +17,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from quorate.api.dataset_items import Classes, Item, read_items
+from quorate.api.dataset_items import Classes, Item, possible_role, read_items
 from quorate.data.cached_images import cached_image
 from quorate.data.reading.caption_files import are_phrases
 from quorate.data.reading.cells import parse_cell
+from quorate.data.reading.old_keys import COLUMNS
 from quorate.data.reading.part_names import part_named
 from quorate.data.splitting.owner_names import owner_names
 from quorate.discovery.reading import Choices
@@ -54,8 +54,9 @@ def copy_datasets(owners: Any, classes: Classes, cache: Path) -> tuple[Path, Cho
             _publish(building, entry)
         finally:
             shutil.rmtree(building, ignore_errors=True)
-    unused = dict.fromkeys(("group", "split", "domain"))
-    return entry / TABLE, Choices(("*/*/*",), columns=unused | {name: name for name in columns}, root=entry)
+    unused = dict.fromkeys(role for role in ("group", "split", "domain") if role not in map(possible_role, columns))
+    named = {name: name for name in columns if name in COLUMNS}
+    return entry / TABLE, Choices(("*/*/*",), columns=unused | named, root=entry)
 
 
 def refuse_other_copy(run: str, table: Path, environment: Settings) -> None:
@@ -68,12 +69,6 @@ def refuse_other_copy(run: str, table: Path, environment: Settings) -> None:
     if copy.name != table.parent.name and (not final or final.status == "finished"):  # else a new run begins
         hint = refusal(run, known, known, spent_so_far(commits)).hint
         raise ConfigError(f"run {run} exists with other data, or with the same items in another order", hint=hint)
-
-
-def without_table(line: str) -> str:
-    """A line on the data, without the part that says where the copy has them."""
-    line = re.sub(r"^captions from .*", "the images have captions", line)
-    return re.sub(r"(, labels from|, layout|; from the column) .*| from the column '\w+'( of .*\.csv)?", "", line)
 
 
 def _by_owner(owners: Any) -> dict[str, Any]:
@@ -103,14 +98,14 @@ class _Rows:
                 self._check(at, item)
                 # Without its number, an image that comes once for each of its captions is one image.
                 prefix = "" if item.column == "caption" else f"{number}-"
-                file = cached_image(item.image, self.folder / folder, _suffix(at, item.image), prefix)
+                file = cached_image(item.image, self.folder / folder, _suffix(at, item), prefix)
                 labels.update(item.texts if prefix else ())
                 count += 1
                 # Escaped, because the reader takes a list with ' ' for one that NumPy has printed.
                 texts = json.dumps(item.texts, ensure_ascii=False).replace("'", r"\u0027")
                 row = {"path": file.relative_to(self.folder).as_posix(), "client": owner}
                 row[item.column] = item.texts[0] if item.column == "label" else texts
-                yield row | {"group": item.group, "split": item.split}
+                yield row | item.others | {"group": item.group, "split": item.split}
         if count > 1 and list(labels.values()) == [count, count]:
             hint = "pass one-hot labels as tensors or arrays, because a list holds the numbers of classes"
             raise DataError(f"every item has both labels, {' and '.join(labels)}", hint=hint)
@@ -151,29 +146,30 @@ def _items_of(owner: str, dataset: Any, classes: Classes) -> Iterator[tuple[str,
         raise DataError(f"owner {owner!r} has no items", hint="leave it out; a generator can be read only once")
 
 
-def _suffix(at: str, data: bytes) -> str:
+def _suffix(at: str, item: Item) -> str:
     """The suffix for the format of an image. Raises DataError unless it can be decoded."""
     try:
-        decoding.verify(data)
-        with decoding.open_image(io.BytesIO(data)) as image:
+        decoding.verify(item.image)
+        with decoding.open_image(io.BytesIO(item.image)) as image:
             return ".jpeg" if image.format == "MPO" else f".{image.format}"
     except ValueError as e:
-        raise DataError(f"{at}: cannot read the image: {e}", hint="repair it, or leave the item out") from None
+        raise DataError(f"{at}: cannot read {item.name}: {e}", hint="repair it, or leave the item out") from None
 
 
 def _write_table(rows: _Rows, path: Path) -> list[str]:
-    """Write the table without its empty columns, which are known only at the end. Returns the other ones."""
+    """Write the table, and return its columns. Empty ones are left out, and so are others for a given role."""
     filled: dict[str, None] = {}
     with tempfile.TemporaryFile("w+", encoding="utf-8", dir=path.parent) as lines:
         for row in rows:
             filled |= dict.fromkeys(filter(row.get, row))
             print(json.dumps(row), file=lines)
         lines.seek(0)
+        columns = [name for name in filled if name in COLUMNS or possible_role(name) not in filled]
         with path.open("w", encoding="utf-8", errors="replace", newline="") as file:
-            writer = csv.DictWriter(file, list(filled), extrasaction="ignore")
+            writer = csv.DictWriter(file, columns, extrasaction="ignore")
             writer.writeheader()
             writer.writerows(map(json.loads, lines))
-    return list(filled)
+    return columns
 
 
 def _publish(building: Path, entry: Path) -> None:

@@ -15,7 +15,7 @@ from torchvision.datasets.folder import ImageFolder, default_loader
 from quorate.api.image_inputs import OVERSHOOT, encoded
 from quorate.data.reading.cells import parse_cell, without_vector
 from quorate.data.reading.tables import is_group_name
-from quorate.discovery.propose.columns import PERSON
+from quorate.discovery.propose.columns import PERSON, ROLE_NAMES
 from quorate.pixels import image_files
 from quorate.schemas.errors import DataError
 
@@ -30,13 +30,19 @@ FORMS = (
 
 @dataclass(frozen=True)
 class Item:
-    """An image as the bytes of a file. column: `label`, `labels` or `caption`, which says what the texts are."""
+    """An image as the bytes of a file. column: `label`, `labels` or `caption`, which says what the texts are.
+
+    name: the image's path, or words in its place.
+    others: the values of keys that may name a group or a split, such as `lesion_id`. `init` decides, as for any table.
+    """
 
     image: bytes
+    name: str
     column: str
     texts: list[str]
     group: str
     split: str
+    others: dict[str, str]
 
 
 def read_items(dataset: Any, classes: Classes) -> Iterator[Item]:
@@ -113,7 +119,14 @@ class _Reader:
         split = self._cell(row, "split")
         column, texts = _captions(row[keys[0]]) if keys[0].startswith("caption") else self._labels(row[keys[0]])
         group, split = parse_cell("group", group, ""), split and parse_cell("split", split, "")
-        return Item(_file_content(row[self.image_key]), column, texts, group, split)
+        if isinstance(image := row[self.image_key], Mapping):  # as Hugging Face stores it
+            image = image.get("bytes") or image.get("path")
+        name = str(image) if isinstance(image, str | os.PathLike) else "the image"
+        return Item(_file_content(image), name, column, texts, group, split, self._others(row))
+
+    def _others(self, row: Mapping[str, Any]) -> dict[str, str]:
+        keys = filter(possible_role, map(str, row))
+        return {key: self._cell(row, key) for key in keys if isinstance(_plain(row.get(key)), str | int | float)}
 
     def _cell(self, row: Mapping[str, Any], key: str) -> str:
         value, names = row.get(key), self.value_names.get(key)
@@ -153,6 +166,11 @@ class _Reader:
             raise DataError(e.message, hint=FORMS) from None
 
 
+def possible_role(key: str) -> str:
+    """`group` or `split` if the name of a key suggests so, and otherwise nothing."""
+    return "group" if is_group_name(key) else "split" if ROLE_NAMES["split"].fullmatch(key.lower()) else ""
+
+
 def _class_names(dataset: Any) -> Any:
     """`class_to_idx` gives the numbers, unless somebody has renamed the `classes`."""
     names, numbers = getattr(dataset, "classes", None), getattr(dataset, "class_to_idx", None)
@@ -171,8 +189,6 @@ def _captions(value: Any) -> tuple[str, list[str]]:
 
 
 def _file_content(image: Any) -> bytes:
-    if isinstance(image, Mapping):  # as Hugging Face stores it
-        image = image.get("bytes") or image.get("path")
     if isinstance(image, str | os.PathLike):
         return image_files.read(Path(os.path.expanduser(image)))
     if isinstance(image, torch.Tensor) and image.is_floating_point():

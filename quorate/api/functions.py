@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.api.comparison import Comparison
 from quorate.api.findings import Findings
-from quorate.api.hints import for_python, python_hints
+from quorate.api.hints import for_datasets, for_python, python_hints
 from quorate.api.result import Result
 from quorate.api.starting_message import print_starting
 from quorate.infra import logs, settings
@@ -68,7 +68,7 @@ def train(
     The images are copied to `python/` in QUORATE_CACHE, and stay there. Raises what `init` and `run` raise.
     """
     logs.set_up_library()
-    from quorate.api.dataset_copy import copy_datasets, refuse_other_copy, without_table  # noqa: PLC0415
+    from quorate.api.dataset_copy import copy_datasets, refuse_other_copy  # noqa: PLC0415
     from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
 
     if isinstance(method, Mapping):
@@ -79,7 +79,7 @@ def train(
     table, choices = copy_datasets(owners, classes, settings.read().cache)
     if name is not None:
         refuse_other_copy(str(name), table, settings.read())
-    proposal = _propose(table, None, choices, training, fields=False, verbose=bool(verbose), edit=without_table)
+    proposal = _propose(table, None, choices, training, fields=False, verbose=bool(verbose), edit=for_datasets)
     experiment = experiment_dict.as_dict(proposal) | {"name": "python"}
     return run(experiment, name=name, callback=callback, verbose=verbose, **changes)
 
@@ -135,7 +135,7 @@ def _propose(
     *,
     fields: bool,
     verbose: bool,
-    edit: Callable[[str], str] = str,
+    edit: Callable[[Iterable[str]], Iterable[str]] = iter,
 ) -> "Proposal":
     from quorate.api.confirmation_page import propose_with_page  # noqa: PLC0415
 
@@ -145,7 +145,7 @@ def _propose(
     of_public = training.read_public()
     proposal = propose_with_page(source, choices, page, training)
     if verbose:
-        print(*map(edit, proposal.lines(fields=fields)), *of_public, *proposal.privacy, sep="\n", file=sys.stderr)
+        print(*edit([*proposal.lines(fields=fields), *of_public, *proposal.privacy]), sep="\n", file=sys.stderr)
     return proposal
 
 

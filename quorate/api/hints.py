@@ -1,7 +1,7 @@
-"""Rewords the hints of errors for callers in Python, who have arguments in place of options."""
+"""Rewords hints and notes for callers in Python, who have arguments in place of options."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
 from quorate.schemas.errors import QuorateError
@@ -33,6 +33,20 @@ REWORDED = {
     r"(?<!\S)--(variant|owner|group|client|weights)\b": r"quorate.load(..., \1=)",
 }
 
+FOR_DATASETS = {
+    r"^(fields;|folders;|ignored columns| ).*": "",
+    r"^captions from .*": "the images have captions",
+    r"(, labels from|, layout|; from the column) .*|(?<=^warning: ).*items\.csv: ": "",
+    r" from the column '(client|group|split)'|(?<=') of .*items\.csv": "",
+    "the column '": "the key '",
+    r" \([^(]*--role class=.*| with --exclude": "",
+    r"\([^(]*(--role '?group=|no field keeps).*": "(give the items of one patient or scene the same `group`)",
+    r"\([^(]*--role split=\)": "(pass the items without a split, and Quorate makes one)",
+    r"\([^(]*--role .*": "(give all items the key `split`)",
+    r"\([^(]*--rename .*": "(classes={OLD: NEW} renames them)",
+    "add --column labels=NAME": "pass a list of labels",
+}
+
 
 @contextmanager
 def python_hints() -> Iterator[None]:
@@ -49,3 +63,13 @@ def for_python(text: str) -> str:
     for option, argument in REWORDED.items():
         text = "; ".join(re.sub(option, argument, clause) for clause in text.split("; "))
     return text
+
+
+def for_datasets(lines: Iterable[str]) -> Iterator[str]:
+    """What `init` says about the copy of `train`, for a caller who has items and has never seen its table."""
+    for line in lines:
+        text = line
+        for pattern, wording in FOR_DATASETS.items():
+            text = re.sub(pattern, wording, text)
+        if text:
+            yield text

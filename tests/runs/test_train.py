@@ -102,3 +102,19 @@ def test_a_given_split_and_a_budget_reach_the_run(owners: dict[str, Any], capsys
     assert "test (30)" in printed and "north (30)" in printed
     assert "layout" not in printed and "column" not in printed  # the user has made neither
     assert recorded(result)["privacy"]["epsilon"] == 3
+
+
+@pytest.mark.slow
+def test_advice_speaks_of_the_items_and_names_no_option(
+    owners: dict[str, Any], capsys: pytest.CaptureFixture[str]
+) -> None:
+    def items(dataset: Any) -> Any:
+        for i, (path, label) in enumerate(dataset.samples):
+            yield {"image": path, "label": f"x{label}", "part": i % 2, "subset": "test" if i % 5 else None}
+
+    quorate.train({name: items(own) for name, own in owners.items()}, epsilon=3, model=TOY, rounds={"versions": 2})
+    printed = capsys.readouterr().err
+    lines = {fact: next(line for line in printed.splitlines() if fact in line) for fact in ("'part'", "epsilon 3")}
+    assert all("`group`" in line for line in lines.values())
+    assert "classes={OLD: NEW}" in printed
+    assert not [word for word in (" --", "items.csv", "folder1") if word in printed]

@@ -4,6 +4,7 @@ import csv
 import io
 import json
 import tracemalloc
+from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -231,6 +232,47 @@ def test_the_same_data_give_the_same_copy_and_any_change_another() -> None:
     changes = [[(touched, "cat")], [(pixels(2), "dog")], [{"image": pixels(2), "label": "cat", "group": 1}]]
     others = {table(north=north, west=south), *(table(north=north, south=changed) for changed in changes)}
     assert len(others - {first}) == 4 and len(list(CACHE.glob("python/*"))) == 5
+
+
+def keyed(**keys: Callable[[int], Any]) -> list[dict[str, Any]]:
+    return [
+        {"image": pixels(i), "label": ("cat", "dog")[i // 2 % 2]} | {key: value(i) for key, value in keys.items()}
+        for i in range(40)
+    ]
+
+
+def test_other_keys_give_groups_and_a_split_as_the_columns_of_a_table_do() -> None:
+    images = found({"north": keyed(lesion_id=lambda i: f"L{i // 2}", Split=lambda i: "test" if i < 8 else "train")})
+    assert sorted(Counter(images.groups).values()) == [2] * 20
+    assert Counter(images.parts)["test"] == 8
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {"part": lambda i: ("door", "wheel")[i % 2]},
+        {"sample_id": lambda i: i},
+        {"clip": lambda i: np.full(512, i // 2)},
+        {"set": lambda i: f"batch {i % 5}"},
+    ],
+    ids=["kinds", "unique", "embedding", "no split"],
+)
+def test_a_key_whose_values_do_not_suit_its_name_is_not_used(keys: dict[str, Any]) -> None:
+    images = found({"north": keyed(**keys)})
+    assert not images.groups and not images.parts
+
+
+def test_other_ids_are_not_copied_if_the_group_is_given() -> None:
+    rows = copied({"north": {"train": keyed(group=lambda i: i // 4, accession=lambda i: i // 2, Split=lambda i: "x")}})
+    assert rows[0].keys() == {"path", "client", "label", "group", "split", "file"}
+
+
+@pytest.mark.parametrize("content", [b"\x00\x05\x16\x07", encode(pixels(side=64))[:-200]], ids=["Mac", "truncated"])
+def test_a_bad_file_of_an_image_folder_is_named(content: bytes) -> None:
+    root = paint(Path("images"), domains=("north",))
+    (root / "north/blue/._000.png").write_bytes(content)
+    with pytest.raises(DataError, match=r"item 10 of owner 'north'.*blue.\._000\.png"):
+        copied({"north": ImageFolder(root / "north")})
 
 
 def test_a_damaged_copy_is_mended() -> None:
