@@ -4,6 +4,8 @@ A key that has its plain default is never named, because a file may spell out al
 """
 
 from collections.abc import Iterator
+from copy import deepcopy
+from random import Random
 from typing import NamedTuple
 
 from quorate.infra import plugins
@@ -119,13 +121,22 @@ def _for_settings(e: Experiment) -> Iterator[_Unused]:
 
 
 def owner_count_warnings(plan: Plan, owners: int) -> Iterator[str]:
-    """Warn of settings without effect if so many owners train. A site that has not joined yet counts as one."""
+    """Warn of settings that do not suit so many training owners. A site that has not joined yet counts as one."""
     experiment = plan.experiment
     owners = max(owners, len(experiment.sites or ()))
     if not (plan.versions and owners):
         return
     if ":" not in experiment.selector.name:
         yield from plan.selector.owner_count_warnings(owners, experiment.rounds.in_flight)
+        if (asked := _asked_first(plan, owners)) < min(floor := experiment.rounds.floor, owners):
+            text = f"selector {experiment.selector.name} asks {asked} of {owners} owners, but rounds.floor is {floor}"
+            yield f"{text}, so one lost update can end the run (let it ask more, or lower rounds.floor)"
     key = experiment.method_profile.variants_param
     if isinstance(count := experiment.method.params.get(key), int) and count > owners:
         yield f"method.params.{key} is {count}, but there cannot be more {key} than owners (set {owners} or fewer)"
+
+
+def _asked_first(plan: Plan, owners: int) -> int:
+    selector, names = deepcopy(plan.selector), list(map(str, range(owners)))
+    selector.meet(dict.fromkeys(names, 1))
+    return len(selector.pick(names, plan.experiment.rounds.in_flight, Random(0)))

@@ -105,7 +105,7 @@ def test_check_names_the_lora_target_that_matches_nothing():
     ],
 )
 def test_the_number_of_owners_can_leave_a_setting_without_effect(keys, warned, fine, words):
-    planned = plan(experiment(rounds={"in_flight": 8}, **keys))
+    planned = plan(experiment(rounds={"in_flight": 8, "floor": 2}, **keys))
     (warning,) = owner_count_warnings(planned, warned)
     assert words in warning and not list(owner_count_warnings(planned, fine))
 
@@ -115,6 +115,14 @@ def test_a_selector_without_a_choice_is_warned_of():
     document = SHAPES | {"method": "fedavg", "selector": "oort"}
     assert any("oort has no effect" in text for text in quorate.check(document).warnings)
     assert any("oort has no effect" in text for text in quorate.run(document, verbose=False).details.warnings)
+
+
+def test_a_selector_that_asks_fewer_than_the_floor_is_warned_of():
+    planned = plan(experiment(rounds={"in_flight": 12, "quorum": 3, "floor": 3}, selector={"name": "adafl"}))
+    (warning,) = owner_count_warnings(planned, 20)
+    assert "2 of 20" in warning and "rounds.floor is 3" in warning
+    assert not list(owner_count_warnings(planned, 30))
+    assert not planned.selector.dump()["scores"]
 
 
 def test_a_single_owner_is_not_told_to_ask_fewer():
