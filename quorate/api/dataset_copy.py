@@ -11,17 +11,17 @@ import io
 import json
 import shutil
 import tempfile
+import warnings
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from quorate.api.dataset_items import Classes, Item, possible_role, read_items
+from quorate.api.dataset_items import Classes, Item, read_items
 from quorate.data.cached_images import cached_image
 from quorate.data.reading.caption_files import are_phrases
 from quorate.data.reading.cells import parse_cell
-from quorate.data.reading.old_keys import COLUMNS
 from quorate.data.reading.part_names import part_named
 from quorate.data.splitting.owner_names import owner_names
 from quorate.discovery.reading import Choices
@@ -48,15 +48,17 @@ def copy_datasets(owners: Any, classes: Classes, cache: Path) -> tuple[Path, Cho
         kept.mkdir(parents=True, exist_ok=True)
         building = Path(tempfile.mkdtemp(prefix=".", dir=kept))
         try:
-            columns = _write_table(_Rows(datasets, classes, building), building / TABLE)
+            columns = _write_table(rows := _Rows(datasets, classes, building), building / TABLE)
             with (building / TABLE).open("rb") as file:
                 entry = kept / hashlib.file_digest(file, "sha256").hexdigest()[:16]
             _publish(building, entry)
         finally:
             shutil.rmtree(building, ignore_errors=True)
-    unused = dict.fromkeys(role for role in ("group", "split", "domain") if role not in map(possible_role, columns))
-    named = {name: name for name in columns if name in COLUMNS}
-    return entry / TABLE, Choices(("*/*/*",), columns=unused | named, root=entry)
+    for key, role in rows.likely_roles.items():
+        if role not in (key, *columns):
+            warnings.warn(f"the key {key!r} is not used; if it gives the {role}, rename it to `{role}`", stacklevel=4)
+    unused = dict.fromkeys(("group", "split", "domain"))
+    return entry / TABLE, Choices(("*/*/*",), columns=unused | {name: name for name in columns}, root=entry)
 
 
 def refuse_other_copy(run: str, table: Path, environment: Settings) -> None:
@@ -90,12 +92,14 @@ class _Rows:
     def __init__(self, datasets: Mapping[str, Any], classes: Classes, folder: Path) -> None:
         self.datasets, self.classes, self.folder = datasets, classes, folder
         self.first: tuple[str, Item] | None = None
+        self.likely_roles: dict[str, str] = {}
 
     def __iter__(self) -> Iterator[dict[str, str]]:
         labels, count = Counter[str](), 0
         for owner, folder in sorted(owner_names(self.datasets, None).items()):
             for at, number, item in _items_of(owner, self.datasets[owner], self.classes):
                 self._check(at, item)
+                self.likely_roles |= item.likely_roles
                 # Without its number, an image that comes once for each of its captions is one image.
                 prefix = "" if item.column == "caption" else f"{number}-"
                 file = cached_image(item.image, self.folder / folder, _suffix(at, item), prefix)
@@ -105,7 +109,7 @@ class _Rows:
                 texts = json.dumps(item.texts, ensure_ascii=False).replace("'", r"\u0027")
                 row = {"path": file.relative_to(self.folder).as_posix(), "client": owner}
                 row[item.column] = item.texts[0] if item.column == "label" else texts
-                yield row | item.others | {"group": item.group, "split": item.split}
+                yield row | {"group": item.group, "split": item.split}
         if count > 1 and list(labels.values()) == [count, count]:
             hint = "pass one-hot labels as tensors or arrays, because a list holds the numbers of classes"
             raise DataError(f"every item has both labels, {' and '.join(labels)}", hint=hint)
@@ -157,19 +161,18 @@ def _suffix(at: str, item: Item) -> str:
 
 
 def _write_table(rows: _Rows, path: Path) -> list[str]:
-    """Write the table, and return its columns. Empty ones are left out, and so are others for a given role."""
+    """Write the table without its empty columns, which are known only at the end. Returns the other ones."""
     filled: dict[str, None] = {}
     with tempfile.TemporaryFile("w+", encoding="utf-8", dir=path.parent) as lines:
         for row in rows:
             filled |= dict.fromkeys(filter(row.get, row))
             print(json.dumps(row), file=lines)
         lines.seek(0)
-        columns = [name for name in filled if name in COLUMNS or possible_role(name) not in filled]
         with path.open("w", encoding="utf-8", errors="replace", newline="") as file:
-            writer = csv.DictWriter(file, columns, extrasaction="ignore")
+            writer = csv.DictWriter(file, list(filled), extrasaction="ignore")
             writer.writeheader()
             writer.writerows(map(json.loads, lines))
-    return columns
+    return list(filled)
 
 
 def _publish(building: Path, entry: Path) -> None:

@@ -4,6 +4,7 @@ import os
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from numbers import Integral
 from pathlib import Path
 from typing import Any
 
@@ -33,7 +34,7 @@ class Item:
     """An image as the bytes of a file. column: `label`, `labels` or `caption`, which says what the texts are.
 
     name: the image's path, or words in its place.
-    others: the values of keys that may name a group or a split, such as `lesion_id`. `init` decides, as for any table.
+    likely_roles: `group` or `split` for keys such as `lesion_id`. Using them on a guess could spoil a run.
     """
 
     image: bytes
@@ -42,7 +43,7 @@ class Item:
     texts: list[str]
     group: str
     split: str
-    others: dict[str, str]
+    likely_roles: dict[str, str]
 
 
 def read_items(dataset: Any, classes: Classes) -> Iterator[Item]:
@@ -119,14 +120,11 @@ class _Reader:
         split = self._cell(row, "split")
         column, texts = _captions(row[keys[0]]) if keys[0].startswith("caption") else self._labels(row[keys[0]])
         group, split = parse_cell("group", group, ""), split and parse_cell("split", split, "")
-        if isinstance(image := row[self.image_key], Mapping):  # as Hugging Face stores it
-            image = image.get("bytes") or image.get("path")
-        name = str(image) if isinstance(image, str | os.PathLike) else "the image"
-        return Item(_file_content(image), name, column, texts, group, split, self._others(row))
-
-    def _others(self, row: Mapping[str, Any]) -> dict[str, str]:
-        keys = filter(possible_role, map(str, row))
-        return {key: self._cell(row, key) for key in keys if isinstance(_plain(row.get(key)), str | int | float)}
+        image = path = row[self.image_key]
+        if isinstance(image, Mapping):  # as Hugging Face stores it
+            image, path = image.get("bytes") or image.get("path"), image.get("path")
+        name = str(path) if isinstance(path, str | os.PathLike) else "the image"
+        return Item(_file_content(image), name, column, texts, group, split, _likely_roles(row))
 
     def _cell(self, row: Mapping[str, Any], key: str) -> str:
         value, names = row.get(key), self.value_names.get(key)
@@ -166,9 +164,10 @@ class _Reader:
             raise DataError(e.message, hint=FORMS) from None
 
 
-def possible_role(key: str) -> str:
-    """`group` or `split` if the name of a key suggests so, and otherwise nothing."""
-    return "group" if is_group_name(key) else "split" if ROLE_NAMES["split"].fullmatch(key.lower()) else ""
+def _likely_roles(row: Mapping[str, Any]) -> dict[str, str]:
+    keys = [str(key) for key, value in row.items() if isinstance(value, str | Integral)]
+    groups = {key: "group" for key in keys if is_group_name(key)}
+    return groups | {key: "split" for key in keys if ROLE_NAMES["split"].fullmatch(key.lower())}
 
 
 def _class_names(dataset: Any) -> Any:

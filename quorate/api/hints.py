@@ -34,15 +34,13 @@ REWORDED = {
 }
 
 FOR_DATASETS = {
-    r"^(fields;|folders;|ignored columns| ).*": "",
+    r"^(fields;|folders;| ).*": "",
     r"^captions from .*": "the images have captions",
-    r"(, labels from|, layout|; from the column) .*|(?<=^warning: ).*items\.csv: ": "",
-    r" from the column '(client|group|split)'|(?<=') of .*items\.csv": "",
-    "the column '": "the key '",
+    r"^(\S+ images?( in \S+ groups?)?), (labels from|layout) .*": r"\1",
+    r"; from the column .*| from the column '\w+'( of .*\.csv)?": "",
     r" \([^(]*--role class=.*| with --exclude": "",
     r"\([^(]*(--role '?group=|no field keeps).*": "(give the items of one patient or scene the same `group`)",
     r"\([^(]*--role split=\)": "(pass the items without a split, and Quorate makes one)",
-    r"\([^(]*--role .*": "(give all items the key `split`)",
     r"\([^(]*--rename .*": "(classes={OLD: NEW} renames them)",
     "add --column labels=NAME": "pass a list of labels",
 }

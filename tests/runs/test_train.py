@@ -108,13 +108,15 @@ def test_a_given_split_and_a_budget_reach_the_run(owners: dict[str, Any], capsys
 def test_advice_speaks_of_the_items_and_names_no_option(
     owners: dict[str, Any], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    def items(dataset: Any) -> Any:
-        for i, (path, label) in enumerate(dataset.samples):
-            yield {"image": path, "label": f"x{label}", "part": i % 2, "subset": "test" if i % 5 else None}
-
-    quorate.train({name: items(own) for name, own in owners.items()}, epsilon=3, model=TOY, rounds={"versions": 2})
+    classes = ["x1", "x2", "page, layout error"]
+    items = {
+        name: [{"image": path, "label": label, "lesion_id": path} for path, label in own.samples]
+        for name, own in owners.items()
+    }
+    with pytest.warns(UserWarning, match="lesion_id") as caught:
+        quorate.train(items, classes=classes, epsilon=3, model=TOY, rounds={"versions": 2})
+    assert caught[0].filename == __file__
     printed = capsys.readouterr().err
-    lines = {fact: next(line for line in printed.splitlines() if fact in line) for fact in ("'part'", "epsilon 3")}
-    assert all("`group`" in line for line in lines.values())
-    assert "classes={OLD: NEW}" in printed
-    assert not [word for word in (" --", "items.csv", "folder1") if word in printed]
+    assert "`group`" in next(line for line in printed.splitlines() if line.startswith("epsilon 3"))
+    assert "classes={OLD: NEW}" in printed and "page, layout error (20)" in printed
+    assert " --" not in printed and "items.csv" not in printed

@@ -4,7 +4,6 @@ import csv
 import io
 import json
 import tracemalloc
-from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -234,37 +233,29 @@ def test_the_same_data_give_the_same_copy_and_any_change_another() -> None:
     assert len(others - {first}) == 4 and len(list(CACHE.glob("python/*"))) == 5
 
 
-def keyed(**keys: Callable[[int], Any]) -> list[dict[str, Any]]:
-    return [
-        {"image": pixels(i), "label": ("cat", "dog")[i // 2 % 2]} | {key: value(i) for key, value in keys.items()}
-        for i in range(40)
-    ]
+def keyed(**keys: Any) -> dict[str, Any]:
+    return {"north": [{"image": image, "label": label, **keys} for image, label in pairs("cat", "dog")]}
 
 
-def test_other_keys_give_groups_and_a_split_as_the_columns_of_a_table_do() -> None:
-    images = found({"north": keyed(lesion_id=lambda i: f"L{i // 2}", Split=lambda i: "test" if i < 8 else "train")})
-    assert sorted(Counter(images.groups).values()) == [2] * 20
-    assert Counter(images.parts)["test"] == 8
+@pytest.mark.parametrize(("key", "role"), [("lesion_id", "group"), ("Split", "split"), ("subset", "split")])
+def test_a_key_that_may_give_the_groups_or_the_split_is_warned_of_but_not_used(key: str, role: str) -> None:
+    with pytest.warns(UserWarning, match=f"'{key}'.*`{role}`") as caught:
+        rows = copied(keyed(**{key: "test"}))
+    assert len(caught) == 1 and rows == copied(keyed())
 
 
+@pytest.mark.filterwarnings("error")
 @pytest.mark.parametrize(
-    "keys",
-    [
-        {"part": lambda i: ("door", "wheel")[i % 2]},
-        {"sample_id": lambda i: i},
-        {"clip": lambda i: np.full(512, i // 2)},
-        {"set": lambda i: f"batch {i % 5}"},
-    ],
-    ids=["kinds", "unique", "embedding", "no split"],
+    ("keys", "group"),
+    [({"patient_id": 7, "study": 1}, "7"), ({"group": "", "age": 3}, None), ({"clip": np.zeros(512)}, None)],
 )
-def test_a_key_whose_values_do_not_suit_its_name_is_not_used(keys: dict[str, Any]) -> None:
-    images = found({"north": keyed(**keys)})
-    assert not images.groups and not images.parts
+def test_other_keys_get_no_warning(keys: dict[str, Any], group: str | None) -> None:
+    assert copied(keyed(**keys))[0].get("group") == group
 
 
-def test_other_ids_are_not_copied_if_the_group_is_given() -> None:
-    rows = copied({"north": {"train": keyed(group=lambda i: i // 4, accession=lambda i: i // 2, Split=lambda i: "x")}})
-    assert rows[0].keys() == {"path", "client", "label", "group", "split", "file"}
+def test_a_bad_image_that_hugging_face_has_embedded_is_named() -> None:
+    with pytest.raises(DataError, match=r"ISIC_1\.jpg"):
+        copied({"north": [({"bytes": b"xx", "path": "ISIC_1.jpg"}, "cat")]})
 
 
 @pytest.mark.parametrize("content", [b"\x00\x05\x16\x07", encode(pixels(side=64))[:-200]], ids=["Mac", "truncated"])
