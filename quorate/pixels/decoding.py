@@ -247,12 +247,15 @@ class _LimitedFile:
 
 @contextmanager
 def _quiet() -> Iterator[None]:
+    """Ignore warnings, which a process may have made errors. In threads, `catch_warnings` would leave them off."""
     token = _is_reading.set(True)
+    filters = cast(list[object], warnings.filters)
+    filters.insert(0, ignore := ("ignore", None, Warning, None, 0))
     try:
-        with warnings.catch_warnings():
-            warnings.simplefilter("ignore")  # a process that makes warnings errors must accept the same images
-            yield
+        yield
     finally:
+        with suppress(ValueError):
+            filters.remove(ignore)
         _is_reading.reset(token)
 
 

@@ -6,8 +6,10 @@ import shutil
 import struct
 import subprocess
 import sys
+import warnings
 import zlib
 from collections.abc import Callable
+from contextvars import Context
 from pathlib import Path
 
 import numpy as np
@@ -279,3 +281,15 @@ def test_it_needs_pillow_and_numpy_alone(tmp_path: Path) -> None:
         [sys.executable, "-I", "-c", program], cwd=tmp_path, capture_output=True, text=True, check=True
     )
     assert done.stdout.split("\n")[:2] == ["(30, 20)", "[]"]
+
+
+def test_images_that_are_open_at_once_leave_the_filters_of_warnings_as_they_were() -> None:
+    Image.new("RGB", (8, 8)).save(file := io.BytesIO(), "PNG")
+    first, second = (open_image(io.BytesIO(file.getvalue())) for _ in range(2))
+    threads, before = (Context(), Context()), list(warnings.filters)
+    threads[0].run(first.__enter__)
+    threads[1].run(second.__enter__)
+    threads[0].run(first.__exit__, None, None, None)
+    warnings.warn("the second image is still being read, so this is no error", stacklevel=1)
+    threads[1].run(second.__exit__, None, None, None)
+    assert warnings.filters == before
