@@ -4,7 +4,6 @@ import os
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from numbers import Integral
 from pathlib import Path
 from typing import Any
 
@@ -165,7 +164,7 @@ class _Reader:
 
 
 def _likely_roles(row: Mapping[str, Any]) -> dict[str, str]:
-    keys = [str(key) for key, value in row.items() if isinstance(value, str | Integral)]
+    keys = [str(key) for key, value in row.items() if value is not None and not getattr(value, "ndim", 0)]
     groups = {key: "group" for key in keys if is_group_name(key)}
     return groups | {key: "split" for key in keys if ROLE_NAMES["split"].fullmatch(key.lower())}
 

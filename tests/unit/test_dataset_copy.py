@@ -237,17 +237,29 @@ def keyed(**keys: Any) -> dict[str, Any]:
     return {"north": [{"image": image, "label": label, **keys} for image, label in pairs("cat", "dog")]}
 
 
-@pytest.mark.parametrize(("key", "role"), [("lesion_id", "group"), ("Split", "split"), ("subset", "split")])
-def test_a_key_that_may_give_the_groups_or_the_split_is_warned_of_but_not_used(key: str, role: str) -> None:
+@pytest.mark.parametrize(
+    ("key", "value", "role"),
+    [
+        ("lesion_id", "L1", "group"),
+        ("lesion_id", 1.0, "group"),
+        ("slide", torch.tensor(1), "group"),
+        ("Split", "test", "split"),
+    ],
+)
+def test_a_key_that_may_give_the_groups_or_the_split_is_warned_of_but_not_used(key: str, value: Any, role: str) -> None:
     with pytest.warns(UserWarning, match=f"'{key}'.*`{role}`") as caught:
-        rows = copied(keyed(**{key: "test"}))
+        rows = copied(keyed(**{key: value}))
     assert len(caught) == 1 and rows == copied(keyed())
 
 
 @pytest.mark.filterwarnings("error")
 @pytest.mark.parametrize(
     ("keys", "group"),
-    [({"patient_id": 7, "study": 1}, "7"), ({"group": "", "age": 3}, None), ({"clip": np.zeros(512)}, None)],
+    [
+        ({"patient_id": 7, "study": 1}, "7"),
+        ({"group": "", "patient_id": None, "age": 3}, None),
+        ({"clip": np.zeros(512)}, None),
+    ],
 )
 def test_other_keys_get_no_warning(keys: dict[str, Any], group: str | None) -> None:
     assert copied(keyed(**keys))[0].get("group") == group
