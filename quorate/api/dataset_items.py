@@ -121,7 +121,8 @@ class _Reader:
         group, split = parse_cell("group", group, ""), split and parse_cell("split", split, "")
         image = path = row[self.image_key]
         if isinstance(image, Mapping):  # as Hugging Face stores it
-            image, path = image.get("bytes") or image.get("path"), image.get("path")
+            path = image.get("path")
+            image = image.get("bytes") or path
         name = str(path) if isinstance(path, str | os.PathLike) else "the image"
         return Item(_file_content(image), name, column, texts, group, split, _likely_roles(row))
 
