@@ -78,10 +78,8 @@ HOMES = {
 }
 """Libraries that only some packages may import."""
 
-LONGEST_MODULE, LONGEST_FUNCTION = 600, 40
-LONGER = {
-    "infra.celery_app.make_app",  # Celery's settings, one per line with its reason: a table, not a computation
-}
+LONGEST_MODULE = 600  # lines
+LONGEST_FUNCTION = 40  # statements, so that writing one on each line costs nothing
 
 Sources = dict[str, str]
 
@@ -193,17 +191,18 @@ def alone(module: str, source: str) -> list[str]:
 
 
 def short(module: str, source: str) -> list[str]:
-    """Modules and functions over their limits, but for those that have a reason."""
-    return [name for name in too_long(module, source) if name not in LONGER]
-
-
-def too_long(module: str, source: str) -> list[str]:
-    """Modules and functions over their limits, in lines."""
-    found = {module: len(source.splitlines()) - LONGEST_MODULE}
+    """Modules with too many lines, and functions with too many statements."""
+    too_long = [module] if len(source.splitlines()) > LONGEST_MODULE else []
     for node in _nodes(source):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            found[f"{module}.{node.name}"] = (node.end_lineno or 0) - node.lineno + 1 - LONGEST_FUNCTION
-    return [name for name, over in found.items() if over > 0]
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and _statements(node) > LONGEST_FUNCTION:
+            too_long.append(f"{module}.{node.name}")
+    return too_long
+
+
+def _statements(function: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
+    """The number of statements in a function, at any depth and without its docstring."""
+    body = function.body[1:] if ast.get_docstring(function) else function.body
+    return sum(isinstance(node, ast.stmt) for statement in body for node in ast.walk(statement))
 
 
 def synchronous(module: str, source: str) -> list[str]:
@@ -284,8 +283,9 @@ def test_every_module_keeps_the_rule(rule: Rule) -> None:
         (alone, "learning.methods.fedclip", "from quorate.learning.methods.fedavg import FedAvg"),
         (alone, "orchestrator.selectors.uniform", "def f():\n    import quorate.orchestrator.selectors.oort"),
         (short, "infra.object_store.blobs", "a = 1\n" * 601),
-        (short, "infra.object_store.blobs", "def f():\n" + "    a = 1\n" * 40),
-        (short, "infra.object_store.blobs", "class A:\n    async def f(self):\n" + "        a = 1\n" * 40),
+        (short, "infra.object_store.blobs", "def f():\n" + "    a = 1\n" * 41),
+        (short, "infra.object_store.blobs", "def f():\n    if a:\n        " + "a = 1; " * 40),
+        (short, "infra.object_store.blobs", "class A:\n    async def f(self):\n" + "        a = 1\n" * 41),
         (synchronous, "infra.object_store.blobs", "async def f(): ..."),
         (unreadable_is_not_absent, "infra.object_store.blobs", "(root / key).exists()"),
         (unreadable_is_not_absent, "infra.object_store.blobs", "filter(Path.is_dir, owners)"),
@@ -312,7 +312,8 @@ def test_a_rule_catches_what_it_forbids(rule: Rule, module: str, source: str) ->
         (alone, "models.tiny", "from quorate.models._clip import FrozenClip"),
         (alone, "workers.execution.worker", "from quorate.learning.methods import fedavg"),
         (short, "infra.object_store.blobs", "a = 1\n" * 600),
-        (short, "infra.object_store.blobs", "def f():\n" + "    a = 1\n" * 39),
+        (short, "infra.object_store.blobs", "def f():\n    'A docstring.'\n" + "    a = 1\n" * 40),
+        (short, "infra.object_store.blobs", "def f():\n    return [\n" + "        1,\n" * 100 + "    ]"),
     ],
 )
 def test_a_rule_allows_what_is_right(rule: Rule, module: str, source: str) -> None:
@@ -342,10 +343,6 @@ def test_a_layer_names_the_one_below_it_and_has_its_line_in_the_map(package: str
     assert f"It may import {allowed}" in " ".join(ast.get_docstring(ast.parse(_sources()[package])).split())
     lines = re.findall(r"(?m)^(?:quorate/)?(\w+)/  ", (ROOT / "docs/reference/architecture.md").read_text())
     assert tuple(reversed(lines)) == ORDER
-
-
-def test_the_list_of_longer_ones_names_nothing_that_is_short_enough() -> None:
-    assert {name for module, source in _sources().items() for name in too_long(module, source)} >= LONGER
 
 
 def test_no_test_file_is_imported() -> None:

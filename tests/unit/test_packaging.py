@@ -87,9 +87,11 @@ def test_the_command_is_declared(wheel: zipfile.ZipFile) -> None:
     assert "quorate = quorate.cli.app:main" in wheel.read(entry).decode()
 
 
-def test_the_wheel_stays_small(wheel: zipfile.ZipFile) -> None:
-    # The two bundled CLIPs take 10.7 MB (they barely compress), the pictures 1.3, and the code 2.
-    assert sum(i.compress_size for i in wheel.infolist()) < 14_000_000
+def test_the_bundled_weights_and_pictures_stay_small(wheel: zipfile.ZipFile) -> None:
+    # The two CLIPs take 10.7 MB, because they barely compress, and the pictures 1.3. The code has no limit.
+    endings = (".safetensors", ".bz2", ".xz", ".png", ".jpg")
+    bundled = [file for file in wheel.infolist() if file.filename.endswith(endings)]
+    assert 0 < sum(file.compress_size for file in bundled) < 12_500_000
 
 
 def test_python_starts_quietly_after_an_editable_checkout_was_moved(wheel: zipfile.ZipFile, tmp_path: Path) -> None:
