@@ -43,6 +43,7 @@ SECOND_DELIVERY = Since("0.37")  # a resumed run does not send it the model agai
 PACKED_SUMS = Since("0.37")  # split numbers take 96 bits
 WIDE_SUMS = Since("0.38")  # the run splits its masked numbers, and warns
 NOTICES = Since("0.38")  # the coordinator must tell the owner; an older loop gets no demand and no digests
+FULL_PRECISION = Since("0.39")  # the last bits of its masked numbers have a pattern, and the run warns
 
 # What a worker needs of the loop. It leaves these out of its messages to an older one.
 UNREADABLE = Since("0.2")
@@ -64,6 +65,7 @@ FOLD_DOUBT = VISITOR_COUNTS = Since("0.33")
 TIME_LEFT = SITE_RELEASE = Since("0.36")
 POOL_RELEASE = Since("0.37")
 RECALLS = Since("0.38")
+FILLED_FOLDS = Since("0.39")
 
 # What a stored run has done. The report of an older one stays as it was.
 CONSTANTS_ONCE = Since("0.31")

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-LAST_RELEASE = "cbbf57c5"
+LAST_RELEASE = "327ab01f"
 """The last commit of the last release. Change it when the next release begins."""
 
 
