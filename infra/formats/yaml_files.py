@@ -7,6 +7,7 @@ that no document takes much time, memory or recursion.
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from itertools import pairwise
 from pathlib import Path
 from typing import Any, BinaryIO, cast
@@ -46,7 +47,7 @@ class Document:
             self.name, self.values = "experiment", dict(source)
             return
         self.name = str(source)
-        values, self._file = parse(_text(source), self.name)
+        values, self._file = parse(read_text(source)[0], self.name)
         if not isinstance(values, dict):
             raise ConfigError(f"{source} has no settings", hint="a mapping such as `name: demo` is needed")
         self.values = values
@@ -140,11 +141,23 @@ def read_mapping(path: Path) -> dict[str, Any]:
 
 def parse(text: str, where: str) -> tuple[Any, yaml.Node | None]:
     """The value of a YAML text, and its node. where: the name of the text in errors. Raises ConfigError."""
+    with _loading(_Loader, text, where) as loader:
+        node = loader.get_single_node()
+        return (None if node is None else loader.construct_document(node)), node
+
+
+def layout(text: str, where: str) -> yaml.Node | None:
+    """The node of a YAML text. Unlike `parse`, it accepts aliases and duplicate keys. Raises ConfigError."""
+    with _loading(_LayoutLoader, text, where) as loader:
+        return loader.get_single_node()
+
+
+@contextmanager
+def _loading(kind: "type[_Loader]", text: str, where: str) -> "Iterator[_Loader]":
     try:
-        loader = _Loader(text)
+        loader = kind(text)
         try:
-            node = loader.get_single_node()
-            return (None if node is None else loader.construct_document(node)), node
+            yield loader
         finally:
             loader.dispose()
     except _OutOfBoundsError as e:
@@ -155,7 +168,8 @@ def parse(text: str, where: str) -> tuple[Any, yaml.Node | None]:
         raise ConfigError(f"{where} is not YAML: {_describe(e)}", hint=hint) from None
 
 
-def _text(path: Path) -> str:
+def read_text(path: Path) -> tuple[str, str]:
+    """The text of a YAML file with its own line ends, and its encoding. Raises ConfigError."""
     try:
         with _open(path) as f:
             data = f.read(LARGEST + 1)  # not all of it: the size may be wrong, and /dev/zero has none
@@ -167,7 +181,7 @@ def _text(path: Path) -> str:
         raise ConfigError(f"{path}: larger than {LARGEST} bytes", hint="it should be a page of text")
     encoding = marked_encoding(data) or "utf-8"
     try:
-        return data.decode(encoding)
+        return data.decode(encoding), encoding
     except UnicodeDecodeError as e:
         line = data.count(b"\n", 0, e.start) + 1
         name = encoding.upper().removesuffix("-SIG")
@@ -267,6 +281,17 @@ for _name, (_pattern, _first) in SCALARS.items():
     _Loader.add_implicit_resolver(f"{TAG}{_name}", re.compile(f"(?:{_pattern})\\Z"), _first)
 _Loader.add_constructor(f"{TAG}int", _Loader.construct_whole)
 _Loader.add_constructor(f"{TAG}float", _Loader.construct_real)
+
+
+class _LayoutLoader(_Loader):
+    """Takes an alias for a word, so that it cannot explode."""
+
+    def compose_node(self, parent: Any, index: Any) -> Any:
+        parser = cast(Any, self)
+        if not parser.check_event(yaml.AliasEvent):
+            return super().compose_node(parent, index)
+        alias = parser.get_event()
+        return yaml.ScalarNode("alias", alias.anchor, alias.start_mark, alias.end_mark)
 
 
 def _refuse_odd_values(node: yaml.ScalarNode) -> None:
