@@ -5,6 +5,7 @@ from pathlib import Path
 
 import click
 
+from quorate.cli._replacing import write_file
 from quorate.cli.site_checks import checked_sites
 from quorate.discovery.show.joint_experiment import WHY_FEDCLIP, joint_experiment
 from quorate.discovery.show.new_experiment import Training, run_name
@@ -52,7 +53,7 @@ def write_experiment(target: Path, training: Training, only: Container[str] = ()
     )
     if method:
         plan(experiment)  # refuses a method that does not go with sites or masks
-    target.write_text(text, encoding="utf-8")
+    write_file(target, text)
     click.echo(plain(f"wrote {target} for {counted(len(sites), 'site')}: {listed(sites)}"))
     left_out = [name for name, member in members.items() if name not in joined and member.invited_as != "key-holder"]
     chosen = private.notes(method, has_masks=not no_masks) if private else _method_notes(experiment, method)

@@ -7,7 +7,6 @@ comments. Problems go to stderr.
 import importlib
 import shlex
 import sys
-from collections.abc import Set
 from contextlib import closing
 from pathlib import Path
 
@@ -32,8 +31,7 @@ from quorate.infra.sites.invitation import Invitation
 from quorate.orchestrator.service.spool import Spool
 from quorate.reports.screen import Step
 from quorate.schemas.errors import ConfigError, StoreError
-from quorate.schemas.experiment import Experiment, SiteData
-from quorate.workers.governance.site_file import SITE_FILE
+from quorate.workers.governance.site_file import SITE_FILE, is_site_file
 
 
 @click.command()
@@ -60,7 +58,7 @@ def check(experiment: Path | None, overrides: tuple[str, ...], verbose: bool = F
         raise click.MissingParameter(ctx=click.get_current_context(), param_hint="'EXPERIMENT'", param_type="argument")
     with starting(experiment, overrides):
         logs.setup("error")
-        is_site = _is_site(read_mapping(experiment).keys())
+        is_site = is_site_file(read_mapping(experiment).keys())
         if is_site and overrides:
             raise ConfigError(f"--set changes an experiment, and {experiment} describes the data of a site")
         with loading_torch():
@@ -83,20 +81,13 @@ def check(experiment: Path | None, overrides: tuple[str, ...], verbose: bool = F
 
 def _check_gpu(file: Path | None, overrides: tuple[str, ...]) -> None:
     """A site.yaml names no backbone, but the weights may be beside it."""
-    if file and _is_site(read_mapping(file).keys()):
+    if file and is_site_file(read_mapping(file).keys()):
         _with_weights_beside(click.get_current_context(), None, file)
         file = None
     click.echo("checking the GPU, for at most five minutes ...", err=True)
     with closing(check_gpu(file, overrides)) as lines:
         for line in lines:
             click.echo(line)
-
-
-def _is_site(keys: Set[str]) -> bool:
-    """Whether a file with these keys is meant as a site.yaml, even if one of them belongs into an experiment."""
-    foreign = keys & (Experiment.model_fields.keys() - SiteData.model_fields.keys())
-    has_own = bool(keys & (SiteData.model_fields.keys() - {"data"}))
-    return "data" in keys and "method" not in keys and (has_own or foreign.isdisjoint({"name", "model", "rounds"}))
 
 
 def _check_experiment(

@@ -52,7 +52,7 @@ identical files, and among up to 3,000 images or 200 MB also pictures that were 
 @click.command(epilog=f"{EXAMPLES}\n\n{_LIMITS}")
 @click.argument("images", type=FILE, required=False)
 @click.option("--to", type=FILE, metavar="FILE.yaml", help="The new file, instead of one called like IMAGES.")
-@click.option("--force", is_flag=True, help="Replace the file if it exists.")
+@click.option("--force", is_flag=True, help="Replace the file, and keep a copy. With --site, replace only `data`.")
 @click.option("--site", is_flag=True, help="Write site.yaml, for an owner who joins the runs of others.")
 @click.option("--choose", is_flag=True, help="Ask which field has which role.")
 @click.option("--fields", is_flag=True, help="List the fields that --role can name.")
@@ -89,7 +89,7 @@ def init(
 
     choices, target = take_choices(options), to or Path("site.yaml" if site else f"{run_name(images)}.yaml")
     only_lists = fields and exists(target) and not force
-    _check_target(target, force=force or only_lists)
+    _check_target(target, force=force or only_lists, is_site=site)
     if not only_lists:
         promise(target)
     file = NewFile(images, target, training, is_site=site)
@@ -119,8 +119,9 @@ def _training(
     return Training(method, backbone, epsilon, public and Path(os.path.expanduser(public)))
 
 
-def _check_target(target: Path, *, force: bool) -> None:
+def _check_target(target: Path, *, force: bool, is_site: bool = False) -> None:
     if is_dir(target) or (exists(target) and not force):
-        raise ConfigError(f"{target} exists already", hint="replace it with --force, or name another file with --to")
+        hint = f"replace {'its `data`' if is_site else 'it'} with --force, or name another file with --to"
+        raise ConfigError(f"{target} exists already", hint=hint)
     if not is_dir(target.absolute().parent):
         raise ConfigError(f"there is no folder {target.parent}", hint="create it, or name another file with --to")

@@ -10,6 +10,7 @@ import click
 
 from quorate.api import confirmation_page
 from quorate.cli import choosing
+from quorate.cli._replacing import write_file, write_site_file
 from quorate.data._opened_once import remembering_files
 from quorate.discovery.options import Option
 from quorate.discovery.reading import Choices
@@ -50,7 +51,7 @@ class NewFile:
         page, file = confirmation_page.page_beside(self.target), plain(shlex.quote(str(self.target)))
         if proposal.confirmation:
             confirmation_page.write_confirmation(proposal.confirmation, run_name(self.images), page)
-        self.target.write_text(proposal.text, encoding="utf-8")
+        (write_site_file if self.is_site else write_file)(self.target, proposal.text)
         classes = counted(len(proposal.owners.classes), "class") if proposal.owners.classes else "captions"
         click.echo(f"\nwrote {plain(str(self.target))}: {counted(len(proposal.owners.clients), 'owner')}, {classes}")
         choosing.echo(f"look at {page}")

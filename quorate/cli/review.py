@@ -16,6 +16,7 @@ from quorate.cli.run import run
 from quorate.infra import logs, settings
 from quorate.infra.disk import files
 from quorate.infra.disk.file_status import exists, is_dir, is_file
+from quorate.infra.disk.user_files import keep_copy
 from quorate.infra.terminal.formatting import counted, path_text, plain, print_note
 from quorate.schemas.errors import ConfigError
 
@@ -34,7 +35,7 @@ _NOT_REPEATED = ("images", "to", "force", "pictures")
 @click.command()
 @click.argument("images", type=FILE)
 @click.option("--to", type=FILE, metavar="NAME", help="Write NAME.html and NAME.csv, in place of IMAGES-review.")
-@click.option("--force", is_flag=True, help="Replace the table if it exists, with any corrections in it.")
+@click.option("--force", is_flag=True, help="Replace the table with any corrections in it, and keep a copy.")
 @click.option("--pictures", default=96, show_default=True, type=click.IntRange(1, 5000), help="Images on the page.")
 @click.option("--backbone", metavar="NAME", help="In place of that of the experiment, or the one that `init` takes.")
 @click.option("--apply", is_flag=True, help="Take the corrections that the page has saved, and train with them.")
@@ -152,6 +153,9 @@ def _write_review(
         token=guards.token_for(table, is_fresh=force),
     )
     _write(page, _review_page.render(name, asked, pictures, form, notes).encode(errors="replace"))
+    if force and is_file(table):
+        with files.os_errors(ConfigError, f"cannot keep a copy of {table}"):
+            _say(f"the old table, with any corrections, is now {path_text(keep_copy(table))}")
     _write_table(replace(progress, labelled=labelled), found, table)
     doubted = sum(suspect.suspicion > 0 for suspect in asked)
     before = f", besides {len(done):,} that you have checked" if done else ""

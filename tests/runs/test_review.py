@@ -252,6 +252,7 @@ def test_corrections_are_not_overwritten():
     assert "may hold corrections" in str(command("review", "images", "--backbone", TOY).exception)
     assert Path("images-review.csv").read_text() == "mine"
     assert command("review", "images", "--backbone", TOY, "--force").exit_code == 0
+    assert Path("images-review.csv.old").read_text() == "mine"
 
 
 def test_what_cannot_be_reviewed_is_refused(tmp_path):

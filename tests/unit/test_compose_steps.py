@@ -160,6 +160,26 @@ def prepare(step, data):
     return said, kept
 
 
+def test_a_site_keeps_its_policy_when_its_options_change_and_does_not_start_without_it(step, monkeypatch):
+    monkeypatch.setattr("os.execvp", lambda *_: None)
+    monkeypatch.setenv("QUORATE_LOG", "info")
+    Path("invitation").touch()
+    (file := Path("site.yaml")).write_text("data: {params: {root: moved}}\npolicy: {masks: true}\n")
+    step("join", "invitation", "data", "--host-folder=photos")
+    assert yaml.safe_load(file.read_text())["policy"] == {"masks": True} and "moved" not in file.read_text()
+    file.write_text(broken := "data: {}\npolicy: {masks: true\n")
+    with pytest.raises(ConfigError, match="is not YAML"):
+        step("join", "invitation", "data", "--host-folder=others")
+    assert file.read_text() == broken
+
+
+def test_the_proposed_experiment_is_replaced_without_a_copy(step, monkeypatch):
+    monkeypatch.setattr("quorate.cli.compose.proposal.download_model", lambda _: None)
+    Path("proposed.yaml").write_text("name: earlier\n")
+    assert ".old" not in step("prepare", "data", "proposed.yaml", "--host-folder=photos")
+    assert "photos" in Path("proposed.yaml").read_text() and not Path("proposed.yaml.old").exists()
+
+
 def test_the_user_learns_of_the_copy_and_only_a_run_that_reads_data_gets_one(step):
     assert prepare(step, {"name": "icons"}) == ("", [])
     said, kept = prepare(step, {"params": {"root": "data"}})

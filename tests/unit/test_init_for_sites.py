@@ -85,6 +85,14 @@ def test_without_masks_many_classes_keep_inner_blocks_and_with_them_too_many_are
         joint_experiment("traps", ["a", "b", "c"], None, masks=True, classes=24000)
 
 
+def test_a_replaced_experiment_is_kept_and_its_lost_protection_is_named(keys):
+    join(keys, "south", "north")
+    Path("joint.yaml").write_text(old := "privacy: {epsilon: 3}\nsecure_aggregation: true\n")
+    said = command("init", "--force").stderr
+    assert all(fact in said for fact in ("warning", "privacy", "secure_aggregation", "joint.yaml.old"))
+    assert Path("joint.yaml.old").read_text() == old
+
+
 def test_masks_need_three_sites_and_a_key_holder_that_has_joined(keys):
     join(keys, "north", "south", "1")
     keys.invite("holder", "key-holder", REDIS, REDIS)

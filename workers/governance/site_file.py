@@ -1,18 +1,26 @@
 """Reads a site.yaml without loading its plugins."""
 
 import shlex
+from collections.abc import Set
 from pathlib import Path
 
 from quorate.infra.disk.file_status import exists, is_file
 from quorate.infra.formats.yaml_files import Document
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.experiment import SiteData
+from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.validation_errors import parse
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.run_states import ending_of
 
 SITE_FILE = Path("site.yaml")
 """Where the owner's commands look for the site."""
+
+
+def is_site_file(keys: Set[str]) -> bool:
+    """Whether a file with these keys is meant as a site.yaml, even if one of them belongs into an experiment."""
+    foreign = keys & (Experiment.model_fields.keys() - SiteData.model_fields.keys())
+    has_own = bool(keys & (SiteData.model_fields.keys() - {"data"}))
+    return "data" in keys and "method" not in keys and (has_own or foreign.isdisjoint({"name", "model", "rounds"}))
 
 
 def parse_site(document: Document, path: Path) -> SiteData:

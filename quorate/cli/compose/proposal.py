@@ -90,6 +90,7 @@ def proposing(experiment: Path, host_folder: Path) -> Iterator[None]:
     """Around a block that writes an experiment: print what it says, and name the run after the host's folder."""
     from quorate.discovery.show.new_experiment import run_name  # noqa: PLC0415
 
+    experiment.unlink(missing_ok=True)  # that of the last start, which nobody edits and which needs no copy
     with contextlib.redirect_stdout(io.StringIO()) as said:
         yield
     found = _NOT_IN_COMPOSE.sub("", said.getvalue())

@@ -13,6 +13,7 @@ from quorate.cli.keys import folder_and_users, operator_settings
 from quorate.infra import logs, settings
 from quorate.infra.disk.file_status import exists
 from quorate.infra.disk.files import write_whole
+from quorate.infra.formats.yaml_edits import YamlText
 from quorate.workers.governance.site_file import SITE_FILE
 
 INVITATION = "site.invitation"
@@ -34,10 +35,12 @@ def invite(sites: Sequence[str], folders: Path) -> None:
 
 
 def join(invitation: Path, images: Path, host_folder: str, options: str) -> NoReturn:
-    """Become `quorate join` when invited. site.yaml is written again only for another folder or other options."""
+    """Become `quorate join` when invited. Another folder or other options replace the `data` of site.yaml."""
     read_as = f"{host_folder}\n{options}".encode()
     proposal.require_readable(images, host_folder)
     if not (exists(SITE_FILE) and exists(READ_AS) and READ_AS.read_bytes() == read_as):
+        if exists(SITE_FILE):
+            YamlText.read(SITE_FILE).main_keys()  # raises for broken YAML, or the site would start without its policy
         proposal.init(str(images), "--site", *proposal.words_of(options))
         write_whole(READ_AS, read_as)
     while not exists(invitation):

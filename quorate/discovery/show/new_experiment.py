@@ -78,6 +78,8 @@ SITE_TEXT = """\
 {data}
   # {classes}
 """
+CLASSES_COMMENT = re.compile(r"(?m)^  # (captions\r?\n|[\d,]+ class(es)?: .*\n(  #   \S.*\n)*)")
+"""The comment at the end of SITE_TEXT, which is out of date when `data` is replaced."""
 
 
 @dataclass(frozen=True)
