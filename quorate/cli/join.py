@@ -10,6 +10,7 @@ from pathlib import Path
 import click
 
 from quorate.api.findings import Findings
+from quorate.cli._site_start import SiteStart
 from quorate.cli.options import FILE
 from quorate.infra import logs, settings
 from quorate.infra.access.worker_stores import SiteState
@@ -27,7 +28,6 @@ from quorate.infra.state_store.state import claim_name
 from quorate.infra.terminal.formatting import print_note, print_warning
 from quorate.reports.screen import Step
 from quorate.schemas.errors import BusError, ConfigError, DataError, StoreUnavailable
-from quorate.workers import celery_worker
 from quorate.workers.governance.site_file import SITE_FILE
 
 RETRY_S = 2.0
@@ -44,31 +44,36 @@ def join(invitation: Path | None, images: Path | None, health: bool, verbose: bo
     """Join a federation with an INVITATION and a folder or table of IMAGES, and work until Ctrl-C.
 
     It checks the connection and the images, and writes site.yaml unless there is one. The current folder then holds
-    the site's credentials, ledger and models. Later, `quorate join` alone starts the site again.
+    the site's credentials, ledger and models. Later, `quorate join` alone starts the site again. Each start shows
+    the policy, and warns if it demands less than at the last one.
     """
     refuse_windows("a site")
     proxy.use(settings.read().proxy)
     if health:
         sys.exit(_print_health(_joined()))
+    has_joined = joining.stored_credentials() is not None
     credentials = _credentials(invitation, images, verbose=verbose) if invitation else _joined()
+    start = SiteStart(credentials.site, SITE_FILE)
+    if credentials.role == "site":
+        start.show(with_policy=has_joined)  # the first screen has it
     _wait_for_coordinator(credentials)
     os.environ.update(credentials.environment())
     click.echo(f"{credentials.site} is connected to {credentials.address} with TLS. Ctrl-C stops it.")
     with while_member(credentials):
         while True:
             try:
-                return _work(credentials)
+                return _work(credentials, start)
             except (StoreUnavailable, BusError) as e:
                 print_note(f"{e.message}; starting again")
             time.sleep(RETRY_S)
             _wait_for_coordinator(credentials)
 
 
-def _work(credentials: Invitation) -> None:
+def _work(credentials: Invitation, start: SiteStart) -> None:
     """Raises StoreUnavailable and BusError only while it starts. Later it waits by itself."""
     if credentials.role == "key-holder":
         return _hold_keys(credentials)
-    sys.exit(celery_worker.main(pool=False, site=credentials.site, data=SITE_FILE))
+    sys.exit(start.work())
 
 
 def _joined() -> Invitation:
@@ -113,7 +118,7 @@ def _check_same_images(images: Path) -> None:
 
     paths = [Path(value) for value in read_site(SITE_FILE).data.params.values() if isinstance(value, str | Path)]
     if not any(path.is_absolute() and resolve(path).is_relative_to(resolve(images)) for path in paths):
-        hint = f"leave out {images}, or replace the file: quorate init --site --force {images}"
+        hint = f"leave out {images}, or replace its `data`: quorate init --site --force {images}"
         raise ConfigError(f"{SITE_FILE} exists, and names other images than {images}", hint=hint)
 
 
@@ -126,7 +131,7 @@ def _check_data(invitation: Invitation, images: Path | None, *, verbose: bool) -
 
     logs.setup("error")
     findings = Findings(holds_facts=not verbose)
-    if images and not exists(SITE_FILE):
+    if images and not exists(SITE_FILE, follow_symlinks=False):  # a broken link may have led to a policy
         _write_site_file(images, findings)
     check_site(read_site(SITE_FILE), settings.read(), findings)
     findings.warnings = list(dict.fromkeys(findings.warnings))  # the check repeats some of the reading's

@@ -7,6 +7,7 @@ import click
 
 from quorate.api.starting_message import print_starting
 from quorate.cli.options import FILE, SiteName, _with_weights_beside
+from quorate.infra import logs, settings
 from quorate.infra.local.local_servers import refuse_windows
 from quorate.schemas.errors import ConfigError
 
@@ -25,6 +26,8 @@ from quorate.schemas.errors import ConfigError
 def worker(pool: bool, site: str | None, site_file: Path | None) -> None:
     """Start a worker: for simulations, or for one site with its own data.
 
+    A site logs its policy at each start, and warns if it demands less than at the last one.
+
     It takes a task only when one of its processes is free. An idle worker frees the GPU memory of its batches after two
     seconds, and that of its backbones after ten minutes. CUDA's own memory stays in use until the worker stops.
     """
@@ -32,6 +35,12 @@ def worker(pool: bool, site: str | None, site_file: Path | None) -> None:
     if pool == (site is not None) or (site is not None) != (site_file is not None):
         raise ConfigError("give --pool, or --site NAME --data SITE.YAML")
     print_starting(None, quiet=not sys.stderr.isatty())  # elsewhere stderr is a log
+    if site and site_file:
+        from quorate.cli._site_start import SiteStart  # noqa: PLC0415
+
+        environment = settings.read()
+        logs.setup(environment.log, json=environment.log_json)
+        sys.exit(SiteStart(site, site_file, as_log=True).work())
     from quorate.workers import celery_worker  # noqa: PLC0415
 
-    sys.exit(celery_worker.main(pool=pool, site=site, data=site_file))
+    sys.exit(celery_worker.main(pool=True))

@@ -109,9 +109,9 @@ def test_the_copy_is_beside_the_site_s_file_unless_the_variable_names_another(hu
     assert "its copy in site/weights is complete" in command("check", "site/site.yaml").stdout
     monkeypatch.setattr("quorate.workers.celery_worker.main", lambda **_: print(settings.read().weights))
     worker = ("worker", "--site", "north", "--data", "site/site.yaml")
-    assert command(*worker).stdout == "site/weights\n" and settings.read().weights == Path("weights")
+    assert command(*worker).stdout.splitlines()[-1] == "site/weights" and settings.read().weights == Path("weights")
     monkeypatch.setenv("QUORATE_WEIGHTS", "stick")
-    assert command(*worker).stdout == "stick\n"
+    assert command(*worker).stdout.splitlines()[-1] == "stick"
 
 
 @pytest.mark.parametrize("name", ["small", "../up", "a/b/c", "ViT-B-32:no_such_tag"])

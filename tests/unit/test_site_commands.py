@@ -229,6 +229,39 @@ def test_the_first_screen_of_join_follows_the_policy(coordinator: Coordinator, w
     assert not any(kind in said for kind in (Kind.FOLDS, Kind.PER_CLASS, Kind.HISTOGRAMS))
 
 
+@pytest.mark.slow
+def test_join_shows_the_policy_once_at_each_start_and_warns_before_it_connects(
+    coordinator: Coordinator, worker: MagicMock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    Path("site.yaml").write_text("data: {params: {root: images}}\npolicy: {masks: true}\n")
+    for words in (["north.invitation"], ["north.invitation"], []):
+        assert quorate("join", *words).stdout.count("Policy: only masked updates leave") == 1
+    Path("site.yaml").unlink()
+    quorate("init", "images", "--site")
+    monkeypatch.setattr(joining, "is_online", lambda _: True)
+    assert "policy" not in quorate("join", "--health").output.lower()
+    with patch.object(joining, "check_connection", side_effect=KeyboardInterrupt):
+        assert "policy.masks was true" in quorate("join").stderr
+    done = quorate("join")
+    assert done.stderr.count("policy.masks was true") == 1 and "Policy: any run is allowed" in done.stdout
+    assert not quorate("join").stderr
+
+
+def test_join_notices_a_policy_that_was_weakened_while_it_waited(coordinator: Coordinator, worker: MagicMock) -> None:
+    data = "data: {params: {root: images}}\n"
+    Path("site.yaml").write_text(f"{data}policy: {{approve: true}}\n")
+    quorate("join", "north.invitation")
+    with patch.object(joining, "check_connection", side_effect=lambda _: Path("site.yaml").write_text(data)):
+        assert "policy.approve was true" in quorate("join").stderr
+
+
+def test_join_does_not_replace_a_broken_link_to_a_site_file(coordinator: Coordinator, worker: MagicMock) -> None:
+    Path("site.yaml").symlink_to("unmounted/site.yaml")
+    with pytest.raises(QuorateError, match=r"cannot read site\.yaml"):
+        quorate("join", "north.invitation", "images")
+    assert Path("site.yaml").is_symlink() and coordinator.north.is_invitation and not worker.called
+
+
 @pytest.mark.parametrize(
     ("words", "says"),
     [

@@ -1,7 +1,8 @@
-"""What an experiment asks of a site and what would leave, in five lines for its owner."""
+"""What an experiment asks of a site and what would leave, in five lines for its owner; and its policy in one."""
 
 from quorate.schemas.base import canonical
 from quorate.schemas.experiment import Experiment, SiteData
+from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import keeps_scores, unit_word
 from quorate.schemas.site_records import ApprovalRequest
 
@@ -21,6 +22,15 @@ def summary(request: ApprovalRequest, site: SiteData) -> dict[str, str]:
         "Protection": _protection(experiment, site) + exception,
         "Risk": "a black box under `endpoints` may see your images" if sends_images else _risk(experiment, site),
     }
+
+
+def policy_rules(site: SiteData) -> str:
+    """The policy, and what an enrolment adds to it."""
+    rules = site.policy.lines()
+    if site.key_holder:
+        rules = [rule for rule in rules if rule not in Policy().lines()]
+        rules.append(f"enrolled: only sums of {site.key_holder.threshold} or more masked updates can be read")
+    return "; ".join(rules)
 
 
 def _task(experiment: Experiment, site: SiteData) -> str:

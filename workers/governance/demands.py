@@ -1,0 +1,117 @@
+"""What a site demands of runs, and in which ways it can come to demand less."""
+
+import json
+from collections.abc import Callable, Iterator
+from operator import attrgetter
+from pathlib import Path
+from typing import Self
+
+from quorate.infra.disk.file_status import is_file, resolve
+from quorate.schemas.base import Frozen
+from quorate.schemas.experiment import SiteData
+from quorate.schemas.policy import Policy
+from quorate.workers.governance.ledger import Ledger
+
+Names = tuple[str, ...] | None
+
+
+class KeyHolderDemand(Frozen):
+    """An enrolment without its secret tokens."""
+
+    public_key: str
+    threshold: int
+
+
+class Demands(Frozen):
+    """The keys of a site.yaml that protect the site.
+
+    private: relative if it is in the site's folder, which may move. has_ledger: whether the ledger there has a line.
+    """
+
+    policy: Policy
+    key_holder: KeyHolderDemand | None
+    private: str
+    has_ledger: bool
+    plugins: tuple[str, ...]
+    endpoints: tuple[str, ...]
+    share_domains: bool
+
+    @classmethod
+    def of(cls, site: SiteData, folder: Path) -> Self:
+        """Return those of the site whose file is in this folder. Raises OSError."""
+        private, folder = resolve(site.private), resolve(folder)
+        ledger = Ledger(private).path
+        enrolment = site.key_holder
+        return cls(
+            policy=site.policy,
+            key_holder=KeyHolderDemand(**enrolment.model_dump(exclude={"tokens"})) if enrolment else None,
+            private=str(private.relative_to(folder) if private.is_relative_to(folder) else private),
+            has_ledger=is_file(ledger) and ledger.stat().st_size > 0,
+            plugins=site.plugins,
+            endpoints=site.endpoints,
+            share_domains=site.share_domains,
+        )
+
+
+def _allows_more(old: Names, new: Names) -> bool:
+    """None allows all names, and a name without a revision allows all its revisions."""
+    return old is not None and (new is None or any({name, name.partition("@")[0]}.isdisjoint(old) for name in new))
+
+
+def _both_have_budgets(old: Policy, new: Policy) -> bool:
+    return bool(old.epsilon and new.epsilon)
+
+
+POLICY_IS_WEAKER: dict[str, Callable[[Policy, Policy], bool]] = {
+    "methods": lambda old, new: _allows_more(old.methods, new.methods),
+    "backbones": lambda old, new: _allows_more(old.backbones, new.backbones),
+    "masks": lambda old, new: old.masks and not new.needs_masks,
+    "same_members": lambda old, new: old.same_members and not new.same_members,
+    "epsilon": lambda old, new: old.epsilon is not None and (new.epsilon is None or new.epsilon > old.epsilon),
+    "delta": lambda old, new: _both_have_budgets(old, new) and new.delta > old.delta,
+    "unit": lambda old, new: (old.unit, new.unit) == ("group", "image"),
+    "accounting": lambda old, new: _both_have_budgets(old, new) and old.accounting != new.accounting == "exact",
+    "per_class": lambda old, new: new.per_class and not old.per_class,
+    "min_count": lambda old, new: new.min_count < old.min_count,
+    "approve": lambda old, new: old.approve and not new.approve,
+    "share_own_model": lambda old, new: new.share_own_model and not old.share_own_model,
+    "inner_blocks": lambda old, new: new.inner_blocks and not old.inner_blocks,
+    "cross_validation": lambda old, new: new.cross_validation and not old.cross_validation,
+    "share_lone_labels": lambda old, new: new.share_lone_labels and not old.share_lone_labels,
+    "split_numbers": lambda old, new: new.split_numbers and not old.split_numbers,
+}
+"""For each key of the policy: whether the new policy demands less there. Exact accounting lets more runs fit."""
+
+_SITE_IS_WEAKER: dict[str, Callable[[Demands, Demands], bool]] = {
+    "plugins": lambda old, new: not set(new.plugins) <= set(old.plugins),
+    "endpoints": lambda old, new: not set(new.endpoints) <= set(old.endpoints),
+    "share_domains": lambda old, new: new.share_domains and not old.share_domains,
+}
+
+
+def weakened(old: Demands, new: Demands) -> Iterator[tuple[str, str]]:
+    """Yield each key that demands less than before, and its change in words."""
+    keys = [f"policy.{key}" for key, is_weaker in POLICY_IS_WEAKER.items() if is_weaker(old.policy, new.policy)]
+    keys += [key for key, is_weaker in _SITE_IS_WEAKER.items() if is_weaker(old, new)]
+    if old.key_holder and not new.key_holder:
+        yield "key_holder", f"was an enrolment with the key {old.key_holder.public_key[:8]}, and is now not set"
+    if old.key_holder and new.key_holder:
+        keys += ["key_holder.public_key"] if new.key_holder.public_key != old.key_holder.public_key else []
+        keys += ["key_holder.threshold"] if new.key_holder.threshold < old.key_holder.threshold else []
+    for key in keys:
+        yield key, _change(key, old, new)
+    if new.private != old.private:
+        yield "private", f"{_change('private', old, new)}; the spent budget counts only if the ledger has moved too"
+    elif old.has_ledger and not new.has_ledger:
+        yield "private", "had a ledger, and now has none; restore it, or the site forgets its spent budget"
+
+
+def _change(key: str, old: Demands, new: Demands) -> str:
+    before, now = (_shown(attrgetter(key)(demands)) for demands in (old, new))
+    return f"was {before}, and is now {now}"
+
+
+def _shown(value: object) -> str:
+    if value is None:
+        return "not set"
+    return f"{value:g}" if isinstance(value, float) else json.dumps(value, ensure_ascii=False)
