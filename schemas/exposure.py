@@ -1,8 +1,8 @@
 """How masked sums single a site out, and what that gives away (docs/masked-rounds.md)."""
 
 import operator
-from collections.abc import Iterable, Sequence
-from typing import Annotated, Literal
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Annotated, Any, Literal
 
 from pydantic import Field, StringConstraints
 
@@ -16,11 +16,12 @@ MOST_NAMED, LONGEST_SENTENCE, MOST_SENTENCES = 5, 600, 16
 
 ADDING = (
     "after a masked run, adding a site exposes it: the coordinator can compare the sums with and without it, and work "
-    "out its class counts and mean feature. Tell its owner first"
+    "out its part, such as its class counts, mean feature or clipped update. Tell its owner first"
 )
 REMOVING = (
     "if {site} was in a masked run, any further sum without it exposes {site}: the coordinator can compare the sums "
-    "with and without it, and work out its class counts and mean feature. Tell its owner first"
+    "with and without it, and work out its part, such as its class counts, mean feature or clipped update. Tell its "
+    "owner first"
 )
 
 Case = Literal["constants", "projection", "first_update", "missed", "steady", "images", "weight", "classes", "unmasked"]
@@ -37,9 +38,33 @@ _SENTENCES: dict[Case, str] = {
     "images that were added, removed or relabelled",
     "weight": "{who} has most of the weight in {where}, which thus reveals much of its update",
     "classes": "fewer than three sites in {where} have {classes}, which can reveal the number and the mean feature "
-    "of such images at {who}",
+    "of such images at {who}; the features of a lone image can be read exactly",
     "unmasked": "{who} sent unmasked updates in {runs}, so the coordinator can already know {their} constants",
 }
+
+_BEFORE_NOISE: dict[Case, str] = {
+    "first_update": "comparing this run with {runs} singles out {who}, so the coordinator can estimate {their} clipped "
+    "updates, sometimes exactly",
+    "missed": "{who} missed some masked sums, so the coordinator can estimate {their} clipped updates",
+    "steady": "only {who} took part in every masked sum, so the coordinator can estimate {their} clipped updates",
+    "images": "the images of {who} have changed since {runs}, so the difference of the sums can show how that has "
+    "changed {their} clipped updates",
+    "classes": "fewer than three sites in {where} have {classes}, so the sum of the clipped updates can reveal such "
+    "images at {who}, even a lone image",
+    "unmasked": "{who} sent unmasked updates in {runs}, so the coordinator has already seen {their} clipped updates",
+}
+"""The sentences that differ for a private run, whose sums hold no constants."""
+
+WITHOUT_NOISE = "privacy hides no sum from the coordinator, unless privacy.noise_by is clients"
+
+
+def shows_exact_sums(experiment: Mapping[str, Any]) -> bool:
+    """Whether the coordinator sees sums without noise in a run of this experiment, as a journal of any release has it.
+
+    It does without privacy, and if it adds the noise itself. An unmasked update is a sum of one.
+    """
+    privacy = experiment.get("privacy") or {}
+    return (privacy.get("unit", "client"), privacy.get("noise_by", "server")) == ("client", "server")
 
 
 class Exposure(Frozen):
@@ -49,6 +74,9 @@ class Exposure(Frozen):
     sites: tuple[Name, ...]
     runs: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_, description="the other runs that it takes")
     classes: tuple[str, ...] = Field(default=(), exclude_if=operator.not_, description="those that too few sites have")
+    before_noise: bool = Field(
+        default=False, exclude_if=operator.not_, description="it takes a private run whose coordinator adds the noise"
+    )
 
     def __str__(self) -> str:
         return self._sentence(self.sites)
@@ -58,10 +86,15 @@ class Exposure(Frozen):
         is_one_of_two = self.case in ("constants", "first_update", "steady") and len(self.sites) > 1
         return self._sentence((site, "one other site") if is_one_of_two else (site,))[:LONGEST_SENTENCE]
 
+    @property
+    def _template(self) -> str:
+        usual = _SENTENCES[self.case]
+        return f"{_BEFORE_NOISE.get(self.case, usual)}; {WITHOUT_NOISE}" if self.before_noise else usual
+
     def _sentence(self, sites: Sequence[str]) -> str:
         runs = f"{'runs' if self.runs[1:] else 'run'} {joined(self.runs, MOST_NAMED)}"
         classes = joined([*map(repr, self.classes)], MOST_NAMED)
-        return _SENTENCES[self.case].format(
+        return self._template.format(
             who=joined(sites),
             their="their" if sites[1:] else "its",
             runs=runs,

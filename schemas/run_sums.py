@@ -1,7 +1,10 @@
 """The record of who was in the sums of a run. `orchestrator.storage.sum_members` keeps it."""
 
-from collections.abc import Collection, Iterable
-from typing import Self
+import operator
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any, Self
+
+from pydantic import Field
 
 from quorate.schemas.base import Frozen, Name
 from quorate.schemas.exposure import Digests
@@ -11,6 +14,7 @@ class Member(Frozen):
     """An owner that trains. images: all that it has. weight: in a sum. Both are 0 if they are unknown.
 
     The rest is of its whole site. classes: those with training images; None if they are unknown.
+    same_members: as in its policy; None if only a journal tells of the run.
     """
 
     site: Name
@@ -18,22 +22,36 @@ class Member(Frozen):
     weight: float = 0.0
     classes: tuple[str, ...] | None = None
     digests: Digests | None = None
-    same_members: bool = False
+    same_members: bool | None = Field(default=None, exclude_if=lambda demands: demands is None)
 
 
 class RunSums(Frozen):
     """The sums of one run, each as its sorted owners. Equal ones stand once, and an unmasked update is a sum of one.
 
     began: Unix seconds. first: the sums with which a training began. has_constants: these hold the owners' constants.
+    is_private: the sums hold clipped updates, and the coordinator has added noise to them afterwards.
     """
 
     run: Name
     began: float = 0.0
     is_masked: bool = True
     has_constants: bool = True
+    is_private: bool = Field(default=False, exclude_if=operator.not_)
     owners: dict[Name, Member] = {}
     sums: tuple[tuple[Name, ...], ...] = ()
     first: tuple[tuple[Name, ...], ...] = ()
+
+    @classmethod
+    def before_sums(cls, run: str, experiment: Mapping[str, Any], *, has_constants: bool, began: float = 0.0) -> Self:
+        """Return the empty record of an experiment, as a journal has it. With privacy, no constants leave a site."""
+        is_private = bool(experiment.get("privacy"))
+        return cls(
+            run=run,
+            began=began,
+            is_masked=bool(experiment.get("secure_aggregation")),
+            has_constants=has_constants and not is_private,
+            is_private=is_private,
+        )
 
     def with_sum(self, owners: Collection[str], *, is_first: bool = False) -> Self:
         """Return the record after the coordinator has seen updates of these owners."""

@@ -41,8 +41,9 @@ class SumWatch:
         """Read the records, after the state has loaded a commit."""
         if not self._is_kept:
             return
-        began, is_masked = next((event.wall for event in self.commits.beginning()), 0.0), self.state.is_masked
-        new = RunSums(run=self.commits.run, began=began, is_masked=is_masked, has_constants=sums_constants(self.plan))
+        began = next((event.wall for event in self.commits.beginning()), 0.0)
+        experiment = self.plan.experiment.model_dump()
+        new = RunSums.before_sums(self.commits.run, experiment, has_constants=sums_constants(self.plan), began=began)
         records = sum_members.read_all(self.commits.blobs)
         self._record = next((record for record in records if record.began == began), new)
         self._others = [record for record in records if record.began != began]

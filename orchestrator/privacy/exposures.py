@@ -23,7 +23,26 @@ def find(run: RunSums, others: Sequence[RunSums], *, spans_features: bool = Fals
     """Return what the sums of a run give away, the gravest first. others: the other runs, oldest first.
 
     spans_features: a sum without an owner gives that owner's constants away, and not only its updates.
+    Private runs show only clipped updates. So what the other runs show comes first, and stands as it would alone.
     """
+    without_privacy = [other for other in others if not other.is_private]
+    plain = () if run.is_private else _find(run, without_privacy, spans_features=spans_features)
+    said = {fact for exposure in plain for fact in _facts(exposure)}
+    news = (one for one in _find(run, others, spans_features=spans_features) if not said.issuperset(_facts(one)))
+    return (*plain, *(one if one.case == "unmasked" else _before_noise(one) for one in news))
+
+
+def _facts(exposure: Exposure) -> set[tuple[Case, str, tuple[str, ...]]]:
+    """What it says of each site. To give constants away is one way of singling a site out."""
+    case: Case = "first_update" if exposure.case == "constants" else exposure.case
+    return {(case, site, exposure.classes) for site in exposure.sites}
+
+
+def _before_noise(exposure: Exposure) -> Exposure:
+    return exposure.model_copy(update={"before_noise": True})
+
+
+def _find(run: RunSums, others: Sequence[RunSums], *, spans_features: bool) -> tuple[Exposure, ...]:
     if not run.sums:
         return ()
     groups, compared = _separated_groups(run, others), _compared(run, others)
@@ -40,11 +59,12 @@ def find(run: RunSums, others: Sequence[RunSums], *, spans_features: bool = Fals
 
 def avoidable(run: RunSums, others: Sequence[RunSums]) -> list[Exposure]:
     """Return the exposures that a site with `policy.same_members` refuses: those that this very run brings about."""
-    is_repeat = any(_is_like(run, other) and other.has_constants >= run.has_constants for other in others)
+    repeated = [other for other in others if _is_like(run, other) and other.has_constants >= run.has_constants]
 
     def is_avoidable(found: Exposure) -> bool:
         if found.case == "images":
             return len(found.sites) <= FEW
+        is_repeat = any(found.before_noise or not other.is_private for other in repeated)
         return found.case != "unmasked" and not (found.runs and is_repeat)
 
     return list(filter(is_avoidable, find(run, others)))
@@ -194,7 +214,8 @@ def _unmasked_before(run: RunSums, others: Sequence[RunSums]) -> Iterator[Exposu
     for other in reversed(others):
         if not other.is_masked and (sites := remaining & other.sites):
             remaining -= sites
-            yield _exposure("unmasked", sites, [other])
+            exposure = _exposure("unmasked", sites, [other])
+            yield _before_noise(exposure) if other.is_private else exposure
 
 
 def _exposure(case: Case, sites: Iterable[str], runs: Iterable[RunSums] = ()) -> Exposure:

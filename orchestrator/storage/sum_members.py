@@ -1,7 +1,8 @@
-"""Keeps the members of all sums that the coordinator has seen. Simulations and private runs are left out.
+"""Keeps the members of all sums that the coordinator has seen without noise. Simulations are left out.
 
 Each run has one small record beside its objects in the store. `quorate delete` leaves it, because the coordinator may
-still know the sums. A run from before release 0.38 has no record, so its journal tells.
+still know the sums. A run from before release 0.38 has no record, and neither has a private one from before 0.39. Their
+journals tell.
 """
 
 import json
@@ -18,6 +19,7 @@ from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConfigError, ListingIncomplete
 from quorate.schemas.events import ClosedEvent, Owners, StartedEvent, first, of_type
+from quorate.schemas.exposure import shows_exact_sums
 from quorate.schemas.messages import Split
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.presets import has_narrow_preset
@@ -30,7 +32,7 @@ log = structlog.get_logger()
 def is_kept(experiment: Mapping[str, Any]) -> bool:
     """Whether the run of this experiment, as a journal has it, gets a record."""
     sends_updates = profile_of(experiment.get("method", {}).get("name", "")).baseline != "alone"
-    return bool(experiment.get("sites")) and sends_updates and not experiment.get("privacy")
+    return bool(experiment.get("sites")) and sends_updates and shows_exact_sums(experiment)
 
 
 def write(blobs: BlobStore, record: RunSums) -> None:
@@ -54,8 +56,9 @@ def keep(blobs: BlobStore, run: str) -> None:
 
 
 def demanding_sites(records: Iterable[RunSums]) -> set[str]:
-    """Return the sites that had `policy.same_members` in their latest run."""
-    latest = {member.site: member.same_members for record in records for member in record.owners.values()}
+    """Return the sites that had `policy.same_members` in the latest run that has recorded it."""
+    members = (member for record in records for member in record.owners.values())
+    latest = {member.site: member.same_members for member in members if member.same_members is not None}
     return {site for site, demands in latest.items() if demands}
 
 
@@ -92,11 +95,10 @@ def _events(blobs: BlobStore, run: str) -> list[Event]:
 
 def _of_events(run: str, events: Sequence[Event]) -> RunSums:
     experiment = first(events, StartedEvent).experiment
-    owners = dict(_owners_in(events, experiment["sites"]))
-    is_masked = bool(experiment.get("secure_aggregation"))
-    has_constants = not is_masked or _had_constants(experiment)
-    record = RunSums(run=run, began=events[0].wall, is_masked=is_masked, has_constants=has_constants, owners=owners)
-    if not is_masked:
+    owners = dict(_owners_in(events, experiment))
+    record = RunSums.before_sums(run, experiment, has_constants=_had_constants(experiment), began=events[0].wall)
+    record = record.model_copy(update={"owners": owners})
+    if not record.is_masked:
         return record.with_sum(
             owners.keys() & {e.client for e in events if e.event in ("accepted", "late", "rejected")}
         )
@@ -105,19 +107,23 @@ def _of_events(run: str, events: Sequence[Event]) -> RunSums:
     return record
 
 
-def _owners_in(events: Sequence[Event], sites: Sequence[str]) -> Iterator[tuple[str, Member]]:
+def _owners_in(events: Sequence[Event], experiment: Mapping[str, Any]) -> Iterator[tuple[str, Member]]:
     """Those that train. An owner is named after its site, and its weight is usually its number of images."""
+    sites, counts_alike = experiment["sites"], bool(experiment.get("privacy"))
     for event, facts in of_type(events, Owners):
         for owner, counts in facts.clients.items():
             fitting = (site for site in sites if f"{owner}.".startswith(f"{site}."))
             site, split = event.facts.get("site") or max(fitting, key=len, default=owner), Split.model_validate(counts)
             classes = facts.tests[site].classes if site in facts.tests else None
             if split.train:
-                yield owner, Member(site=site, images=split.images, weight=split.train, classes=classes)
+                weight = 1 if counts_alike else split.train
+                yield owner, Member(site=site, images=split.images, weight=weight, classes=classes)
 
 
 def _had_constants(experiment: Mapping[str, Any]) -> bool:
     """For the methods of releases up to 0.37. Those that only standardise their features kept the earlier moments."""
+    if not experiment.get("secure_aggregation"):
+        return True
     method = experiment["method"]
     standardises = has_narrow_preset(method.get("params", {})) or experiment.get("model", {}).get("standardise")
     return profile_of(method["name"]).always_has_constants or bool(standardises and not experiment.get("start_from"))

@@ -66,8 +66,7 @@ class Forecast:
 
     def _with_sum_of(self, sites: set[str], run: str) -> RunSums:
         """The record after one more sum. A new site counts as one owner."""
-        experiment = self.plan.experiment
-        new = RunSums(run="new", is_masked=bool(experiment.secure_aggregation), has_constants=sums_constants(self.plan))
+        new = RunSums.before_sums("new", self.plan.experiment.model_dump(), has_constants=sums_constants(self.plan))
         record = next((record for record in self.records or () if record.run == run), new)
         if record.sums and (self.demanding or self.plan.straggler_policy.has_same_members):
             return record

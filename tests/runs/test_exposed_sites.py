@@ -46,6 +46,10 @@ def logistic(**changes):
     return masked(method="logistic", rounds={"versions": 1}, **changes)
 
 
+def private(privacy=None, **changes):
+    return masked(**{"privacy": {"epsilon": 8} | (privacy or {}), "rounds": {"versions": 1}} | changes)
+
+
 def cases(outcome):
     return [(found.case, *found.sites) for found in outcome.report.exposures]
 
@@ -145,7 +149,13 @@ def test_a_rare_class_and_a_large_site_are_named(sites):
     paint(sites.images, domains=("south",), per_class=15)
     assert cases(sites.run(logistic())) == [("weight", "south"), ("classes", "north", "south")]
     (said,) = told(sites)["north"]
-    assert "green" in said and "south" not in said
+    assert "green" in said and "south" not in said and "lone image can be read exactly" in said
+
+
+def test_the_forecast_says_that_a_lone_image_of_a_rare_class_can_be_read(sites):
+    classes = dict.fromkeys(THREE, ("blue",)) | {"south": ("blue", "green")}
+    (said,) = replace(Forecast.read(plan(logistic())), classes=classes).warnings()
+    assert "green" in said and "south" in said and "lone image can be read exactly" in said
 
 
 @slow
@@ -157,10 +167,51 @@ def test_a_gate_that_keeps_the_earlier_moments_sums_no_constants(sites):
 
 
 @slow
-def test_simulations_and_private_runs_are_left_out(sites):
+def test_simulations_and_runs_whose_sites_add_the_noise_are_left_out(sites):
     run(logistic(sites=None, data={"params": {"root": str(sites.images)}, "partition": "by_domain"}), sites.root)
     sites.run(logistic(sites=THREE, privacy={"epsilon": 8, "unit": "image"}), name="private")
+    sites.run(private({"noise_by": "clients"}), name="shares")
     assert sum_members.read_all(sites.runtime().blobs) == []
+
+
+@slow
+@pytest.mark.parametrize(("before", "after"), [(private, private), (private, logistic), (logistic, private)])
+def test_a_run_whose_coordinator_adds_the_noise_counts_like_any_other(sites, before, after):
+    assert not cases(sites.run(before(sites=THREE), name="first"))
+    (foreseen,) = Forecast.read(plan(made := after())).warnings()
+    outcome = sites.run(made)
+    assert cases(outcome) == [("first_update", "south")] and told(sites) == {"south": [foreseen]}
+    assert "clipped update" in foreseen and "constants" not in foreseen
+    run_folder.save(outcome, made, sites.root / "runs")
+    assert foreseen in output(report, "r")
+
+
+@slow
+def test_a_private_run_that_samples_its_owners_names_those_that_it_leaves_out(sites):
+    outcome = sites.run(private({"participations": 3}, rounds={"versions": 4, "in_flight": 3, "quorum": 3, "floor": 3}))
+    sums = [{owner for owner, _ in event.facts["updates"]} for event in outcome.events if event.event == "closed"]
+    assert cases(outcome)[0] == ("missed", *sorted(set.union(*sums) - set.intersection(*sums)))
+    assert all("clipped updates" in said[0] for said in told(sites).values())
+
+
+@slow
+def test_an_earlier_private_run_without_masks_has_shown_clipped_updates(sites):
+    sites.run(private(sites=THREE, secure_aggregation=None), name="first")
+    outcome = sites.run(logistic())
+    assert cases(outcome) == [("first_update", "south"), ("unmasked", *THREE)]
+    assert "constants" not in str(outcome.report.exposures[1])
+
+
+@slow
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_a_private_run_without_a_record_counts_by_its_journal(sites, is_deleted):
+    sites.run(private(), name="first")
+    shutil.rmtree(sites.root / "blobs/members")
+    if is_deleted:
+        assert "deleted run first" in output(delete, "first", "--yes")
+    (record,) = sum_members.read_all(sites.runtime().blobs)
+    assert record.is_private and {member.weight for member in record.owners.values()} == {1}
+    assert cases(sites.run(private(sites=THREE))) == [("first_update", "south")]
 
 
 def test_an_older_site_gets_no_notice_with_its_work_so_the_coordinator_must_tell_it(sites, monkeypatch):

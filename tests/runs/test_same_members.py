@@ -11,6 +11,7 @@ from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
 from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.orchestrator.storage import keys, sum_members
 from quorate.workers.governance.kept_results import KeptResults
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR, NARROW, four, images, joint, sites
@@ -194,6 +195,39 @@ def test_a_demanding_newcomer_refuses_before_any_sum(sites):
     outcome = sites.run(logistic())
     assert outcome.report.status == "failed" and "run first" in outcome.report.reason
     assert not members(outcome) and "south" not in {event.client for event in events(outcome.events, "accepted")}
+
+
+@slow
+@pytest.mark.parametrize(("noise_by", "expected"), [("server", []), ("clients", [ALL])])
+def test_a_demanding_newcomer_refuses_a_private_run_unless_the_sites_add_the_noise(sites, noise_by, expected):
+    private = {"privacy": {"epsilon": 3, "noise_by": noise_by}, "rounds": {"versions": 1}}
+    sites.run(averaging(sites=sorted(OTHERS), **private), name="first")
+    sites.settings = {"south": DEMANDS}
+    outcome = sites.run(averaging(**private))
+    assert members(outcome) == expected
+    if not expected:
+        assert "run first" in outcome.report.reason and "noise_by" in outcome.report.reason
+        assert "south" not in {event.client for event in events(outcome.events, "accepted")}
+
+
+@slow
+def test_a_demand_ends_the_sampling_of_a_private_run_and_keeps_its_budget(sites):
+    sites.settings = {"south": DEMANDS}
+    rounds = {"versions": 4, "in_flight": 3, "quorum": 3, "floor": 3}
+    report = (outcome := sites.run(averaging(privacy={"epsilon": 3, "participations": 2}, rounds=rounds))).report
+    assert members(outcome) == [ALL] * 2 and report.status == "finished" and not report.exposures
+    assert report.privacy.participations == 2 and report.privacy.epsilon <= 3
+
+
+@slow
+def test_a_private_run_waits_for_a_demanding_site_and_its_journal_revokes_no_demand(sites):
+    sites.settings = {"south": DEMANDS}
+    sites.run(averaging(rounds={"versions": 1}), name="first")
+    sites.troubles = [Trouble("south", "describe")]
+    assert members(sites.run(averaging(privacy={"epsilon": 3}, rounds={"versions": 1}))) == [ALL]
+    blobs = sites.runtime().blobs
+    blobs.delete(keys.members("r", sum_members.read_all(blobs)[-1].began))
+    assert sum_members.demanding_sites(sum_members.read_all(blobs)) == {"south"}
 
 
 def test_a_demanding_site_refuses_a_run_without_masks(sites):

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.orchestrator.privacy.exposures import avoidable, find
-from quorate.schemas.exposure import Digests, Exposure
+from quorate.schemas.exposure import Digests, Exposure, shows_exact_sums
 from quorate.schemas.run_sums import Member, RunSums
 
 
@@ -139,3 +139,42 @@ def test_any_one_or_two_sites_that_linear_algebra_isolates_were_named(history):
         wanted = [site in few for site in "abcdefg"]
         if np.linalg.matrix_rank(np.array([*rows, wanted], float)) == np.linalg.matrix_rank(np.array(rows, float)):
             assert named.issuperset(few)
+
+
+def private(*sums, **facts):
+    return run_of(*sums, has_constants=False, **facts).model_copy(update={"is_private": True})
+
+
+@pytest.mark.parametrize(("earlier", "now"), [(private, private), (private, run_of), (run_of, private)])
+def test_a_private_run_shows_clipped_updates_and_no_constants(earlier, now):
+    (exposure,) = avoidable(now("abcd"), [earlier("abc")])
+    assert (exposure.case, exposure.sites, exposure.before_noise) == ("first_update", ("d",), True)
+
+
+@pytest.mark.parametrize("case", ["first_update", "missed", "steady", "images", "weight", "classes", "unmasked"])
+def test_the_words_for_a_private_run_claim_no_statistics_and_name_the_cure(case):
+    said = Exposure(case=case, sites=("d",), runs=("first",), classes=("cat",), before_noise=True).told_to("d")
+    assert "noise_by" in said and not any(word in said for word in ("constants", "mean feature", "counts"))
+
+
+def test_a_private_run_hides_nothing_that_the_others_show():
+    earlier = [run_of("abc"), run_of("def"), private("g", is_masked=False)]
+    found = find(run_of("abcdefg"), earlier)
+    assert [(one.case, *one.sites, one.before_noise) for one in found] == [
+        ("constants", "g", False),
+        ("unmasked", "g", True),
+    ]
+
+
+def test_clipped_updates_make_only_a_private_run_a_repeat():
+    earlier = [run_of("abc", has_constants=False), private("abcd")]
+    assert not avoidable(private("abcd"), earlier)
+    assert [one.sites for one in avoidable(run_of("abcd", has_constants=False), earlier)] == [("d",)]
+
+
+@pytest.mark.parametrize(
+    ("privacy", "is_exact"),
+    [(None, True), ({"epsilon": 3}, True), ({"noise_by": "clients"}, False), ({"unit": "image"}, False)],
+)
+def test_only_the_noise_of_the_sites_hides_a_sum(privacy, is_exact):
+    assert shows_exact_sums({"privacy": privacy}) == is_exact
