@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from quorate.infra.clock import Clock, VirtualClock
-from quorate.schemas.messages import Manifest, Task, TaskFailure, TaskReference
+from quorate.schemas.messages import Header, Manifest, Task, TaskFailure, TaskReference
 from quorate.schemas.rounds import LONGEST_TASK_S
 from quorate.schemas.withdrawals import Reason, SentTask
 
@@ -56,6 +56,11 @@ def delivery_id(version: int, site: str) -> str:
 def notice_id(version: int, site: str) -> str:
     """The id of the evaluation task that only brings a site its `Notice`, and gets no answer."""
     return f"v{version}-notice-{site}"
+
+
+def is_notice(task: Header | SentTask, site: str | None) -> bool:
+    """Whether a task for this site is such a one. It needs nothing of its run, and so outlasts it."""
+    return site is not None and task.task_id == notice_id(task.base, site)
 
 
 def celery_id(run: str, task_id: str, attempt: int) -> str:
@@ -117,4 +122,10 @@ class SentTasks:
         """Note that a worker has ended an attempt."""
 
     def withdraw(self, run: str, reason: Reason, is_unwanted: Callable[[SentTask], bool] = lambda _: True) -> None:
-        """Take the run's unwanted tasks out of their queues, or tell their workers to stop. Raises StoreError."""
+        """Take the run's unwanted tasks out of their queues, or tell their workers to stop. Raises StoreError.
+
+        A notice always stays, because its site is exposed whatever becomes of the run.
+        """
+
+    def forget_notices(self, run: str) -> None:
+        """Let the bus publish the run's notices again, as it does if an ended run is resumed. Raises StoreError."""

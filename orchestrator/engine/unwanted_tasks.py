@@ -5,7 +5,7 @@ from functools import partial
 
 import structlog
 
-from quorate.infra.queues.bus import SentTasks, notice_id
+from quorate.infra.queues.bus import SentTasks
 from quorate.orchestrator.engine.run_state import RunState
 from quorate.orchestrator.storage.outages import with_retries
 from quorate.schemas.errors import StoreError
@@ -30,8 +30,6 @@ def is_unwanted(state: RunState, sent: SentTask) -> bool:
 
     The answer to any attempt at a task may count. A repeat that encodes is no waste: it goes on where the other stops.
     """
-    if _is_notice(sent):
-        return False
     if task := state.open.get(sent.task_id):
         is_repeat = sent.attempt in state.needless.get(sent.task_id, ()) and sent.kind not in STARTING
         return is_repeat or is_too_late(state, task)
@@ -40,10 +38,6 @@ def is_unwanted(state: RunState, sent: SentTask) -> bool:
     bases = (state.rounds[group].base for group in state.groups_in_turn())
     may_be_asked_again = sent.base >= min(bases, default=state.version)  # if the stream was emptied
     return sent.kind in STARTING or sent.task_id in state.finished or not may_be_asked_again
-
-
-def _is_notice(sent: SentTask) -> bool:
-    return sent.task_id == notice_id(sent.base, sent.site or "")
 
 
 def is_too_late(state: RunState, task: OpenTask) -> bool:
@@ -58,14 +52,13 @@ def _may_count_late(state: RunState, task: OpenTask) -> bool:
 
 
 def withdraw_at_end(sent: SentTasks, final: Final) -> None:
-    """Withdraw the tasks of a run that has ended, except those that bring sites its result or a notice."""
+    """Withdraw the tasks of a run that has ended, except those that bring sites its result."""
 
     def brings_result(task: SentTask) -> bool:
-        if _is_notice(task):
-            return True
         return bool(task.site) and (final.status, task.kind, task.base) == ("finished", "evaluate", final.version)
 
     try:
         with_retries(lambda: sent.withdraw(final.run, final.status, lambda task: not brings_result(task)), PATIENCE_S)
+        sent.forget_notices(final.run)
     except StoreError as e:
         log.error("the tasks of a run that has ended were not stopped", run=final.run, error=e.message)

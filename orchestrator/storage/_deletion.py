@@ -112,6 +112,7 @@ def delete_stored(runtime: Runtime, blobs: BlobStore, run: str) -> None:
     """Delete a run's tasks, objects, stream and state. blobs: from `owning`. Raises BlobError, StoreError, OSError."""
     marks = (keys.final(run), keys.experiment(run))
     runtime.sent.withdraw(run, "deleted")
+    runtime.sent.forget_notices(run)
     runtime.stream.delete(run)
     _delete_objects(blobs, run, marks)
     if isinstance(runtime.blobs, FileBlobs):  # interrupted writes have left hidden files, which have no key

@@ -26,6 +26,7 @@ from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import _deletion, _used_names, keys, run_folder, sum_members
 from quorate.orchestrator.storage._deletion import Files
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
+from quorate.orchestrator.storage.notices import send_notices_without_loop
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.places import START, guesses
 from quorate.reports import _descent
@@ -213,6 +214,7 @@ def _remarks(found: _Found, environment: Settings) -> Iterator[str]:
         return
     if _had_sites(found, environment):
         yield "The list of the sites in its sums stays, so that later runs can warn them."
+        yield "A site that its sums have singled out is still told when it connects."
     if not found.servers:
         yield from _store_remarks(found, environment)
     if later := _descent.descendants(_descent.lineages(RunCatalog(environment), print_error), found.run):
@@ -242,6 +244,7 @@ def _delete(found: _Found, runtime: Runtime | None) -> None:
         if is_folder(job):
             (job / "submission.json").unlink(missing_ok=True)
         if runtime and blobs:
+            send_notices_without_loop(runtime, found.run)
             _deletion.delete_stored(runtime, blobs, found.run)
         for part in found.parts:
             part.delete()

@@ -8,6 +8,7 @@ import pytest
 from click.testing import CliRunner
 from structlog.testing import capture_logs
 
+from quorate.cli.cancel import cancel
 from quorate.cli.check import check
 from quorate.cli.delete import delete
 from quorate.cli.exposure_forecast import Forecast
@@ -239,6 +240,18 @@ def test_a_site_that_has_left_is_told_after_the_first_sum(sites):
     sites.run(masked(), name="first")
     sites.stop_at(masked(sites=THREE), 2)
     assert told(sites).keys() == {"south"}
+
+
+@slow
+@pytest.mark.parametrize(("command", "options"), [(cancel, ()), (delete, ("--yes",))])
+def test_a_command_that_withdraws_the_tasks_of_a_killed_run_leaves_a_notice(sites, monkeypatch, command, options):
+    sites.troubles = [Trouble("south", "train", base=1)]
+    sites.stop_at(masked(rounds={"versions": 6}), 3)
+    sites.queues.clear()
+    monkeypatch.setattr(f"quorate.cli.{command.name}.connect", lambda *_, **__: sites.runtime())
+    output(command, "r", *options)
+    (said,) = told(sites)["south"]
+    assert "south missed" in said
 
 
 def test_the_forecast_says_what_beginning_without_an_offline_site_would_do(sites):

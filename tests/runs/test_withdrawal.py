@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 
 from quorate.api.functions import read
 from quorate.infra import activity
-from quorate.infra.queues.bus import SentTasks
+from quorate.infra.queues.bus import SentTasks, is_notice
 from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.engine import awaited_clients
 from quorate.orchestrator.engine.liveness import WORKER_GONE, LivenessMonitor
@@ -45,7 +45,7 @@ class Withdrawing(Federation, SentTasks):
         for site, queue in self.queues.items():
             for task, _ in queue:
                 sent = SentTask(site=site, **task.model_dump(include={"task_id", "attempt", "kind", "base"}))
-                if is_unwanted(sent):
+                if not is_notice(task, site) and is_unwanted(sent):
                     self.withdrawn.setdefault(sent, reason)
 
 

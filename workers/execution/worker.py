@@ -22,7 +22,7 @@ from quorate.data.encoding.encoding_progress import reporting_to
 from quorate.data.splitting.owners import Owner
 from quorate.infra import activity, logs
 from quorate.infra.plugins import load
-from quorate.infra.queues.bus import notice_id
+from quorate.infra.queues.bus import is_notice
 from quorate.infra.queues.early_scores import early_manifest, send_early
 from quorate.infra.state_store.state import StateStore
 from quorate.infra.state_store.stream import Author, StreamWriter
@@ -115,6 +115,7 @@ class Worker:
     error_type: type[Exception] | None = None  # of the error that ended the last task
     may_leave_gpu = True  # for the CPU, after a fault of the GPU
     stopped = ""  # why the last task was stopped without an answer
+    has_recorded_notice = False  # the last task was a notice, which needs no answer, and the ledger has it
     end_process: Callable[[], None] | None = None  # as in Withdrawal
     on_hung_gpu: Callable[[str], None] | None = None  # as `give_up` in GpuWatch; None if no GPU is watched
     head_start: HeadStart | None = None  # from a site's description until its next task
@@ -139,9 +140,13 @@ class Worker:
     def handle(self, text: str, sender: str | None = None) -> None:
         """Execute the task in this JSON, and append a Manifest or a TaskFailure to the run's stream.
 
-        A task that the run withdraws gets neither. sender: the version of Quorate that sent it (see `to_loop`).
+        A task that the run withdraws gets neither, and nor does a notice. Raises LedgerError if it cannot record one.
+        sender: the version of Quorate that sent it (see `to_loop`).
         """
-        started, self.error_type, self.stopped = time.monotonic(), None, ""
+        started = time.monotonic()
+        self.error_type = None
+        self.stopped = ""
+        self.has_recorded_notice = False
         try:
             task = read_message(text)
         except ValidationError as e:
@@ -150,8 +155,10 @@ class Worker:
         self._blobs.start_task(task.deadline_s, task.deadline_key)
         if self._gate:
             self._gate.begin(task)
-            if self.site and isinstance(task, Task) and task.task_id == notice_id(task.base, self.site.name):
-                return self._gate.hear(task)
+            if self.site and isinstance(task, Task) and is_notice(task, self.site.name):
+                self._gate.hear(task)
+                self.has_recorded_notice = True
+                return None
         self._stall, self._sender = StallDetector(is_transferring=lambda: self._blobs.is_transferring), sender
         self._gpu = GpuWatch(task.deadline_s / 2, self._give_up)  # in time for another worker to get the task
         mark = mark_id(self.site.name if self.site else None, text)

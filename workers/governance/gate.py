@@ -19,7 +19,7 @@ from quorate.infra.settings import require_extra
 from quorate.infra.state_store.stream import Author, Entry, StreamWriter
 from quorate.schemas import releases
 from quorate.schemas.base import canonical, digest
-from quorate.schemas.errors import ApprovalPending, Refused
+from quorate.schemas.errors import ApprovalPending, LedgerError, Refused
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.messages import Header, Task
 from quorate.schemas.scores.noisy import NoisyCounts
@@ -75,6 +75,14 @@ class Gate:
         said = [(task.run, exposure) for exposure in task.notice.exposures] if task.notice else []
         if self._told.issuperset(said):
             return
+        try:
+            self._record_exposures(said)
+        except LedgerError:
+            for run, exposure in filterfalse(self._told.__contains__, said):  # a notice may not come again
+                log.error("the ledger lacks that the masked sums single this site out", run=run, reason=exposure)
+            raise
+
+    def _record_exposures(self, said: list[tuple[str, str]]) -> None:
         with self._ledger.appending() as write:
             self._told = {(record.run, record.exposure) for record in self._ledger.records(lambda _: None)}
             for run, exposure in filterfalse(self._told.__contains__, said):
