@@ -31,6 +31,9 @@ KEY_HOLDER = "the key holder"
 STARTS_ANEW = "the training starts anew with all sites that are ready"
 """The words for `ClosedEvent.starts_anew`."""
 
+COARSE_NUMBERS = "the last bits of its masked sums can show the coordinator each owner's mean feature"
+"""What holds for a run whose owners round wide numbers to float32."""
+
 
 class Facts(Frozen, extra="ignore"):
     """What an event says besides its time, version and client."""
@@ -110,6 +113,17 @@ class StartedEvent(Facts):
         """Whether masked numbers were summed in parts. Before release 0.38, that follows from the experiment."""
         if self.split_numbers or releases.WIDE_SUMS.is_known_to(self.code_version or None):
             return self.split_numbers
+        return self._has_wide_numbers
+
+    @property
+    def has_coarse_numbers(self) -> bool:
+        """Whether the run began with a release whose masked numbers of 64 bits end in telling zeros."""
+        release = self.code_version or None
+        is_coarse = releases.WIDE_SUMS.is_known_to(release) and not releases.FULL_PRECISION.is_known_to(release)
+        return is_coarse and self._has_wide_numbers
+
+    @property
+    def _has_wide_numbers(self) -> bool:
         method, model, rounds = (self.experiment.get(key) or {} for key in ("method", "model", "rounds"))
         has_gate = has_narrow_preset(method.get("params", {})) and releases.CONSTANTS_ONCE.is_known_to(
             self.code_version
@@ -123,6 +137,9 @@ class StartedEvent(Facts):
         """A sentence on secure aggregation and differential privacy; empty if the run has neither."""
         if self.has_split_numbers:
             return f"updates are masked, but scores are not, and this run {SPLIT_NUMBERS}"
+        if self.has_coarse_numbers:
+            older = f"this run began before Quorate {releases.FULL_PRECISION.release}"
+            return f"updates are masked, but scores are not, and {older}, so {COARSE_NUMBERS}"
         is_masked, privacy = self.experiment.get("secure_aggregation"), self.experiment.get("privacy")
         if not privacy:
             return "updates are masked, but their sums and each owner's scores are not" if is_masked else ""

@@ -3,9 +3,11 @@
 Such a run *splits* its numbers into parts of 32 bits, and unmasks the sum of each part. These sums depend on how the
 owners have divided the total, so they expose every owner. The choice holds for the whole run, because sites tell their
 release only once.
+
+A site of release 0.38 masks whole numbers, but rounds them to float32 first (see `learning.privacy.last_bits`).
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 import torch
@@ -19,9 +21,10 @@ from quorate.orchestrator.experiment.estimate import Shapes
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy import key_holder_client, packing_rule
 from quorate.orchestrator.privacy.masked_sum import WIDTH, width_of
+from quorate.schemas.events import COARSE_NUMBERS
 from quorate.schemas.messages import Description
 from quorate.schemas.privacy import SPLIT_NUMBERS, Bits
-from quorate.schemas.releases import WIDE_SUMS
+from quorate.schemas.releases import FULL_PRECISION, WIDE_SUMS, Since
 
 
 def is_needed(plan: Plan, model: State) -> bool:
@@ -32,18 +35,30 @@ def is_needed(plan: Plan, model: State) -> bool:
 
 
 def choose(plan: Plan, first: State, descriptions: Collection[Description], key_holder: str) -> tuple[State, str]:
-    """Return version 0 with its width, and a warning if the run splits its numbers. Raises StoreError."""
+    """Return version 0 with its width, and a warning if its sums will show single owners. Raises StoreError."""
     if not (plan.versions and is_needed(plan, first)):
         return first, ""
     older = [found.site or "the pool" for found in descriptions if _training_at_older(found)]
     if not key_holder_client.connect(key_holder).adds_64_bits():
         older.append("the key holder")
     if not older:
-        return with_width(first, 64), ""
+        return with_width(first, 64), coarse_warning(descriptions)
     split = with_width(first, 32)
     if too_large_to_unmask(plan, Shapes.of(plan.method, split), key_holder):  # packing is smaller, but shows more
         split = replace(split, server=split.server | packing_rule.for_first_round(plan.experiment, descriptions))
     return split, _warning(plan, f"upgrade {', '.join(older)} to Quorate {WIDE_SUMS.release}, and start a new run")
+
+
+def coarse_warning(descriptions: Iterable[Description]) -> str:
+    """Return the warning for sums of 64 bits to which some of these sites add rounded numbers; else empty.
+
+    One newer member hides their zeros, but neither their rounding errors nor the numbers in which it has only zeros.
+    """
+    older = ", ".join(site.site or "the pool" for site in descriptions if _training_at_older(site, FULL_PRECISION))
+    if not older:
+        return ""
+    cure = f"upgrade {older} to Quorate {FULL_PRECISION.release}, and start a new run"
+    return f"this run gets rounded numbers from older workers, so {COARSE_NUMBERS}; tell the owners ({cure})"
 
 
 def with_width(model: State, bits: Bits) -> State:
@@ -64,8 +79,8 @@ def against_late_site(state: RunState, late: Description) -> str:
     return f"its worker is too old for this run's masked sums of 64 bits: upgrade it to Quorate {WIDE_SUMS.release}"
 
 
-def _training_at_older(found: Description) -> list[str]:
-    is_older = not WIDE_SUMS.is_known_to(found.release)
+def _training_at_older(found: Description, feature: Since = WIDE_SUMS) -> list[str]:
+    is_older = not feature.is_known_to(found.release)
     return [name for name, split in found.clients.items() if split.train and is_older]
 
 

@@ -180,6 +180,14 @@ class Client:
     frozen: Examples | None = None
     steps: LocalSteps = field(default_factory=LocalSteps, compare=False, repr=False)
 
+    @property
+    def update_dtype(self) -> torch.dtype:
+        """The type in which to compute and send sums over images: float64 with masks, and else float32.
+
+        Masked sums are finer than float32, so its last bits would tell the coordinator of each owner's part.
+        """
+        return torch.float64 if self.setting.experiment.secure_aggregation else torch.float32
+
     def generator(self, purpose: str) -> torch.Generator:
         """A generator for one purpose. It gives this owner the same numbers on every worker and in every attempt."""
         return generator(self.setting.experiment.seed, self.base, self.name, purpose)
@@ -215,6 +223,7 @@ class Update:
     """What `train` returns.
 
     tensors: what is sent: by default trained minus incoming, float32, by the model's names (see `Method.form`).
+    Sums over images have `Client.update_dtype`.
     weight: the owner's share in a weighted mean, often its number of training images.
     metrics: finite numbers by name for the report. private: tensors that the owner keeps for its next task.
     """

@@ -22,7 +22,7 @@ from quorate.learning.standardised import (
     OF_EMBEDDING,
     Standardiser,
     empty_moments,
-    moments_of,
+    moments_to_send,
     standardised_setting,
 )
 from quorate.learning.unused_params import is_bundled, own_warnings
@@ -133,7 +133,7 @@ class Opening(Method):
         device = client.train.x.device
         sent = {name: torch.zeros_like(t, device=device) for name, t in self.form(client.incoming).items()}
         if not _has_moments(client.incoming):
-            sent |= prefixed(ONCE, moments_of(client.train.x, client.setting.dim))
+            sent |= prefixed(ONCE, moments_to_send(client.train.x, client.setting, client.update_dtype))
         # The weight is that of the method's updates, because a running sum chooses its unit by them.
         return Update(sent, 1.0 if self.method.weights_owners_equally else float(len(client.train)))
 

@@ -5,6 +5,7 @@ model at zero-shot. The second has the inputs of `frozen_probe`, each centred an
 until the moments are known. So the class texts only need zeros at their end, and do not depend on the moments.
 """
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 import torch
@@ -12,8 +13,10 @@ from torch import nn
 from torch.nn import functional
 
 from quorate.compute.tensors import Tensors
+from quorate.data.encoding.half_features import in_chunks
 from quorate.learning.linear import frozen_probe
 from quorate.learning.setting import Setting
+from quorate.learning.unit_length import unit_parts
 
 MOMENTS = "moments."
 OF_EMBEDDING, OF_INNER_BLOCKS = MOMENTS + "embedding", MOMENTS + "inner_blocks"
@@ -34,9 +37,27 @@ def empty_moments(setting: Setting) -> Tensors:
 def moments_of(features: torch.Tensor, dim: int) -> Tensors:
     """Return the moments of some features. dim: the length of the embedding."""
     x = frozen_probe.inputs(features, dim).double()
-    both = torch.stack([x.mean(dim=0), x.square().mean(dim=0)]).float()
+    return _by_part(torch.stack([x.mean(dim=0), x.square().mean(dim=0)]).float(), dim)
+
+
+def moments_to_send(features: torch.Tensor, setting: Setting, dtype: torch.dtype) -> Tensors:
+    """As `moments_of`, with all the precision of `Client.update_dtype`."""
+    if dtype == torch.float32:
+        return moments_of(features, setting.dim)
+    both = precise_moments(features, (setting.dim, *setting.statistics))
+    inner = both[:, setting.dim :: frozen_probe.STRIDE]
+    return _by_part(torch.cat([both[:, : setting.dim], inner], dim=1), setting.dim)
+
+
+def _by_part(both: torch.Tensor, dim: int) -> Tensors:
     parts = {OF_EMBEDDING: both[:, :dim], OF_INNER_BLOCKS: both[:, dim:]}
     return {name: part.contiguous() for name, part in parts.items() if part.numel()}
+
+
+def precise_moments(features: torch.Tensor, widths: Sequence[int]) -> torch.Tensor:
+    """Return the mean and the mean square of the first parts, each scaled to length 1: float64 (2, sum of widths)."""
+    chunks = (unit_parts(chunk.double(), widths) for chunk in in_chunks(features))
+    return torch.stack([torch.stack([x.sum(dim=0), x.square().sum(dim=0)]) for x in chunks]).sum(dim=0) / len(features)
 
 
 def variance_of(moments: torch.Tensor) -> torch.Tensor:

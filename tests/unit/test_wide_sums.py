@@ -1,4 +1,4 @@
-"""A masked sum of 64-bit integers shows only the total, is precise for any owner, and has one width and one scale."""
+"""A masked sum of 64-bit integers has no trace of carries, is precise for any owner, and has one width and scale."""
 
 from types import SimpleNamespace
 
@@ -89,9 +89,12 @@ def test_two_divisions_of_a_total_give_the_same_bytes_unless_numbers_are_split(h
 def test_the_sum_does_not_tell_owners_with_a_look_of_their_own_from_mixed_ones(holder):
     draw = generator(0)
     looks = torch.randn(3, 1, 16, generator=draw) + torch.randn(3, 99, 16, generator=draw) / 4
-    features = (looks * 256).round().double() / 1024  # their products need no rounding
+    features = (looks * 2**12).round().double() / 2**14
+    scale = WideScale(
+        16.0, incremental=True, once=SUMS.once
+    )  # the products are whole steps of it, and need no rounding
     apart, mixed = ([{"gram": x.T @ x} for x in own] for own in (features, features.transpose(0, 1).reshape(3, 99, 16)))
-    assert unmasked(holder, apart, SUMS).tobytes() == unmasked(holder, mixed, SUMS).tobytes()
+    assert unmasked(holder, apart, scale).tobytes() == unmasked(holder, mixed, scale).tobytes()
     packed = {"bits": 32, "packing": Packing(owners=3, images=99, once=SUMS.once)}
     coarse = [unmasked(holder, updates, SUMS, **packed)[16 * 16 :].tobytes() for updates in (apart, mixed)]
     assert coarse[0] != coarse[1]

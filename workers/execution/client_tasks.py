@@ -57,6 +57,7 @@ from quorate.workers.execution.resources import concatenate, select
 from quorate.workers.execution.task_inputs import TaskInputs
 from quorate.workers.execution.unsent_update import UnsentUpdate
 from quorate.workers.governance.gate import Gate
+from quorate.workers.privacy import coarse_plugins
 from quorate.workers.privacy.answers import Answers
 from quorate.workers.privacy.noisy_counts import ExactCounts, weights_of_test_images
 from quorate.workers.privacy.protected_update import Protect
@@ -293,6 +294,7 @@ class ClientTask(TaskInputs):
         return Protect(
             self.setting.experiment, self.task, ready.slot.client, self._enrolment,
             incremental=traits.incremental, once=traits.once, answers=self._answers(ready.slot), share=share,
+            on_coarse=partial(coarse_plugins.warn, self.task.run, self.setting.experiment, bool(self.resources.site)),
         )  # fmt: skip
 
     def _admit_split_numbers(self, tensors: Tensors) -> None:

@@ -1,6 +1,7 @@
 """What a client does to its update in a run with differential privacy or secure aggregation."""
 
 import secrets
+from collections.abc import Callable
 from dataclasses import astuple, dataclass
 from functools import partial
 from math import sqrt
@@ -9,7 +10,7 @@ import torch
 
 from quorate.compute.tensors import Tensors, flatten, is_finite, unflatten
 from quorate.learning.pipeline import Transform
-from quorate.learning.privacy import clipping, fixed_point, masks, noise
+from quorate.learning.privacy import clipping, fixed_point, last_bits, masks, noise
 from quorate.learning.privacy.packing import Packer
 from quorate.learning.privacy.share import Share
 from quorate.learning.privacy.wide import WideScale, is_wide
@@ -42,6 +43,7 @@ class Protect(Transform):
 
     enrolment: from site.yaml. incremental, once: the method's traits.
     answers: the record of a site, for privacy per image or group. share: in a run with a running sum.
+    on_coarse: gets the names of the tensors that are too coarse for the masked integers, if there are any.
     """
 
     experiment: Experiment
@@ -52,18 +54,24 @@ class Protect(Transform):
     answers: Answers | None = None
     share: Share | None = None
     once: tuple[str, ...] = ()
+    on_coarse: Callable[[list[str]], None] = lambda _: None
 
     def on_client(self, tensors: Tensors, kept: Tensors, generator: torch.Generator) -> tuple[Tensors, Tensors]:
         """The tensors to send. The generator is not used, because its seed is public. Raises CodecError."""
         if not all(map(is_finite, tensors.values())):
             raise CodecError("the update is not finite", hint="lower the method's lr")
-        if self.experiment.unit_privacy:
+        if self.experiment.unit_privacy:  # the noise fills the last bits; other bits would add to the sensitivity
             return self._answer(tensors), {}
-        if self.experiment.secure_aggregation and not self.experiment.privacy and self._protection.bits == 64:
-            return self._wide(tensors, kept)
-        if self.incremental and self.experiment.secure_aggregation and (packing := self._protection.packing):
-            words, owed = Packer(packing).words(tensors, kept)
-            return self._masked(words, secrets.token_bytes(masks.SEED_BYTES), packing), owed
+        if self.experiment.secure_aggregation:  # before any path makes integers, and before the norm is clipped
+            tensors, coarse = last_bits.filled(tensors, self.step, self.client)
+            if coarse:
+                self.on_coarse(coarse)
+        scale = self._scale
+        if isinstance(scale, WideScale):
+            return self._wide(tensors, kept, scale)
+        if scale:
+            words, owed = Packer(scale).words(tensors, kept)
+            return self._masked(words, secrets.token_bytes(masks.SEED_BYTES), scale), owed
         share: Tensors = {}
         if privacy := self.experiment.privacy:
             tensors = clipping.to_contribution(tensors, self._protection.clip, privacy.adaptive_clip)
@@ -73,9 +81,27 @@ class Protect(Transform):
             tensors = self._masked(self._quantised(tensors), secrets.token_bytes(masks.SEED_BYTES))
         return tensors, share
 
-    def _wide(self, update: Tensors, kept: Tensors) -> tuple[Tensors, Tensors]:
+    def step(self, name: str) -> float:
+        """Return what the masked integer 1 stands for in a tensor of the update, before it is weighted or clipped."""
+        step = max_value(self.experiment, self._protection.noise_multiplier) / fixed_point.LEVELS
+        if self.experiment.privacy:
+            return step * self._protection.clip
+        if scale := self._scale:
+            step = (scale if isinstance(scale, WideScale) else Packer(scale)).step(name)
+        elif is_wide(name, incremental=self.incremental):
+            step *= fixed_point.PLACES[-1]
+        return step / self.share.factor if self.share and self.share.factor else step
+
+    @property
+    def _scale(self) -> Scale:
+        if not self.experiment.secure_aggregation:
+            return None
+        if self._protection.bits == 64 and not self.experiment.privacy:
+            return WideScale(max_value(self.experiment, 0), self.incremental, self.once, self._protection.weight_unit)
+        return self._protection.packing if self.incremental else None
+
+    def _wide(self, update: Tensors, kept: Tensors, scale: WideScale) -> tuple[Tensors, Tensors]:
         """The masked update in 64 bits, and what the owner keeps for the next one. Raises CodecError."""
-        scale = WideScale(max_value(self.experiment, 0), self.incremental, self.once, self._protection.weight_unit)
         scale.check(update)
         if self.share:
             change, kept = self.share.change(update, kept, scale.max_value / fixed_point.LEVELS)

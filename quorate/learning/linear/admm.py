@@ -168,12 +168,13 @@ class Solver:
 
     def advance(
         self, heads: Parts, examples: Examples, places: torch.Tensor, weights: torch.Tensor, kept: Tensors,
-        *, folds: torch.Tensor | None = None,
+        *, folds: torch.Tensor | None = None, dtype: torch.dtype = torch.float32,
     ) -> tuple[Tensors, Tensors]:  # fmt: skip
         """Move the targets of some images one step. Returns the change of the products, and all targets.
 
         places: of these images among the targets. weights: of each class in the loss. kept: the targets so far, if any.
-        folds: of the images that have targets. Without them, all models learn from all images.
+        folds: of the images that have targets. Without them, all models learn from all images. dtype: of the change.
+        The last column adds float32 targets exactly, so the zero bits of its total do not depend on the owners.
         """
         names, (classes, count, _) = self.names(TARGETS), heads[0].shape
         old = [kept[name] if kept else heads[0].new_zeros(len(examples), count, classes) for name in names]
@@ -192,20 +193,21 @@ class Solver:
         for of_parts in _computed((partial(of_chunk, *pair) for pair in pairs), weights.device):
             for change, more in zip(changes, of_parts, strict=True):
                 change.add_(more)
-        sent = dict(zip(self.names(PRODUCTS), (change.float().contiguous() for change in changes), strict=True))
+        sent = dict(zip(self.names(PRODUCTS), (change.to(dtype).contiguous() for change in changes), strict=True))
         return sent, dict(zip(names, new, strict=True))
 
     def brier_scores(
-        self, heads: Parts, examples: Examples, weights: torch.Tensor, folds: torch.Tensor | None = None
-    ) -> torch.Tensor:
+        self, heads: Parts, examples: Examples, weights: torch.Tensor, folds: torch.Tensor | None = None,
+        *, dtype: torch.dtype = torch.float32,
+    ) -> torch.Tensor:  # fmt: skip
         """For each candidate, the weighted sum of the squared errors of its probabilities.
 
         With the folds of the images, the sums are for each choice of `folds.votes` in place of each model.
         """
         logits = torch.cat([_logits(rows, heads).mean(dim=0) for rows, _ in chunks(examples, self.widths)])
-        errors, of_images = losses.brier_errors(logits, examples.y, weights)
+        errors, of_images = losses.brier_errors(logits.to(dtype), examples.y, weights.to(dtype))
         if folds is not None:
-            errors = (votes(folds) @ errors.view(len(folds), self.models, len(self.grid))).flatten(1)
+            errors = (votes(folds).to(dtype) @ errors.view(len(folds), self.models, len(self.grid))).flatten(1)
         return of_images @ errors
 
     def fit(self, grams: Parts, sums: Tensors, start: Parts, step: float = 1.0) -> Parts:
@@ -260,18 +262,20 @@ def turned(before: Parts, after: Parts, grams: Parts, *, are_labels: bool = Fals
     return (1 - squared_cosine).clamp(min=0).sqrt()
 
 
-def chunks(examples: Examples, widths: Sequence[int]) -> Iterator[tuple[Parts, torch.Tensor]]:
+def chunks(
+    examples: Examples, widths: Sequence[int], dtype: torch.dtype = torch.float32
+) -> Iterator[tuple[Parts, torch.Tensor]]:
     """The rows z of each part, and the labels, of CHUNK images at a time."""
-    return ((_rows(images.x, widths), images.y) for images in _split(examples))
+    return ((_rows(images.x, widths, dtype), images.y) for images in _split(examples))
 
 
-def second_moments(examples: Examples, widths: Sequence[int]) -> Parts:
+def second_moments(examples: Examples, widths: Sequence[int], dtype: torch.dtype = torch.float32) -> Parts:
     """The upper triangle of each part's Z^T Z."""
     grams = [examples.y.new_zeros(width + 1, width + 1, dtype=torch.float64) for width in widths]
-    for rows, _ in chunks(examples, widths):
+    for rows, _ in chunks(examples, widths, dtype):
         for gram, more in zip(grams, _computed((partial(_gram, z) for z in rows), examples.y.device), strict=True):
             gram.add_(more)
-    return [triangle(gram).float() for gram in grams]
+    return [triangle(gram).to(dtype) for gram in grams]
 
 
 def _gram(z: torch.Tensor) -> torch.Tensor:
@@ -291,8 +295,9 @@ def _split(examples: Examples) -> Iterator[Examples]:
         yield Examples(x[some] if torch.is_tensor(x) else select(x, torch.arange(len(x))[some]), examples.y[some])
 
 
-def _rows(x: torch.Tensor, widths: Sequence[int]) -> Parts:
-    return [functional.pad(functional.normalize(dense(part), dim=1), (0, 1), value=1.0) for part in parts_of(x, widths)]
+def _rows(x: torch.Tensor, widths: Sequence[int], dtype: torch.dtype = torch.float32) -> Parts:
+    units = (functional.normalize(dense(part).to(dtype), dim=1) for part in parts_of(x, widths))
+    return [functional.pad(unit, (0, 1), value=1.0) for unit in units]
 
 
 def _logits(rows: Parts, heads: Parts) -> torch.Tensor:

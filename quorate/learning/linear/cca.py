@@ -17,6 +17,7 @@ from quorate.data.encoding.half_features import dense
 from quorate.learning.method import Examples
 from quorate.learning.methods._moments import symmetric, triangle
 from quorate.learning.retrieval import recalls
+from quorate.learning.unit_length import with_precision
 
 SHRINKAGES, SHARE = (0.1, 0.3, 1.0), 0.45
 """The defaults. Cross-validation on the training images of two sets chose them (docs/captions.md)."""
@@ -90,11 +91,13 @@ class Projections(nn.Module):
         return self.scale * embeddings
 
 
-def second_moments(model: Projections, examples: Examples) -> torch.Tensor:
-    """Return the upper triangle of Z^T W Z, in float64 on the CPU."""
+def second_moments(model: Projections, examples: Examples, dtype: torch.dtype = torch.float32) -> torch.Tensor:
+    """Return the upper triangle of Z^T W Z, in float64 on the CPU. dtype: of the rows."""
     width = len(model.image_side.mean)
     gram = torch.zeros(width + model.dim + 1, width + model.dim + 1, dtype=torch.float64)
-    for x, t, image in _chunks(model, examples):
+    for inputs, captions, image in _chunks(model, examples):
+        x = with_precision(inputs, (model.dim, width - model.dim), dtype)
+        t = with_precision(captions, (model.dim,), dtype)
         weighted = t.double() / image.bincount()[image, None]
         mean_t = weighted.new_zeros(len(x), model.dim).index_add_(0, image, weighted)
         z = functional.pad(torch.cat([x, mean_t], dim=1), (0, 1), value=1.0)
@@ -142,18 +145,20 @@ def _whiteners(covariance: torch.Tensor, dim: int, shrinkages: Sequence[float]) 
 
 
 @torch.no_grad()
-def gains(model: Projections, candidates: Sequence[Tensors], val: Examples) -> torch.Tensor:
+def gains(
+    model: Projections, candidates: Sequence[Tensors], val: Examples, dtype: torch.dtype = torch.float32
+) -> torch.Tensor:
     """Return for each candidate the sums of 1, g and g^2 over the validation images: (C, 3).
 
     g is an image's mean recall minus that of zero-shot. This overwrites the model.
     """
-    total = torch.zeros(len(candidates), 3)
+    total = torch.zeros(len(candidates), 3, dtype=dtype)
     for x, t, image in _chunks(model, val):
         zero_shot = recalls(x[:, : model.dim], t, image)
         for number, candidate in enumerate(candidates):
             model.load_state_dict(candidate)
-            gain = (recalls(model.image_side(x), model.text_side(t), image) - zero_shot).mean(dim=1)
-            total[number] += torch.tensor([len(gain), gain.sum(), gain.square().sum()])
+            gain = (recalls(model.image_side(x), model.text_side(t), image) - zero_shot).to(dtype).mean(dim=1)
+            total[number] += torch.tensor([len(gain), gain.sum(), gain.square().sum()], dtype=dtype)
     return total
 
 

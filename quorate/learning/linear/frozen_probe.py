@@ -44,14 +44,16 @@ def empty_moments(prefix: str, width: int, classes: int) -> Tensors:
     return {prefix + "squares": squares, prefix + "products": products}
 
 
-def mean_moments(prefix: str, chunks: Iterable[torch.Tensor], labels: torch.Tensor, classes: int) -> Tensors:
+def mean_moments(
+    prefix: str, chunks: Iterable[torch.Tensor], labels: torch.Tensor, classes: int, dtype: torch.dtype = torch.float32
+) -> Tensors:
     """Return the upper triangle of Z^T Z / N, and Z^T Y / N. Z has the rows of the chunks and a column of ones."""
     squares, products, done = torch.zeros(()), torch.zeros(()), 0
     for chunk in chunks:
         z = functional.pad(chunk.cpu().double(), (0, 1), value=1)
         y = functional.one_hot(labels[done : done + len(z)], classes).double()
         squares, products, done = squares + z.T @ z, products + z.T @ y, done + len(z)
-    return {prefix + "squares": (triangle(squares) / done).float(), prefix + "products": (products / done).float()}
+    return {prefix + "squares": (triangle(squares) / done).to(dtype), prefix + "products": (products / done).to(dtype)}
 
 
 @dataclass(frozen=True)

@@ -24,15 +24,17 @@ RIDGE = 1e-3
 """As a share of the mean variance. It keeps rounding errors from turning into directions."""
 
 
-def of_images(examples: Examples, model: ModelTensors, folds: torch.Tensor | None) -> Tensors:
+def of_images(
+    examples: Examples, model: ModelTensors, folds: torch.Tensor | None, dtype: torch.dtype = torch.float32
+) -> Tensors:
     """Return the sums over an owner's training images."""
     counts = losses.counts(examples.y, len(model.class_weights))
-    moments = _by_part(GRAM, admm.second_moments(examples, model.widths)) | {COUNTS: counts}
+    moments = _by_part(GRAM, admm.second_moments(examples, model.widths, dtype)) | {COUNTS: counts}
     if folds is None or model.has_several_labels:
         return moments
     is_outlined = ~torch.isin(folds, folds.new_tensor(OUTSIDE_THE_OUTLINE))
     outlined = Examples(select(examples.x, is_outlined.nonzero()[:, 0]), examples.y[is_outlined])
-    return moments | _by_part(SKETCH, sketches(outlined, model.widths))
+    return moments | _by_part(SKETCH, sketches(outlined, model.widths, dtype))
 
 
 def shapes(model: ModelTensors) -> dict[str, tuple[int, ...]]:
@@ -87,17 +89,17 @@ def columns(width: int) -> list[int]:
     return [*range(0, width, ceil(width / MOST_COLUMNS)), width]
 
 
-def sketches(examples: Examples, widths: Sequence[int]) -> list[torch.Tensor]:
-    """These columns for each part: float32 (width + 1, columns).
+def sketches(examples: Examples, widths: Sequence[int], dtype: torch.dtype = torch.float32) -> list[torch.Tensor]:
+    """These columns for each part: (width + 1, columns).
 
     The main directions of the second moments can be estimated from them (Nyström's method). The outline of a
     cross-validated run must leave two folds out. Whole moments for it would double the first update.
     """
     sums = [examples.y.new_zeros(width + 1, len(columns(width)), dtype=torch.float64) for width in widths]
-    for rows, _ in admm.chunks(examples, widths):
+    for rows, _ in admm.chunks(examples, widths, dtype):
         for total, z, width in zip(sums, rows, widths, strict=True):
             total.addmm_(z.double().T, z[:, columns(width)].double())
-    return [total.float() for total in sums]
+    return [total.to(dtype) for total in sums]
 
 
 def estimated_gram(sketch: torch.Tensor) -> torch.Tensor:

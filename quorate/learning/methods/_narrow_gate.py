@@ -22,7 +22,6 @@ from dataclasses import dataclass, replace
 
 import torch
 from torch import nn
-from torch.nn import functional
 
 from quorate.compute.tensors import Tensors, below, cloned, prefixed
 from quorate.learning.layers import random_linear
@@ -31,8 +30,9 @@ from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.learning.method import INNER, ONCE, SOLVER, Client, Examples, State
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
-from quorate.learning.standardised import variance_of
+from quorate.learning.standardised import precise_moments, variance_of
 from quorate.learning.training import Recipe, fit, one_thread
+from quorate.learning.unit_length import unit_parts
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
 from quorate.schemas.splits import FOLDS
@@ -95,12 +95,6 @@ class NarrowGate(nn.Module):
         return self.readout(torch.softmax(scores.mean(dim=0), dim=1) * x[:, : self.widths[0]])
 
 
-def unit_parts(x: torch.Tensor, widths: list[int]) -> torch.Tensor:
-    """The first parts of each feature, each scaled to length 1."""
-    parts = torch.split(x[:, : sum(widths)], widths, dim=1)
-    return torch.cat([functional.normalize(part, dim=1) for part in parts], dim=1)
-
-
 def standardised(x: torch.Tensor, mean: torch.Tensor, deviation: torch.Tensor, widths: list[int]) -> torch.Tensor:
     """The centred numbers with the variance 1 / parts; 0 as long as no deviation is known."""
     damped = torch.cat([part + DAMPING * part.mean() for part in torch.split(deviation.abs(), widths)])
@@ -146,7 +140,7 @@ class NarrowGates:
         is_once = self.setting.constants_once
         for prefix in self._prefixes:
             moments, examples = self._prepared(client, prefix)
-            trained |= _first_moments(client, prefix, moments) if is_once else prefixed(prefix, moments)
+            trained |= _first_moments(client, prefix, self._widths(prefix)) if is_once else prefixed(prefix, moments)
             for name, start, chosen in self._members(client, prefix):
                 member = Member(self.setting, len(moments["mean"]), self.hidden, None)
                 member.to(examples.x.device).load_state_dict(start)
@@ -191,14 +185,13 @@ class NarrowGates:
                 yield f"{SOLVER}{prefix}folds.{fold}.", start, chosen[:, 1 + fold]
 
 
-def _first_moments(client: Client, prefix: str, own: Tensors) -> Tensors:
+def _first_moments(client: Client, prefix: str, widths: Sequence[int]) -> Tensors:
     """What an owner's model has in place of its mean and deviation. A gate of an earlier run keeps its own."""
     names = (prefix + "mean", prefix + "deviation", _moments(prefix))
     unchanged = {name: client.incoming[name] for name in names if name in client.incoming}
     if _moments(prefix) not in unchanged or unchanged[prefix + "deviation"].any():
         return unchanged
-    squares = own["mean"].square() + own["deviation"].square()
-    return unchanged | {_moments(prefix): torch.stack([own["mean"], squares])}
+    return unchanged | {_moments(prefix): precise_moments(client.train.x, widths).to(client.update_dtype)}
 
 
 def with_fixed_moments(state: State) -> State:

@@ -89,13 +89,15 @@ class Cca(Method):
         """Send the moments; or, once the candidates have learned from them, how the owner's scores have changed."""
         model = self.build(client.setting, client.group, torch.Generator())
         train, val = cca.with_validation(client.train, client.val)
+        dtype = client.update_dtype
         if client.private:
             candidates = [below(f"{TRIAL}{number}.", client.incoming) for number in range(len(self.params.shrinkages))]
-            gains = cca.gains(model, candidates, val)
+            gains = cca.gains(model, candidates, val, dtype)
             sent = {GAINS: gains - client.private[GAINS].cpu()}
         else:
             gains = torch.zeros(self.form(client.incoming)[GAINS].shape)
-            sent = {name: cca.second_moments(model, part).float() for name, part in ((TRAIN, train), (VAL, val))}
+            parts = {TRAIN: train, VAL: val}
+            sent = {name: cca.second_moments(model, part, dtype).to(dtype) for name, part in parts.items()}
             sent[GAINS] = gains
         return Update(tensors=sent, weight=float(len(client.train)), private={GAINS: gains})
 

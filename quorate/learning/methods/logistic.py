@@ -16,6 +16,7 @@ On multi-label data, all labels share Z^T Z, and the Brier score over all labels
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import product
 from typing import Annotated, Literal
 
@@ -209,13 +210,16 @@ class Logistic(Method):
         """Move the targets one step, score the candidates, and send how the client's sums have changed."""
         model = ModelTensors(client.incoming)
         weights = model.class_weights
+        dtype = client.update_dtype
         places, examples = _recognised(client.private.get(MARKS), client.train, client.setting.dim)
         private = dict(client.private) or _first_private(client)
         folds = private[FOLD_OF].long() if FOLD_OF in private else None
-        sent = {} if client.private else moments.of_images(examples, model, folds)
+        sent = {} if client.private else moments.of_images(examples, model, folds, dtype)
         for solver in self._solvers_of(model):
             heads = model.candidates(solver) if client.base else solver.first_heads(starts(solver, model))
-            products, targets = solver.advance(heads, examples, places, weights, client.private, folds=folds)
+            products, targets = solver.advance(
+                heads, examples, places, weights, client.private, folds=folds, dtype=dtype
+            )
             before = private.get(solver.scores, weights.new_zeros(solver.count))
             scores = _scores(solver, heads, client, examples, None if folds is None else folds[places])
             scores = scores if client.base else before
@@ -345,10 +349,10 @@ def _scores(
 ) -> torch.Tensor:
     """Of the candidates, on the validation images and on the folds that they leave out."""
     weights = ModelTensors(client.incoming).class_weights
+    score = partial(solver.brier_scores, heads, dtype=client.update_dtype)
     if folds is None:
-        return solver.brier_scores(heads, client.val, weights)
-    on_val = solver.brier_scores(heads, client.val, weights, _same_fold(client.val, VALIDATION))
-    return on_val + solver.brier_scores(heads, train, weights, folds)
+        return score(client.val, weights)
+    return score(client.val, weights, _same_fold(client.val, VALIDATION)) + score(train, weights, folds)
 
 
 def _same_fold(examples: Examples, fold: int) -> torch.Tensor:

@@ -25,6 +25,7 @@ from quorate.learning.linear.frozen_probe import PROBE, Moments, empty_moments, 
 from quorate.learning.method import ONCE, SOLVER, Client, Method, State, Traits, Update
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe, TargetLoss, epochs, logits_of, one_thread
+from quorate.learning.unit_length import with_precision
 from quorate.schemas.messages import ALL
 from quorate.schemas.method_profile import MethodProfile
 
@@ -181,14 +182,16 @@ def _moments(client: Client, model: nn.Module) -> Tensors:
     """The owner's tensors of round 1. After an earlier run, the head must suit the tower that it has tuned."""
     assert client.frozen is not None, "the trait `probes` asks for them"
     setting, x, y, classes = client.setting, client.frozen.x, client.frozen.y, len(client.setting.classes)
-    moments = mean_moments(FOR_PROBE, (frozen_probe.inputs(part, setting.dim) for part in in_chunks(x)), y, classes)
+    dtype = client.update_dtype
+    features = (with_precision(part, (setting.dim, *setting.statistics), dtype) for part in in_chunks(x))
+    moments = mean_moments(FOR_PROBE, (frozen_probe.inputs(part, setting.dim) for part in features), y, classes, dtype)
     if setting.experiment.start_from:
         model.readout = nn.Identity()
         x = logits_of(model, client.train)
-    embeddings = (functional.normalize(part[:, : setting.dim], dim=1) for part in in_chunks(x))
+    embeddings = (functional.normalize(part[:, : setting.dim].to(dtype), dim=1) for part in in_chunks(x))
     own_penalty = frozen_probe.PENALTY / setting.experiment.rounds.in_flight / len(y)  # its mean is PENALTY / images
-    penalties = own_penalty / frozen_probe.input_shares(setting.dim, setting.statistics)
-    return moments | mean_moments(FOR_HEAD, embeddings, y, classes) | {PENALTIES: penalties}
+    penalties = own_penalty / frozen_probe.input_shares(setting.dim, setting.statistics).to(dtype)
+    return moments | mean_moments(FOR_HEAD, embeddings, y, classes, dtype) | {PENALTIES: penalties}
 
 
 def _head(moments: Moments, before: torch.Tensor) -> Tensors:

@@ -22,7 +22,7 @@ def clipped(tensors: Tensors, bound: float) -> Tensors:
 
 
 def to_contribution(update: Tensors, clip: float, adaptive: AdaptiveClip | None) -> Tensors:
-    """The clipped update with a norm of at most 1, in float32.
+    """The clipped update with a norm of at most 1, in float32, which is finer than the masked integers.
 
     With adaptive clipping the update and UNCLIPPED share that norm, so one Gaussian mechanism covers both. For noise
     z and the share s, this is theorem 1 of arXiv 1905.03871 with z_delta = z / sqrt(1 - s) and 2 sigma_b = z / sqrt(s).

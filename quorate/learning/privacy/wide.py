@@ -1,6 +1,8 @@
 """Updates with one 64-bit integer per number, for sums that need more range or precision than 32 bits have.
 
-The masks are added modulo 2**64. So the unmasked sum is the total, and does not show how the owners have divided it.
+The masks are added modulo 2**64. So the unmasked sum is the total of the integers, and no carry shows how the owners
+have divided it. Its last bits still do if the numbers are coarser than the step (see `last_bits`).
+
 The scale follows from the experiment, and suits owners of one image as well as those of a million.
 """
 

@@ -1,0 +1,147 @@
+"""The zeros at the end of one masked sum show no owner's mean feature. A run says so if older workers leave some."""
+
+import pytest
+import torch
+
+import quorate
+from quorate.learning.method import Client
+from quorate.learning.methods._moments import mean_and_covariance, symmetric
+from quorate.learning.methods.logistic import Logistic
+from quorate.learning.privacy import last_bits
+from quorate.learning.privacy.wide import WideScale
+from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
+from quorate.workers.execution import worker
+from tests.support.four_sites import HALFWAY, NARROW, images, joint, sites
+from tests.support.objectives import command
+
+__all__ = ["images", "sites"]
+
+slow = pytest.mark.slow
+SIDE, AXES, ENTRIES, STARTS, STEPS = 257, 24, 8000, 6, 120
+
+
+@pytest.fixture(scope="module")
+def shapes(tmp_path_factory):
+    """Three owners, each with a style and a size of its own."""
+    root = tmp_path_factory.mktemp("shapes") / "images"
+    command("data", "shapes", str(root), "--per-class", "20")
+    for pattern in ("painting/*/*.png", "photo/*/001[5-9].png", "sketch/*/001?.png"):
+        for file in root.glob(pattern):
+            file.unlink()
+    return root
+
+
+def first_sum(root, monkeypatch):
+    """The unmasked integers of the second moments, their step, and each owner's true moments."""
+    sums, owners = [], []
+    total, train = WideScale.total, Logistic.train
+
+    def unmask(scale, *arguments):
+        sums.append((total(scale, *arguments), scale.step("gram")))
+        return sums[-1][0]
+
+    def send(method, client):
+        owners.append(train(method, client))
+        return owners[-1]
+
+    monkeypatch.setattr(WideScale, "total", unmask)
+    monkeypatch.setattr(Logistic, "train", send)
+    document = {
+        "name": "masked", "defaults": "0.38", "model": "small", "method": "logistic", "secure_aggregation": True,
+        "data": {"params": {"root": str(root)}, "partition": "by_domain"}, "rounds": {"versions": 1},
+        "evaluate": {"alone": False, "personal": False, "every": 0, "final": False},
+    }  # fmt: skip
+    quorate.run(document, verbose=False)
+    ((summed, step),) = sums
+    return symmetric(summed["gram"], SIDE), step, [symmetric(u.tensors["gram"].double(), SIDE) for u in owners]
+
+
+def means_from_zeros(gram, step, sizes):
+    """The centred mean feature of each owner that best explains the zeros, as a mix of the main axes of all images.
+
+    An integer has k zeros if all its parts have that many, or else by chance. A float32 of 2^(24 + k) steps has more.
+    """
+    draw = torch.Generator().manual_seed(0)
+    mean, covariance = (t.float() for t in mean_and_covariance(gram))
+    variances, vectors = torch.linalg.eigh(covariance)
+    axes = (vectors * variances.clamp(min=0).sqrt()).T[-AXES:]
+    pairs = torch.triu_indices(SIDE - 1, SIDE - 1)
+    a, b = pairs[:, torch.randperm(pairs.shape[1], generator=draw)[:ENTRIES]]
+    integers = (gram[a, b] / step).round().long()
+    zeros = (integers & -integers).clamp(min=1).log2().round()[:, None] - torch.arange(4)
+    limits = step * 2 ** (24 + zeros)
+    shares = sizes[:, None] / sizes.sum()
+    spread = 0.1 * sizes[:, None] * (covariance[a, a] * covariance[b, b]).sqrt()
+    guess = (0.3 * torch.randn(STARTS, len(sizes), AXES, generator=draw)).requires_grad_()
+    speed = power = 0
+    for done in range(STEPS):
+        mix = guess - (shares * guess).sum(dim=1, keepdim=True)
+        products = (mean[a] + mix @ axes[:, a]) * (mean[b] + mix @ axes[:, b])
+        within = gram[a, b].float() / sizes.sum() - (shares * products).sum(dim=1, keepdim=True)
+        parts = (sizes[:, None] * (products + within)).abs()
+        all_are_above = ((parts[..., None] - limits) / spread[..., None]).sigmoid().prod(dim=1)
+        chances = ((1 - all_are_above) * (zeros >= 0)) @ torch.tensor([1 / 2, -1 / 4, -1 / 8, -1 / 16])
+        losses = -(chances.clamp(min=0) + 1e-3).log().mean(dim=1)
+        (slope,) = torch.autograd.grad(losses.sum(), guess)
+        speed = 0.8 * speed + 0.2 * slope
+        power = 0.95 * power + 0.05 * slope**2
+        guess.data -= 0.1 * (1 - done / STEPS) * speed / (power.sqrt() + 1e-12)
+    return mix[losses.argmin()].detach() @ axes
+
+
+@slow
+@pytest.mark.parametrize("rounds_to_float32", [False, True])
+def test_only_rounded_moments_show_the_mean_feature_of_each_owner(shapes, tmp_path, monkeypatch, rounds_to_float32):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(last_bits, "filled", lambda update, *_: (update, []))
+    if rounds_to_float32:
+        monkeypatch.setattr(Client, "update_dtype", torch.float32)
+    gram, step, owners = first_sum(shapes, monkeypatch)
+    true = torch.stack([mean_and_covariance(own)[0] for own in owners]) - mean_and_covariance(gram)[0]
+    sizes = torch.tensor([float(own[-1, -1]) for own in owners])
+    cosines = torch.cosine_similarity(means_from_zeros(gram, step, sizes), true.float())
+    assert cosines.min() > 0.9 if rounds_to_float32 else cosines.min() < 0.5
+
+
+def masked(method="logistic"):
+    return joint(secure_aggregation=True, method=method, rounds={"versions": 1, "quorum": 3, "floor": 3})
+
+
+@slow
+@pytest.mark.parametrize(
+    ("method", "older", "named"),
+    [("logistic", ("south", "west"), ("south", "west")), (NARROW, ("west",), ("west",)), ("logistic", (), ()),
+     (HALFWAY, ("west",), ())],
+)  # fmt: skip
+def test_a_run_with_wide_numbers_names_the_sites_that_round_them(sites, monkeypatch, method, older, named):
+    describe = worker.describe
+
+    def of_0_38(*arguments, **more):
+        description = describe(*arguments, **more)
+        return description.model_copy(update={"release": 38}) if description.site in older else description
+
+    monkeypatch.setattr(worker, "describe", of_0_38)
+    report = sites.run(masked(method)).report
+    warnings = [warning for warning in report.warnings if COARSE_NUMBERS in warning]
+    assert report.status == "finished" and len(warnings) == bool(named)
+    assert all(f"upgrade {', '.join(named)} to Quorate 0.39" in warning for warning in warnings)
+
+
+@pytest.mark.parametrize(
+    ("release", "changes", "is_coarse"),
+    [
+        ("0.38.0", {}, True),
+        ("0.38.0", {"method": NARROW}, True),
+        ("0.38.0", {"method": {"name": "lora"}}, True),
+        ("0.38.0", {"method": {"name": "cca"}}, True),
+        ("0.38.0", {"method": {"name": "fedavg"}, "model": {"standardise": True}}, True),
+        ("0.38.0", {"method": {"name": "fedavg"}}, False),
+        ("0.38.0", {"privacy": {"epsilon": 3, "delta": 1e-5, "unit": "image"}}, False),
+        ("0.38.0", {"secure_aggregation": None}, False),
+        ("0.37.0", {}, False),
+        ("0.39.0", {}, False),
+    ],
+)
+def test_the_protection_of_a_stored_run_says_whether_its_release_rounded(release, changes, is_coarse):
+    started = StartedEvent(experiment=masked().model_dump(mode="json") | changes, code_version=release)
+    assert (COARSE_NUMBERS in started.protection) == is_coarse
