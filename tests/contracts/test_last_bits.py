@@ -171,7 +171,7 @@ def test_split_numbers_have_no_pattern(record, monkeypatch, is_packed):
 
 
 class Coarse(Halfway):
-    """Averages the second moments. It sends them as float64, but has computed them in bfloat16."""
+    """Averages the second moments. It sends them in the right type, but has computed them in bfloat16."""
 
     def build(self, setting, group, generator):
         model = super().build(setting, group, generator)
@@ -180,7 +180,7 @@ class Coarse(Halfway):
 
     def train(self, client):
         squares = client.train.x.T @ client.train.x / (20 * len(client.train))
-        return Update({"x": squares.bfloat16().double() - client.incoming["x"]}, weight=1.0)
+        return Update({"x": squares.bfloat16().to(client.update_dtype) - client.incoming["x"]}, weight=1.0)
 
 
 def plugin_warnings(logs):
@@ -204,4 +204,5 @@ def test_a_site_is_warned_of_a_coarse_plugin_and_gets_nearly_the_same_model(tmp_
         assert not plugin_warnings(logs)
         masked = sites.run(joint(method=COARSE, rounds=rounds, secure_aggregation=True), name="masked")
     assert plugin_warnings(logs) == [("warning", "x")]
+    assert plain.tensors["all"]["x"].all()
     torch.testing.assert_close(masked.tensors, plain.tensors, atol=0.03, rtol=0)
