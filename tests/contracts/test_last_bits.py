@@ -14,6 +14,7 @@ from quorate.orchestrator.engine import sum_width
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.errors import Conflicts
+from quorate.workers.privacy import coarse_plugins
 from tests.support.embedded import run
 from tests.support.four_sites import FOUR, NARROW, Halfway, joint
 from tests.support.hospitals import BACKBONE, Federation
@@ -188,15 +189,17 @@ def plugin_warnings(logs):
 
 
 @slow
-def test_a_coarse_plugin_works_and_its_author_is_warned_once(record):
-    with capture_logs() as logs:
-        recorder = record(COARSE, model={"backbone": BACKBONE}, rounds={"versions": 1, "in_flight": 3})
+def test_a_coarse_plugin_works_and_its_author_is_warned_once(record, caplog, capsys):
+    caplog.set_level("ERROR", coarse_plugins.__name__)  # as in a simulation
+    recorder = record(COARSE, model={"backbone": BACKBONE}, rounds={"versions": 1, "in_flight": 3})
     assert (patterned(recorder.unguarded), patterned(recorder.guarded)) == ({"x"}, set())
-    assert plugin_warnings(logs) == [("error", "x")]  # the only level that a simulation shows
+    (warning,) = (line for line in capsys.readouterr().err.splitlines() if "update_dtype" in line)
+    assert COARSE in warning and " x " in warning
 
 
 @slow
-def test_a_site_is_warned_of_a_coarse_plugin_and_gets_nearly_the_same_model(tmp_path):
+def test_a_site_is_warned_of_a_coarse_plugin_and_gets_nearly_the_same_model(tmp_path, caplog):
+    caplog.set_level("INFO", coarse_plugins.__name__)  # as at a site
     sites = Federation(tmp_path, paint(tmp_path / "images", domains=FOUR), plugins=(COARSE,))
     rounds = {"versions": 1, "quorum": 4, "floor": 4}
     with capture_logs() as logs:

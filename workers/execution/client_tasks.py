@@ -294,7 +294,7 @@ class ClientTask(TaskInputs):
         return Protect(
             self.setting.experiment, self.task, ready.slot.client, self._enrolment,
             incremental=traits.incremental, once=traits.once, answers=self._answers(ready.slot), share=share,
-            on_coarse=partial(coarse_plugins.warn, self.task.run, self.setting.experiment, bool(self.resources.site)),
+            on_coarse=partial(coarse_plugins.warn, self.task.run, self.setting.experiment),
         )  # fmt: skip
 
     def _admit_split_numbers(self, tensors: Tensors) -> None:
