@@ -19,7 +19,7 @@ FOUR = Packing(owners=4, images=100, once=("gram",))
 
 
 def update(seed):
-    drawn = torch.randn(CHUNK + 8, generator=generator(seed))
+    drawn = torch.randn(CHUNK + 8, dtype=torch.float64, generator=generator(seed))
     return {"gram": drawn[:7], "products": 100 * drawn[7:].view(-1, 3), "empty": drawn[:0], "scores": drawn[:1]}
 
 
