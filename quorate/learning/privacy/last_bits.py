@@ -54,7 +54,7 @@ class Precision:
     def distances(self, numbers: Numbers) -> Numbers:
         """Return that distance for each number."""
         powers = _powers(numbers)
-        return np.clip(self.absolute, powers * self.relative, powers * BFLOAT16)
+        return np.asarray(np.clip(self.absolute, powers * self.relative, powers * BFLOAT16))
 
 
 def filled(update: Tensors, step_of: Callable[[str], float], owner: str) -> tuple[Tensors, list[str]]:
@@ -95,7 +95,7 @@ def _has_too_many_zeros(sample: Numbers, step: float) -> bool:
 def _has_large_float32(tensor: torch.Tensor, step: float) -> bool:
     """Whether the numbers that float32 would round to more than a step fit into it. They may be few among many."""
     large, fitting, expected = 0, 0, 0.0
-    for chunk in tensor.detach().reshape(-1).split(CHUNK):
+    for chunk in torch.split(tensor.detach().reshape(-1), CHUNK):
         numbers = chunk.double().numpy()
         numbers = numbers[(np.abs(numbers) >= 2 ** floor(log2(2 * step)) / FLOAT32) & (numbers != np.rint(numbers))]
         large += len(numbers)
@@ -120,7 +120,7 @@ def _precision(sample: Numbers) -> Precision:
 
 def _filled(tensor: torch.Tensor, precision: Precision, step: float, secret: str) -> torch.Tensor:
     result = tensor.detach().to(torch.float64, copy=True, memory_format=torch.contiguous_format)
-    for place, chunk in enumerate(result.view(-1).split(CHUNK)):
+    for place, chunk in enumerate(torch.split(result.view(-1), CHUNK)):
         numbers = chunk.numpy()
         distances = precision.distances(numbers)
         is_coarse = (distances > step) & (numbers != np.rint(numbers))
