@@ -37,7 +37,7 @@ def assert_sums_match_clients(root, clients=4):
     targets = torch.cat([state["targets"] for state in kept]).double()
     assert (len(kept), float(sums["gram"][-1])) == (clients, pytest.approx(len(targets)))
     torch.testing.assert_close(sums["products"][..., -1], targets.sum(dim=0).T, atol=1e-3, rtol=0)
-    torch.testing.assert_close(sums["scores"].float(), sum(state["scores"] for state in kept), atol=1e-3, rtol=0)
+    torch.testing.assert_close(sums["scores"], sum(state["scores"].double() for state in kept), atol=1e-3, rtol=0)
 
 
 @pytest.mark.parametrize("masked", [False, True])
