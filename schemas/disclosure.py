@@ -98,6 +98,14 @@ def _is_unprotected(experiment: ExperimentJson) -> bool:
     return not (experiment.get("privacy") or experiment.get("secure_aggregation"))
 
 
+def _has_folds(experiment: ExperimentJson) -> bool:
+    return bool(experiment.get("use_all_labels") and not experiment.get("privacy"))
+
+
+def _has_masks(experiment: ExperimentJson) -> bool:
+    return bool(experiment.get("secure_aggregation") or "also_masks" in experiment)
+
+
 def _sends_scores(experiment: ExperimentJson) -> bool:
     return not keeps_scores(experiment)
 
@@ -149,7 +157,8 @@ NEAR_COPIES = Disclosure(
     is_sent=_sends_scores,
 )
 MATRICES = Disclosure(
-    "confusion matrices, scores per class, and so about how many images of each class an owner has, also for training",
+    "confusion matrices, scores per class, and so how many images of each class an owner has: exactly if folds test "
+    "all images, and otherwise exactly for the test and roughly for training",
     {
         "ClientResult": "predictions zero_shot_predictions personal_predictions",
         "Predictions": "cells auc images labels retrieval grouped_pairs",
@@ -220,6 +229,16 @@ NOISY_COUNTS = Disclosure(
     when="with `evaluate.noisy_scores`; per class unless the policy has `per_class: false` or a `min_count`",
     is_sent=lambda experiment: experiment.get("evaluate", {}).get("noisy_scores"),
 )
+FILLED_FOLDS = Disclosure(
+    "which classes each owner has in all its folds",
+    {"Description": "filled_folds"},
+    kind=Kind.PER_CLASS,
+    with_captions="",
+    when="with `use_all_labels` and `secure_aggregation`, and never with `privacy`, a `min_count`, "
+    "`cross_validation: false` or the policy `per_class: false`",
+    is_sent=lambda experiment: _has_folds(experiment) and _has_masks(experiment),
+    is_allowed=lambda policy: policy.allows_folds and policy.per_class,
+)
 
 DISCLOSURES = (
     Disclosure(
@@ -262,14 +281,24 @@ DISCLOSURES = (
         is_allowed=lambda policy: policy.allows_all_counts,
     ),
     Disclosure(
-        "which classes lack test or training images or are in one fold, and why an owner has no test image",
-        {"Description": "gaps", "Gaps": "owners without_test without_training one_fold"},
+        "which classes lack test or training images, and why an owner has no test image",
+        {"Description": "gaps", "Gaps": "owners without_test without_training"},
         kind=Kind.PER_CLASS,
         with_captions="why an owner has no test image",
         when="with `evaluate.per_class`, and never with `privacy` or a `min_count`",
         is_sent=DOUBT.is_sent,
         is_allowed=DOUBT.is_allowed,
     ),
+    Disclosure(
+        "which classes are in only one fold, if there are folds, and its number",
+        {"Gaps": "one_fold"},
+        kind=Kind.PER_CLASS,
+        with_captions="",
+        when="with `evaluate.per_class`, and never with `secure_aggregation`, `privacy` or a `min_count`",
+        is_sent=lambda experiment: _is_unprotected(experiment) and DOUBT.is_sent(experiment),
+        is_allowed=DOUBT.is_allowed,
+    ),
+    FILLED_FOLDS,
     Disclosure(
         "the new names of renamed, merged or split classes",
         {"SplitChanges": "relabelled"},
@@ -299,7 +328,7 @@ DISCLOSURES = (
         {"Split": "cross_validated empty_folds"},
         kind=Kind.FOLDS,
         when="with `use_all_labels`, and never with `privacy`, a `min_count` or `cross_validation: false`",
-        is_sent=lambda experiment: experiment.get("use_all_labels") and not experiment.get("privacy"),
+        is_sent=_has_folds,
         is_allowed=lambda policy: policy.allows_folds,
     ),
     Disclosure(
@@ -351,7 +380,8 @@ DISCLOSURES = (
         is_allowed=lambda policy: policy.allows_all_counts,
     ),
     Disclosure(
-        "histograms of the scores of the validation images and of each fold, which show the numbers per label too",
+        "histograms of the scores of the validation images and of each fold, which show the numbers per label too; "
+        "with `secure_aggregation`, those of a label that is in only some folds are added up",
         {"ClientResult": "thresholds", "ThresholdTest": "validation test"},
         kind=Kind.HISTOGRAMS,
         when="with `evaluate.thresholds: auto`, and never with a `min_count`",
@@ -438,6 +468,7 @@ WITHOUT_SCORES = {"ClientResult": "client private failed unreadable", "BlobRef":
 MOST_REVEALING: ExperimentJson = {
     "objective": "multi_label",
     "also_captions": True,  # no real run has two objectives
+    "also_masks": True,  # or is both masked and unmasked
     "start_from": True,
     "method": {"params": {"preset": "narrow"}},
     "model": {"inner_blocks": True},

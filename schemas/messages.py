@@ -392,6 +392,8 @@ class Description(Frozen):
     can_halve: only workers of 0.36 and 0.37 send it, and it has no effect.
     release: that of the workers, as `releases.release_of` gives it; 0 if they are too old to say.
     same_members: as in the site's policy. digests: of a site's clients, unless the run has privacy.
+    filled_folds: with masks and folds, the classes that each client has in all its folds. None if the site withholds
+    them, and from workers before 0.39.
     """
 
     site: Name | None = None
@@ -415,6 +417,7 @@ class Description(Frozen):
     release: Count = Field(default=0, exclude_if=operator.not_)
     same_members: bool = Field(default=False, exclude_if=operator.not_)
     digests: Digests | None = Field(default=None, exclude_if=operator.not_)
+    filled_folds: dict[Name, tuple[Label, ...]] | None = Field(default=None, exclude_if=lambda filled: filled is None)
 
 
 class Rejected(Frozen):

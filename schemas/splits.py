@@ -15,6 +15,9 @@ Use = Literal["train", "val", "test", "free"]
 FOLDS = 5
 """Of cross-validation (see `learning.linear.folds`)."""
 
+FOLDS_ISOLATE = "the masked sums of a fold could show single images"
+"""Why a masked run needs three sites for each class in every fold."""
+
 KEY_LENGTH = 8
 Keys = Annotated[str, StringConstraints(pattern=rf"^([A-Za-z0-9+/]{{{KEY_LENGTH}}})*$")]
 """Short hashes in base64, one after the other."""

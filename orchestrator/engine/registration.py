@@ -20,7 +20,7 @@ from quorate.orchestrator.engine.decision_log import DecisionLog
 from quorate.orchestrator.engine.early_start import against_late_site
 from quorate.orchestrator.engine.events import site_facts
 from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.experiment import label_rules
+from quorate.orchestrator.experiment import label_rules, masked_folds
 from quorate.orchestrator.privacy.mechanism import tried_at_key_holder
 from quorate.orchestrator.storage import keys
 from quorate.schemas._site_classes import unknown_class
@@ -88,6 +88,7 @@ class Registration:
             objection(found, commit.descriptions, fingerprint=agreed.fingerprint, classes=classes)
             or label_rules.against_worker(agreed.experiment, found)
             or against_late_site(self.decisions.plan, agreed, commit.descriptions, found)
+            or masked_folds.against_late_site(agreed, commit.descriptions, found, self.decisions.plan.least)
             or sum_width.against_late_site(self.state, found)
         )
         self._join(task, None if refused else found, refused)

@@ -31,7 +31,7 @@ from quorate.orchestrator.engine.registration import (
 )
 from quorate.orchestrator.engine.site_monitor import gives_up_offline_sites
 from quorate.orchestrator.engine.startup_tasks import ABSENT_S, DOOMED_S, StartupTasks
-from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules, starting_model
+from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules, masked_folds, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.preflight import needs_all_sites, too_few_owners
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
@@ -133,6 +133,8 @@ class Startup:
         self.journal.record("described", self.clock.now(), 0, **facts)
         for reason in (*warnings, *running_sum.warnings(self.plan, descriptions)):
             self.journal.record("warned", self.clock.now(), 0, reason=reason)
+        if text := masked_folds.about_first_sum(self.plan.experiment, self.plan.least_for_folds):
+            self.journal.record("noted", self.clock.now(), 0, text=text)
         if self.plan.members:
             demanding = ", ".join(str(found.site) for found in descriptions if found.same_members)
             text = f"every round waits for all sites, because of policy.same_members at {demanding}"
@@ -244,13 +246,13 @@ class Startup:
 
     def _without_folds(self, found: CheckedDescriptions) -> Setting | None:
         """The setting without `use_all_labels`, if the sites' data do not suit it. Records why."""
-        experiment, outcome = self.plan.experiment, "all owners keep the split 60/20/20"
+        experiment, outcome = self.plan.experiment, fold_rules.PLAIN_SPLIT
         with self._failing_the_run():
             classes = len(starting_model.classes_of(experiment, classes_of(found.fitting)))
         owners = [split for d in found.fitting for split in (d.clients | d.held_out).values()]
         if reason := fold_rules.against_auto(experiment, owners, classes, self._earlier):
             self.journal.record("noted", self.clock.now(), 0, text=f"{outcome}: {reason}")
-        elif reason := fold_rules.against_folds(experiment, found.fitting, (), classes):
+        elif reason := self.plan.against_folds(found.fitting, classes):
             self.journal.record("warned", self.clock.now(), 0, reason=f"{outcome}: {reason}")
         plain = experiment.with_all_labels(False)
         return self.plan.first_setting.model_copy(update={"experiment": plain}) if reason else None

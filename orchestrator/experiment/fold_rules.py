@@ -4,7 +4,7 @@ The sites that answer at the start decide this. If a single site keeps its split
 the settings, and its test images test the delivered model. After a cross-validated run, only its new images can do so.
 
 With `evaluate.error_rate`, the validation images stay out of the folds, and all of them certify the rate. With
-`start_from` half of them do, and the others help to choose the settings.
+`start_from` half of them do, and the others help to choose the settings. `masked_folds` has the rule on rare classes.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -14,6 +14,7 @@ from quorate.schemas.messages import Description, Split
 from quorate.schemas.splits import EarlierRun
 
 MASKS_NEED_FOLDS = "masks hide the sums of a fold only if all owners add to them"
+PLAIN_SPLIT = "all owners keep the split 60/20/20"
 WITHOUT_ALL_LABELS = "a new run with use_all_labels: false can take it"
 
 MOST_MASKED_CLASSES = 12
@@ -56,7 +57,7 @@ def against_folds(experiment: Experiment, sites: Iterable[Description], older: S
     """
     if older and experiment.use_all_labels:
         return f"{', '.join(older)} must be upgraded for use_all_labels"
-    is_large = experiment.sites and experiment.model.inner_blocks and _has_masked_folds(experiment)
+    is_large = experiment.sites and experiment.model.inner_blocks and has_masked_folds(experiment)
     if is_large and classes > MOST_MASKED_CLASSES:
         return f"with masks and inner blocks, the folds of more than {MOST_MASKED_CLASSES} classes are too large"
     unfit = [site.site or "the pool" for site in sites if _lacks_folds(experiment, site)]
@@ -73,8 +74,9 @@ def against_late_site(experiment: Experiment, site: Description) -> str:
 def _lacks_folds(experiment: Experiment, site: Description) -> bool:
     """Whether a client would add nothing to the sums of some fold, so that masks would not hide those of others."""
     training = (split for split in site.clients.values() if split.train)
-    return _has_masked_folds(experiment) and any(split.empty_folds or not split.cross_validated for split in training)
+    return has_masked_folds(experiment) and any(split.empty_folds or not split.cross_validated for split in training)
 
 
-def _has_masked_folds(experiment: Experiment) -> bool:
+def has_masked_folds(experiment: Experiment) -> bool:
+    """Whether the experiment asks for folds and masks."""
     return bool(experiment.use_all_labels and experiment.secure_aggregation and not experiment.privacy)

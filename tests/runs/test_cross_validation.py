@@ -28,7 +28,6 @@ from tests.support.toys import experiment, paint, table
 ALL_LABELS = {"method": {"name": "logistic"}, "use_all_labels": True}
 ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0, "staleness": {"name": "constant"}}
 PIXELS = "benchmarks.point_data:Pixels"
-TWO_CLIENTS = {"params": {"root": "images"}, "partition": {"name": "iid", "params": {"clients": 2}}}
 AT_SITES = ALL_LABELS | {"rounds": ROUNDS}
 
 
@@ -166,13 +165,10 @@ def test_a_run_with_late_owners_ends_the_same_after_a_crash(tmp_path, sweep):
     assert_survives_crashes(asked, tmp_path, sweep, 6)
 
 
-def test_sites_test_each_image_once_and_masks_change_nothing(tmp_path):
-    federation = Federation(tmp_path)
-    plain = federation.run("plain", evaluate={"alone": False}, **AT_SITES)
-    masked = federation.run("masked", evaluate={"alone": False}, secure_aggregation=True, **AT_SITES)
-    assert images_tested(plain) == images_tested(masked) == {"north": 30, "south": 30}
+def test_sites_test_each_image_once(tmp_path):
+    plain = Federation(tmp_path).run("plain", evaluate={"alone": False}, **AT_SITES)
+    assert images_tested(plain) == {"north": 30, "south": 30}
     assert SiteRecords(tmp_path / "north/private").read("plain").folds  # which `evaluate` and `start_from` read
-    assert (plain.tensors["all"]["weight"] - masked.tensors["all"]["weight"]).abs().max() < 1e-3
 
 
 @pytest.mark.slow
@@ -213,25 +209,6 @@ def test_masked_folds_of_many_classes_with_inner_blocks_are_too_large(classes, i
     asked = experiment(model={"inner_blocks": True}, secure_aggregation=True, **ALL_LABELS)
     obstacle = against_folds(asked, [], [], classes)
     assert ("more than 12 classes are too large" in obstacle) == is_too_large
-
-
-def test_with_masks_a_late_site_without_folds_is_refused(tmp_path, monkeypatch):
-    send, waiting = Federation.send, []
-
-    def late(federation, task, site):
-        if site == "north":
-            waiting.append(task)
-        else:
-            send(federation, task, site)
-        while task.kind == "train" and waiting:
-            send(federation, waiting.pop(), "north")
-
-    monkeypatch.setattr(Federation, "send", late)
-    federation = Federation(tmp_path, {"data": TWO_CLIENTS}, policy={"cross_validation": False})
-    report = federation.run(
-        evaluate={"alone": False}, secure_aggregation=True, start_s=5, pause_s=60, **AT_SITES
-    ).report
-    assert report.status == "finished" and any("north did not take part: it cannot" in w for w in report.warnings)
 
 
 def test_a_policy_without_cross_validation_also_keeps_the_validation_images_out_of_a_private_run():

@@ -256,7 +256,8 @@ def test_a_narrow_gate_learns_the_textures_from_all_labels_and_is_exported(gate)
 
 
 @pytest.mark.slow
-def test_masks_cover_the_moments_of_a_narrow_gate(gate, monkeypatch):
+def test_masks_cover_the_moments_of_a_narrow_gate(monkeypatch):
+    gate = gate_run(use_all_labels=False)  # with masks, two owners have no folds
     clients, train = [], FedClip.train
     monkeypatch.setattr(FedClip, "train", lambda self, client: clients.append(client) or train(self, client))
     plain, masked = (read_adapter(run.adapter_file).tensors for run in (gate, gate_run(secure_aggregation=True)))

@@ -125,7 +125,8 @@ def test_masks_leave_out_a_label_that_too_few_sites_record(tmp_path):
 
 def test_a_policy_can_allow_such_a_label_and_masks_then_change_nothing(tmp_path):
     hospitals = Hospitals(tmp_path, ONE_RECORDS_STARS, {"north": {"share_lone_labels": True}})
-    masked, plain = hospitals.run("masked", **MASKS), hospitals.run("plain", **QUICK)
+    masked, plain = hospitals.run("masked", **MASKS), hospitals.run("plain", use_all_labels=False, **QUICK)
+    assert any("star in every fold" in warning for warning in masked.report.warnings)
     assert (masked.tensors["all"]["weight"] - plain.tensors["all"]["weight"]).abs().max() < 1e-3
 
 

@@ -27,6 +27,7 @@ from tests.support.site_federation import TOY, Federation, command
 from tests.support.toys import experiment, paint
 
 ROUNDS = {"versions": 2, "in_flight": 2, "quorum": 2, "floor": 2, "max_staleness": 0, "staleness": {"name": "constant"}}
+THREE = {"in_flight": 3, "quorum": 3, "floor": 3}
 LOGISTIC = {"method": {"name": "logistic"}, "evaluate": {"alone": False}, "rounds": ROUNDS}
 AUTO = LOGISTIC | {"use_all_labels": "auto"}
 
@@ -62,6 +63,9 @@ def notes(outcome):
 )
 def test_a_run_takes_what_was_estimated(changes):
     file = written("small", **changes)
+    if changes.keys() >= {"use_all_labels", "secure_aggregation"}:  # masked folds need a third owner
+        (paint(Path("more")) / "striped").rename("images/striped")
+        file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | {"rounds": ROUNDS | THREE}))
     planned = plan(read_experiment(file))
     owners, tower = preflight.read_owners(planned.experiment, settings.read()), Tower.of(planned)
     splits = [split_of(owner) for owner in owners.clients.values()]

@@ -7,9 +7,10 @@ from quorate import __version__
 from quorate.data.images import Images
 from quorate.data.label_matrix import present_classes
 from quorate.data.splitting.owners import Owner, Owners
-from quorate.data.splitting.split_gaps import site_test
+from quorate.data.splitting.split_gaps import filled_folds, site_test
 from quorate.learning.linear.cca import SET_ASIDE
 from quorate.schemas import releases
+from quorate.schemas.disclosure import FILLED_FOLDS
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.exposure import Digests
 from quorate.schemas.messages import Description, Task
@@ -32,6 +33,7 @@ def describe(
     lists_classes = not site and experiment.aggregator.name != "mean" and releases.CLIENT_CLASSES.is_known_to(sender)
     test = site_test(owners, experiment) if releases.SITE_TESTS.is_known_to(sender) else None
     tells_release = (releases.SITE_RELEASE if site else releases.POOL_RELEASE).is_known_to(sender)
+    lists_filled = FILLED_FOLDS.is_sent(experiment.model_dump()) and releases.FILLED_FOLDS.is_known_to(sender)
     return Description(
         site=site.name if site else None,
         clients={name: split_of(owner) for name, owner in owners.clients.items()},
@@ -51,6 +53,7 @@ def describe(
         gaps=test.gaps if test else None,
         same_members=bool(site and site.data.policy.same_members and releases.NOTICES.is_known_to(sender)),
         digests=_digests(owners, site, experiment) if site and releases.NOTICES.is_known_to(sender) else None,
+        filled_folds=filled_folds(owners) if lists_filled else None,
     )
 
 
