@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
-from quorate.orchestrator.outcome import absences, new_owners, pace, tuning
+from quorate.orchestrator.outcome import absences, new_owners, pace, stored_folds, tuning
 from quorate.orchestrator.outcome._trust import trust_at
 from quorate.orchestrator.outcome.overall import overall_at
 from quorate.orchestrator.outcome.private_scores import noisy_scores_at
@@ -135,6 +135,7 @@ def _warnings(events: Iterable[Event], evaluations: Evaluations) -> Iterator[str
             case kinds.FinishedEvent() if facts.reason in (MEMBER_GONE, NO_SECOND_SUM):
                 yield f"the run has ended early, because {facts.reason}"
     yield from (f"{site} did not take part: {reason}" for site, reason in evaluations.refused.items())
+    yield from stored_folds.warnings(evaluations)
 
 
 def _waits(events: list[Event], totals: Totals) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""What releases 0.28.0, 0.34.0 and 0.37.0 stored opens whole. These are formats 7, 8 and 9.
+"""What releases 0.28.0, 0.34.0, 0.37.0 and 0.38.0 stored opens whole. These are formats 7 to 10.
 
 Each sample is a folder in which its release ran images.yaml twice: for three versions, and until it was interrupted
 after version 2 of 20. That release's `init` wrote the file. Its data are the shapes and its backbone is `tiny`, so that
@@ -8,6 +8,7 @@ the runs store no path.
 - `runs_of_0_34.tar.xz` (commit 215e2d09) has `logistic` with `defaults: "0.32"`. It has no folds, to keep it small.
 - `runs_of_0_37.tar.xz` (commit cbbf57c5) is the same with `defaults: "0.36"`. `test_stored_masked.py` opens its
   masked runs.
+- `runs_of_0_38.tar.xz` (commit 327ab01f) is the same with `defaults: "0.38"`, and has masked runs too.
 """
 
 import pytest
@@ -15,7 +16,7 @@ import pytest
 from tests.support import stored_samples
 
 
-@pytest.fixture(params=["0_28", "0_34", "0_37"])
+@pytest.fixture(params=["0_28", "0_34", "0_37", "0_38"])
 def expected(request, tmp_path, monkeypatch):
     return stored_samples.open_sample(f"runs_of_{request.param}.tar.xz", tmp_path, monkeypatch)
 

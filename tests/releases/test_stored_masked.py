@@ -1,14 +1,15 @@
-"""The masked runs that release 0.37.0 stored open whole, and go on with their sites and their key holder."""
+"""The masked runs that releases 0.37.0 and 0.38.0 stored open whole, and go on with their sites and key holder."""
 
 import json
 
 import pytest
 
 from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.orchestrator.storage import sum_members
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.exposure import Exposure
 from tests.support.objectives import command
-from tests.support.stored_masked_runs import RUNS, open_masked_run
+from tests.support.stored_masked_runs import RUNS, RUNS_OF_0_38, open_masked_run
 
 pytestmark = pytest.mark.slow
 
@@ -25,7 +26,7 @@ def assert_answers(run, expected_top):
     assert probabilities(image["top"]) == pytest.approx(probabilities(expected_top), rel=0.01, abs=0)
 
 
-@pytest.mark.parametrize("name", RUNS)
+@pytest.mark.parametrize("name", [*RUNS, *RUNS_OF_0_38])
 def test_a_masked_run_has_its_report_its_audit_and_its_model(name, tmp_path, monkeypatch):
     run = open_masked_run(name, tmp_path, monkeypatch)
     report = json.loads(command("report", "r", "--json"))
@@ -36,7 +37,9 @@ def test_a_masked_run_has_its_report_its_audit_and_its_model(name, tmp_path, mon
     assert_answers(run, run.expected["top"])
 
 
-@pytest.mark.parametrize("name", ["logistic-all-sites", "logistic-slow-site", "fedavg-short-task"])
+@pytest.mark.parametrize(
+    "name", ["logistic-all-sites", "logistic-slow-site", "fedavg-short-task", "logistic-rare-class"]
+)
 def test_a_masked_run_ends_as_in_its_release(name, tmp_path, monkeypatch):
     run = open_masked_run(name, tmp_path, monkeypatch)
     report, expected = run.resume().report, run.expected["resumed"]
@@ -73,3 +76,22 @@ def test_a_run_whose_current_version_is_untrained_stops_and_keeps_what_it_has(na
 def test_a_resumed_run_names_the_site_that_an_earlier_sum_has_lacked(tmp_path, monkeypatch):
     report = open_masked_run("logistic-slow-site", tmp_path, monkeypatch).resume().report
     assert report.exposures[0] == Exposure(case="projection", sites=("south",))
+
+
+@pytest.mark.parametrize("name", RUNS_OF_0_38)
+def test_a_run_with_a_rare_class_keeps_its_folds_for_more_versions_and_warns_of_them(name, tmp_path, monkeypatch):
+    run = open_masked_run(name, tmp_path, monkeypatch)
+    (before,) = sum_members.read_all(run.sites.runtime().blobs)
+    run.values["rounds"]["versions"] = 6
+    report = run.resume().report
+    assert (report.status, report.version, report.cross_validated) == ("finished", 6, tuple(run.values["sites"]))
+    (warning,) = (warning for warning in report.warnings if "fold" in warning)
+    assert "green" in warning and "blue" not in warning
+    (after,) = sum_members.read_all(run.sites.runtime().blobs)
+    assert (after.began, after.sums) == (before.began, (report.cross_validated,))
+
+
+def test_the_report_of_a_finished_run_names_the_class_that_its_folds_isolate(tmp_path, monkeypatch):
+    open_masked_run("logistic-rare-class-finished", tmp_path, monkeypatch)
+    said = " ".join(command("report", "r").split())
+    assert "cross-validated" in said and "green in every fold" in said

@@ -1,8 +1,8 @@
-"""The masked runs of four sites that release 0.37.0 stored in `tests/releases/runs_of_0_37.tar.xz`.
+"""The masked runs that releases 0.37.0 and 0.38.0 stored in `runs_of_0_37.tar.xz` and `runs_of_0_38.tar.xz`.
 
 Each has a folder `masked/NAME` with the stores, the key holder and the sites' private folders, and is called `r` there.
-They share the images in `masked/images`, of which only south has green ones. South is also the late or slow site.
-Left out are the sites' cache and lock files.
+They share the images in `masked/images`. Of the four sites of 0.37.0, only south has green ones, and it is also the
+late or slow site. Each of the three sites of 0.38.0 has one green image. Left out are the sites' cache and lock files.
 """
 
 import json
@@ -31,6 +31,11 @@ RUNS = {
     "fedavg-short-task": "has an opening round, and a short task of south",
 }
 
+RUNS_OF_0_38 = {
+    "logistic-rare-class": "has folds that isolate the green images, and a record of the members of its sums",
+    "logistic-rare-class-finished": "is the same, but has made all its three versions",
+}
+
 
 @dataclass(frozen=True)
 class StoredRun:
@@ -38,7 +43,7 @@ class StoredRun:
 
     sites: all are ready and fast, unless you set their `troubles` or `seconds`. Their `queues` are as at the stop.
     values: the keys of the experiment that started the run.
-    expected: what 0.37.0 said of the stored run, and under `resumed` of its end.
+    expected: what its release said of the stored run, and under `resumed` of its end.
     """
 
     sites: Federation
@@ -55,8 +60,9 @@ class StoredRun:
 
 
 def open_masked_run(name: str, folder: Path, monkeypatch: pytest.MonkeyPatch) -> StoredRun:
-    """Unpack one of RUNS, and work in its folder, so that commands find it as `r`."""
-    unpack("runs_of_0_37.tar.xz", folder, only=("masked/images/", f"masked/{name}/"))
+    """Unpack one of these runs, and work in its folder, so that commands find it as `r`."""
+    sample = "runs_of_0_38.tar.xz" if name in RUNS_OF_0_38 else "runs_of_0_37.tar.xz"
+    unpack(sample, folder, only=("masked/images/", f"masked/{name}/"))
     root = folder / "masked" / name
     monkeypatch.chdir(root)
     monkeypatch.setenv("QUORATE_BLOBS", f"file:{root / 'blobs'}")
