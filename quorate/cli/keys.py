@@ -8,6 +8,7 @@ from quorate.cli.options import SiteName
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.redis_users import RedisUsers
 from quorate.infra.access.signatures import POOL, describe
+from quorate.infra.queues.waiting_notices import renewing_notices
 from quorate.infra.settings import Settings
 from quorate.infra.site_access import keyed_settings
 from quorate.orchestrator.storage.outages import warn_once
@@ -40,8 +41,9 @@ def rotate(sites: tuple[str, ...]) -> None:
     Pool workers reread QUORATE_WORKER_KEY_FILE by themselves. Sites restart with their new file or invitation.
     """
     folder, users = folder_and_users()
-    members = folder.rotate(sites)
-    users.update(folder.sites())
+    with renewing_notices(operator_settings(), sites or folder.sites()):
+        members = folder.rotate(sites)
+        users.update(folder.sites())
     for member in members:
         click.echo(f"{describe(member)}: {folder.file_of(member)}")
     click.echo(f"When the workers use these files, run `{' '.join(['quorate keys retire', *sites])}`.")
@@ -52,15 +54,17 @@ def rotate(sites: tuple[str, ...]) -> None:
 def retire(sites: tuple[str, ...]) -> None:
     """Accept only the newest keys and passwords of SITES, or of everyone.
 
-    Sites reconnect. If you name SITES, their waiting tasks and answers are deleted from Redis too.
+    Sites reconnect. If you name SITES, their waiting tasks and answers are deleted from Redis too. Only a notice
+    that a run has singled a site out stays.
     """
     folder, users = folder_and_users()
-    members = folder.retire(users.now_ms(), sites)
-    users.update(folder.sites())
-    for site in sites or folder.sites():
-        users.disconnect(site)
-    for site in sites:
-        users.clear(site)
+    with renewing_notices(operator_settings(), sites):
+        members = folder.retire(users.now_ms(), sites)
+        users.update(folder.sites())
+        for site in sites or folder.sites():
+            users.disconnect(site)
+        for site in sites:
+            users.clear(site)
     click.echo(f"retired the old keys of {', '.join(map(describe, members))}" if members else "there are no old keys")
 
 

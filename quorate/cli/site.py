@@ -13,6 +13,7 @@ from quorate.cli.options import JSON, SiteName
 from quorate.infra.access.keyring import Role
 from quorate.infra.access.permissions import acl_line, user_name
 from quorate.infra.network.redis_urls import sentinels_of, without_login
+from quorate.infra.queues.waiting_notices import renewing_notices
 from quorate.infra.runtime import connect_blobs
 from quorate.infra.settings import redis_url
 from quorate.infra.sites._classes import announced_terms
@@ -46,8 +47,9 @@ def invite(name: str, key_holder: bool) -> None:
     folder, users = folder_and_users()
     known = folder.sites().get(name)
     role: Role = "key-holder" if key_holder else (known and known.invited_as) or "site"
-    folder.invite(name, role, settings.bus, settings.state)
-    users.update(folder.sites())
+    with renewing_notices(settings, [name]):
+        folder.invite(name, role, settings.bus, settings.state)
+        users.update(folder.sites())
     click.echo(f"wrote {folder.invitation_of(name)}\nGive it to the owner of {name} and to nobody else. They run:")
     click.echo(f"  {join_command(name, role)}")
     if len(folder.sites()[name].generations) > 1:
