@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel
 
+from quorate.schemas.exposure import shows_exact_sums
 from quorate.schemas.messages import ClientResult
 from quorate.schemas.policy import Policy
 from quorate.schemas.presets import has_narrow_preset
@@ -424,8 +425,8 @@ DISCLOSURES = (
         "digests of its images, labels and split under a secret key, which show whether these differ in two runs",
         {"Description": "digests", "Digests": "key_id images training validation"},
         kind=Kind.DIGESTS,
-        when="unless the run has `privacy`",
-        is_sent=lambda experiment: not experiment.get("privacy"),
+        when="unless the sites add the noise of `privacy`",
+        is_sent=shows_exact_sums,
     ),
     Disclosure(
         "how its workers run: their random names, version, device, backbone, load, times and numbers of encoded images",

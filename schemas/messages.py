@@ -391,7 +391,7 @@ class Description(Frozen):
     trial_seeds: with masks and privacy, one for each client. The run tries them at the key holder, and drops them.
     can_halve: only workers of 0.36 and 0.37 send it, and it has no effect.
     release: that of the workers, as `releases.release_of` gives it; 0 if they are too old to say.
-    same_members: as in the site's policy. digests: of a site's clients, unless the run has privacy.
+    same_members: as in the site's policy. digests: of a site's clients, unless the sites add noise.
     filled_folds: with masks and folds, the classes that each client has in all its folds. None if the site withholds
     them, and from workers before 0.39.
     """

@@ -136,11 +136,12 @@ def test_an_earlier_run_without_masks_counts(sites):
     assert cases(sites.run(logistic())) == [("constants", "south"), ("unmasked", *THREE)]
 
 
-def test_a_relabelled_image_shows_in_the_difference(sites):
-    sites.run(logistic(), name="first")
+@pytest.mark.parametrize("made", [logistic, pytest.param(private, marks=slow)])
+def test_a_relabelled_image_shows_in_the_difference(sites, made):
+    sites.run(made(), name="first")
     image = next((sites.images / "south/green").iterdir())
     image.rename(sites.images / "south/blue" / f"moved{image.suffix}")
-    assert cases(sites.run(logistic())) == [("images", "south")]
+    assert cases(sites.run(made())) == [("images", "south")]
 
 
 def test_a_rare_class_and_a_large_site_are_named(sites):
