@@ -8,7 +8,7 @@ from quorate.cli.options import SiteName
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.access.redis_users import RedisUsers
 from quorate.infra.access.signatures import POOL, describe
-from quorate.infra.queues.waiting_notices import renewing_notices
+from quorate.infra.queues.celery_notices import renewing_notices
 from quorate.infra.settings import Settings
 from quorate.infra.site_access import keyed_settings
 from quorate.orchestrator.storage.outages import warn_once

@@ -13,7 +13,7 @@ from quorate.cli.options import JSON, SiteName
 from quorate.infra.access.keyring import Role
 from quorate.infra.access.permissions import acl_line, user_name
 from quorate.infra.network.redis_urls import sentinels_of, without_login
-from quorate.infra.queues.waiting_notices import renewing_notices
+from quorate.infra.queues.celery_notices import renewing_notices
 from quorate.infra.runtime import connect_blobs
 from quorate.infra.settings import redis_url
 from quorate.infra.sites._classes import announced_terms
