@@ -4,6 +4,7 @@ execution   a task from its arrival to its answer; `worker` is the place to star
 scoring     answers an evaluation task, beginning in `evaluator`
 governance  a site's policy, approvals and ledger
 privacy     protects an update before it leaves
+site_start  shows a site's policy before its worker runs
 
 It may import `learning` and the layers below that (docs/reference/architecture.md).
 """

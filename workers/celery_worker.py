@@ -17,6 +17,7 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -42,6 +43,7 @@ from quorate.workers.governance._announcement import TermsAnnouncer, announce_cl
 from quorate.workers.governance.gate import Gate
 from quorate.workers.governance.ledger import Ledger
 from quorate.workers.governance.site_file import read_site_file
+from quorate.workers.site_start import SiteStart
 
 if TYPE_CHECKING:
     from quorate.workers.child_device import ChildDevice
@@ -376,8 +378,17 @@ def warn_if_slow(warning: str) -> Iterator[None]:
         timer.cancel()
 
 
+def serve(*, pool: bool, site: str | None, data: Path | None, **options: Any) -> int:
+    """Run `main`. A site first logs its policy, and warns if it demands less than at its last start."""
+    if pool or site is None or data is None:
+        return main(pool=pool, site=site, data=data, **options)
+    settings = read()
+    logs.setup(settings.log, json=settings.log_json)
+    return SiteStart(site, data, as_log=True).work(partial(main, **options))
+
+
 def run(argv: Sequence[str] | None = None) -> int:
-    """`main` with command-line arguments. An error of the user prints one line and sets the exit code."""
+    """`serve` with command-line arguments. An error of the user prints one line and sets the exit code."""
     parser = argparse.ArgumentParser(
         prog="python -m quorate.workers.celery_worker", description="Serve a queue of tasks."
     )
@@ -388,7 +399,7 @@ def run(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--node", help="name in the monitor (default: pool@HOST-PID)")
     arguments = parser.parse_args(argv)
     try:
-        return main(**vars(arguments))
+        return serve(**vars(arguments))
     except QuorateError as e:
         sys.stderr.write(f"quorate worker: {e}\n")
         return e.exit_code

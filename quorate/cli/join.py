@@ -10,7 +10,6 @@ from pathlib import Path
 import click
 
 from quorate.api.findings import Findings
-from quorate.cli._site_start import SiteStart
 from quorate.cli.options import FILE
 from quorate.infra import logs, settings
 from quorate.infra.access.worker_stores import SiteState
@@ -28,7 +27,9 @@ from quorate.infra.state_store.state import claim_name
 from quorate.infra.terminal.formatting import print_note, print_warning
 from quorate.reports.screen import Step
 from quorate.schemas.errors import BusError, ConfigError, DataError, StoreUnavailable
+from quorate.workers import celery_worker
 from quorate.workers.governance.site_file import SITE_FILE
+from quorate.workers.site_start import SiteStart
 
 RETRY_S = 2.0
 CLAIM_S = 5 * HEARTBEAT_S
@@ -73,7 +74,7 @@ def _work(credentials: Invitation, start: SiteStart) -> None:
     """Raises StoreUnavailable and BusError only while it starts. Later it waits by itself."""
     if credentials.role == "key-holder":
         return _hold_keys(credentials)
-    sys.exit(start.work())
+    sys.exit(start.work(celery_worker.main))
 
 
 def _joined() -> Invitation:

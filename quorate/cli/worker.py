@@ -7,7 +7,6 @@ import click
 
 from quorate.api.starting_message import print_starting
 from quorate.cli.options import FILE, SiteName, _with_weights_beside
-from quorate.infra import logs, settings
 from quorate.infra.local.local_servers import refuse_windows
 from quorate.schemas.errors import ConfigError
 
@@ -35,12 +34,6 @@ def worker(pool: bool, site: str | None, site_file: Path | None) -> None:
     if pool == (site is not None) or (site is not None) != (site_file is not None):
         raise ConfigError("give --pool, or --site NAME --data SITE.YAML")
     print_starting(None, quiet=not sys.stderr.isatty())  # elsewhere stderr is a log
-    if site and site_file:
-        from quorate.cli._site_start import SiteStart  # noqa: PLC0415
-
-        environment = settings.read()
-        logs.setup(environment.log, json=environment.log_json)
-        sys.exit(SiteStart(site, site_file, as_log=True).work())
     from quorate.workers import celery_worker  # noqa: PLC0415
 
-    sys.exit(celery_worker.main(pool=True))
+    sys.exit(celery_worker.serve(pool=pool, site=site, data=site_file))

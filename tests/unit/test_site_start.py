@@ -14,6 +14,7 @@ from quorate.schemas.errors import StoreUnavailable
 from quorate.schemas.experiment import SiteData
 from quorate.schemas.policy import Policy
 from quorate.schemas.privacy import Enrolment
+from quorate.workers import celery_worker
 from quorate.workers.governance.demands import POLICY_IS_WEAKER, Demands, KeyHolderDemand
 from quorate.workers.governance.ledger import Ledger
 from tests.support.site_federation import command
@@ -92,6 +93,16 @@ def test_each_start_shows_the_policy_in_one_line_and_no_token_is_kept(monkeypatc
     assert json.loads(start().output)["rules"] == "any run is allowed"
     said = start(key_holder=ENROLLED).output
     assert "enrolled" in said and "any run" not in said and TOKEN not in said + RECORD.read_text()
+
+
+def test_the_module_of_the_worker_shows_and_compares_the_policy_too(worker, monkeypatch, capsys):
+    start(policy=MASKS)
+    Path("site/site.yaml").write_text("data: {params: {root: images}}")
+    monkeypatch.setenv("QUORATE_LOG", "info")
+    assert celery_worker.run(["--site", "north", "--data", "site/site.yaml", "--concurrency", "2"]) == 0
+    said = "".join(capsys.readouterr())
+    assert "any run is allowed" in said and "policy.masks was true" in said
+    assert worker.call_args.kwargs["concurrency"] == 2
 
 
 def test_another_key_holder_is_named():

@@ -1,5 +1,6 @@
 """Starts the worker of a site: shows its policy first, and warns if it demands less than at the last start."""
 
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -44,12 +45,10 @@ class SiteStart:
                 self._print_policy(site)
             self._compare(demands)
 
-    def work(self) -> int:
-        """Run the worker, and return its exit status. Raises what `celery_worker.main` raises."""
-        from quorate.workers import celery_worker  # noqa: PLC0415
-
+    def work(self, worker: Callable[..., int]) -> int:
+        """Run the worker, which takes the arguments of `celery_worker.main`, and return its exit status."""
         self.show()  # the owner may have changed the file while the site was waiting
-        status = celery_worker.main(pool=False, site=self._name, data=self._file)
+        status = worker(pool=False, site=self._name, data=self._file)
         if status == 0 and self._shown:
             with suppress(OSError):
                 self._record.write([Demands.of(self._shown, self._file.parent)])
