@@ -153,3 +153,8 @@ def test_commands_and_python_give_the_same_result_from_the_wheel_beside_packages
     env = {**os.environ, "PYTHONPATH": str(tmp_path / "site"), "QUORATE_CACHE": str(tmp_path / "cache")}
     subprocess.run([sys.executable, "main.py", str(tmp_path / "site")], cwd=tmp_path, env=env, check=True)
     assert (tmp_path / "images.html").exists() and (tmp_path / "exported/load.py").exists()
+
+
+@pytest.mark.parametrize(("file", "pattern"), [(".gitignore", "*.yaml.old*"), (".dockerignore", "**/*.yaml.old*")])
+def test_the_old_copies_of_replaced_files_are_ignored_because_they_can_hold_tokens(file: str, pattern: str) -> None:
+    assert pattern in (ROOT / file).read_text().splitlines()
