@@ -14,6 +14,7 @@ from quorate.learning.orchestrator_plugins import Selector
 from quorate.learning.privacy.adaptive_head import FEWEST_ROUNDS
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM
+from quorate.orchestrator.experiment.few_values import class_share_warnings
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy.budget import another_run
 from quorate.orchestrator.storage import run_folder
@@ -48,7 +49,7 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
     if e.privacy and e.privacy.noise_by == "clients" and not (e.secure_aggregation or e.privacy.is_per_unit):
         yield "an owner's share of the noise is too small to hide its update; use secure_aggregation: true"
     if e.secure_aggregation and not e.privacy:  # privacy has named the same conflicts
-        yield from _only_sums(plan, "secure_aggregation reveals only a sum of rounded updates")
+        yield from _only_sums(plan, "secure_aggregation can only add up rounded updates")
     if e.secure_aggregation:
         yield from _masks(e)
     if e.has_running_sum and e.privacy:
@@ -58,7 +59,8 @@ def privacy_conflicts(plan: Plan) -> Iterator[str]:
 
 
 def privacy_warnings(plan: Plan) -> Iterator[str]:
-    """Warnings if the budget may be wasted, or if the noise will probably outweigh the updates."""
+    """Warnings if masks hide too little, if the budget may be wasted, or if the noise may outweigh the updates."""
+    yield from class_share_warnings(plan)
     budget, quorum = plan.privacy_budget, plan.experiment.rounds.quorum
     if budget and plan.experiment.start_from:
         uncovered = "epsilon does not cover what the model of start_from has learned, which the new model keeps"

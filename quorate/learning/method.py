@@ -353,6 +353,11 @@ class Method(Plugin, ABC):
         settings = (self.params, getattr(self.unwrapped, "recipe", None))
         return any(getattr(of, "weight", None) == "uniform" for of in settings)
 
+    def adam_steps(self, experiment: Experiment, images: int) -> int:
+        """How many steps of a fresh Adam make the update of an owner with so many images; 0 if none, or unknown."""
+        count = getattr(getattr(self, "recipe", self.params), "adam_steps", None)
+        return int(count(images)) if count else 0
+
     def _is_calibrated(self, objective: Objective) -> bool:
         """Whether all clients are evaluated with one model, which gives each image one class."""
         has_one_model = not (self.has_personal_models or self.traits.groups or self.traits.mixed)

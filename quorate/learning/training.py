@@ -88,6 +88,11 @@ class Recipe(AutoSteps):
         """The recipe with these changes, fitted to the features of each owner."""
         return Conditioned.model_validate({name: getattr(self, name) for name in Recipe.model_fields} | changes)
 
+    def adam_steps(self, images: int) -> int:
+        """The number of Adam's steps in a whole task with so many images; 0 with SGD."""
+        batches = images // self.batch + (images % self.batch >= self.smallest)
+        return 0 if self.optimiser == "sgd" else self.epochs * batches
+
     def optimise(self, parameters: Iterable[torch.Tensor]) -> Sgd:
         """A new optimiser for these parameters."""
         if self.optimiser == "sgd":

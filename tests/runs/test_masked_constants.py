@@ -76,7 +76,7 @@ def test_a_method_hides_each_owner_or_refuses_masks(name, defaults, images, tmp_
     try:
         experiment = plan(restless(images, tmp_path, method, defaults)).experiment
     except ConfigError as error:
-        assert "secure_aggregation reveals only a sum" in str(error)
+        assert "secure_aggregation can only add up" in str(error)
         return
     observer = Observer(monkeypatch)
     report = run(experiment, tmp_path).report

@@ -9,6 +9,7 @@ from torch import nn
 
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe
+from quorate.schemas.experiment import Experiment
 
 
 class Adapter(Protocol):
@@ -29,6 +30,10 @@ class Adapter(Protocol):
     def recipe(self, asked: Recipe, setting: Setting) -> Recipe:
         """How this model is trained, if the experiment asks for `asked`."""
         return asked
+
+    def takes_sgd(self, asked: Recipe, experiment: Experiment) -> bool:
+        """Whether `recipe` chooses SGD, whatever optimiser `asked` has."""
+        return False
 
     def model_warnings(self, setting: Setting) -> Iterator[str]:
         """A sentence on each parameter that has no effect with this backbone. It begins with the parameter's name."""

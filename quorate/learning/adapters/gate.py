@@ -8,6 +8,7 @@ from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe
 from quorate.schemas.base import Frozen, Plugin
+from quorate.schemas.experiment import Experiment
 
 WIDTH = 256
 """The length of features up to which a gate takes the whole learning rate."""
@@ -101,3 +102,7 @@ class Gate(Plugin):
     def recipe(self, asked: Recipe, setting: Setting) -> Recipe:
         """With `auto_steps`, the features are centred, and the learning rate follows their length."""
         return for_gate(asked, setting) if asked.is_automatic(setting.experiment) else asked
+
+    def takes_sgd(self, asked: Recipe, experiment: Experiment) -> bool:
+        """Only on standardised features, with automatic steps."""
+        return bool(experiment.model.standardise) and asked.is_automatic(experiment) and not asked.names_steps()

@@ -8,6 +8,7 @@ from quorate.learning.conditioning import STEP
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe
 from quorate.schemas.base import Frozen, Plugin
+from quorate.schemas.experiment import Experiment
 
 
 class LinearHead(nn.Module):
@@ -70,4 +71,8 @@ class Linear(Plugin):
         automatic = asked.is_automatic(setting.experiment)
         if automatic and setting.experiment.objective != "captions":
             return asked.conditioned(**sgd)
-        return asked.model_copy(update=sgd) if automatic or not asked.names_steps() else asked
+        return asked.model_copy(update=sgd) if self.takes_sgd(asked, setting.experiment) else asked
+
+    def takes_sgd(self, asked: Recipe, experiment: Experiment) -> bool:
+        """Yes, unless the experiment names an optimiser or a learning rate, and leaves `auto_steps` off."""
+        return asked.is_automatic(experiment) or not asked.names_steps()

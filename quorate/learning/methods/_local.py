@@ -18,6 +18,7 @@ from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe
 from quorate.learning.unused_params import under, unused, unused_auto_steps
 from quorate.schemas.base import Choice
+from quorate.schemas.experiment import Experiment
 
 
 def _by_name(value: Any) -> Any:
@@ -82,6 +83,10 @@ class LocalTraining(LocalMethod):
     def recipe_for(self, setting: Setting) -> Recipe:
         """How a client trains the adapter."""
         return self.adapter.recipe(self.recipe, setting)
+
+    def adam_steps(self, experiment: Experiment, images: int) -> int:
+        """Those of the recipe, unless the adapter chooses SGD."""
+        return 0 if self.adapter.takes_sgd(self.recipe, experiment) else self.recipe.adam_steps(images)
 
     def cautious_recipe(self, setting: Setting) -> Recipe:
         """How a client trains a model that easily learns a few images by heart, such as one of its own."""

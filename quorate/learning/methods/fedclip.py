@@ -16,6 +16,7 @@ from quorate.learning.recipe_warnings import recipe_warnings
 from quorate.learning.setting import Setting
 from quorate.learning.training import AutoSteps, Recipe, accuracy, make_update
 from quorate.learning.unused_params import unused_auto_steps
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
 from quorate.schemas.method_profile import MethodProfile
 from quorate.schemas.objective import OBJECTIVES
@@ -177,6 +178,11 @@ class FedClip(LocalMethod):
         """Train the incoming gate by the recipe."""
         recipe = _local_recipe(self, setting)
         return Fit(self.restore(setting, group, incoming), recipe)
+
+    def adam_steps(self, experiment: Experiment, images: int) -> int:
+        """Those of the recipe. Preset `narrow` adds epochs for a small owner, unless `epochs` is set."""
+        fewest = _narrow_gate.STEPS if self._is_narrow and not self.params.epochs else 0
+        return max(self.recipe.adam_steps(images), fewest)
 
     def train(self, client: Client) -> Update:
         """Train one owner's gate, or all its narrow ones."""

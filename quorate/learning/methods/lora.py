@@ -26,6 +26,7 @@ from quorate.learning.method import ONCE, SOLVER, Client, Method, State, Traits,
 from quorate.learning.setting import Setting
 from quorate.learning.training import Recipe, TargetLoss, epochs, logits_of, one_thread
 from quorate.learning.unit_length import with_precision
+from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
 from quorate.schemas.method_profile import MethodProfile
 
@@ -150,6 +151,10 @@ class FederatedLora(Method):
         batch = self.params.batch or min(max(SMALLEST_BATCH, images // ENOUGH_STEPS), LARGEST_BATCH)
         named = self.params.model_dump(include={"lr", "epochs", "class_weight"})
         return Recipe(betas=(0.9, 0.999), eps=1e-8, batch=batch, **named).conditioned()
+
+    def adam_steps(self, experiment: Experiment, images: int) -> int:
+        """Those of the owner's recipe."""
+        return self.recipe_of(images).adam_steps(images)
 
     def _adapter_params(self, setting: Setting) -> Lora.Params:
         has_mlps = any("mlp" in name for name in matrices(image_tower(setting)))

@@ -111,6 +111,10 @@ class PFedMac(PenalisedTraining):
         if not p.edge_rounds:
             yield from unused(p, "edge_step", because="edge_rounds is 0")
 
+    def adam_steps(self, experiment: Experiment, images: int) -> int:
+        """None, because it always trains with SGD."""
+        return 0
+
     def recipe_for(self, setting: Setting) -> Recipe:
         """Always plain SGD."""
         return super().recipe_for(setting).model_copy(update={"optimiser": "sgd", "weight_decay": 0.0})
