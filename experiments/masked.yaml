@@ -1,4 +1,4 @@
-# Secure aggregation: the coordinator sees only sums of updates.
+# Secure aggregation: owners mask their updates, and the coordinator unmasks their sums.
 name: masked
 defaults: "0.38"
 data: {name: icons, hold_out: [emoji]}

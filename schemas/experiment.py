@@ -247,8 +247,8 @@ class Experiment(Frozen):
     class. The method `lora` takes `[crop]` by default.
     rounds: when a round closes. selector: whom to ask. aggregator: how many updates become one step.
     codec: how an update is compressed. transforms: steps applied to an update before compression, such as clipping.
-    privacy: differential privacy per owner, image or patient. secure_aggregation: hides each update from the
-    orchestrator; `true` takes the defaults.
+    privacy: differential privacy per owner, image or patient. secure_aggregation: masks each update, so that the
+    orchestrator works with sums; `true` takes the defaults.
     evaluate: when owners measure the accuracy. simulate: how slow simulated owners are; null is as fast as they are.
     start_s: how many seconds the sites have to answer at the start of a run, before version 0. With the default,
     a run waits only one deadline for a site that is offline.

@@ -104,7 +104,7 @@ def keeps_scores(experiment: Mapping[str, Any]) -> bool:
 
 
 class SecureAggregation(Frozen):
-    """The orchestrator sees only sums of at least `rounds.floor` updates.
+    """Masks each update. The orchestrator unmasks sums of at least `rounds.floor`, which can still expose an owner.
 
     max_value: the largest absolute value in an update; numbers are rounded to a millionth of it. Leave it out with
     `privacy`, which bounds the updates itself. The sums of `logistic` take more bits, and may be far larger.

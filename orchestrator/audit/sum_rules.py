@@ -1,6 +1,6 @@
 """Checks the masked sums of a run: their size, the owners' constants, and the shares of a running sum.
 
-The updates stay hidden. But each share has a stamp under its mask, and the unmasked total of the stamps must be that
+The updates stay masked. But each share has a stamp under its mask, and the unmasked total of the stamps must be that
 of the updates which the journal says are in the sum.
 """
 

@@ -57,6 +57,7 @@ from quorate.schemas.splits import EarlierRun
 from quorate.workers.execution.site import shared_domains
 from quorate.workers.execution.site_result import split_of
 from quorate.workers.governance import _announcement, _exposure, refusals
+from quorate.workers.governance.summary import policy_lines, policy_rules
 from quorate.workers.privacy.weak_units import Promise, WeakUnits
 
 BATCH = 256
@@ -225,7 +226,7 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         _check_shapes(images.paths, None, findings)
         training_time.check_cores_of_site(images.paths, findings)
         findings.facts += _what_leaves(site, owners)
-        findings.facts += (f"policy: {line}" for line in site.policy.lines())
+        findings.facts += (f"policy: {line}" for line in policy_lines(site))
         exposure = list(_what_sums_show(site.policy, owners))
         findings.facts += exposure
         _note_weak_units(site.policy, owners, environment.cache, findings)
@@ -254,7 +255,7 @@ def _note_weak_units(policy: Policy, owners: Owners, cache: Path, findings: Find
 
 
 def _site_summary(site: SiteData, owners: Owners, exposure: Sequence[str]) -> Iterator[str]:
-    yield f"Policy: {'; '.join(site.policy.lines())}."
+    yield f"Policy: {policy_rules(site)}."
     leaving = _exposure.may_leave_in_brief(site, has_captions=not owners.classes)
     endpoints = listed([*map(str, site.endpoints)])
     images = f"The images themselves can go to {endpoints}" if endpoints else "Images do not"

@@ -57,7 +57,7 @@ def test_epsilon_is_in_report_history_page_card_and_metrics(private):
     assert said in private.report().read_text()
     facts = run_folder.read_run_adapter(private.folder).facts
     card = model_card.write(model_card.CardData(facts, private.details, events, None, 0))
-    assert said in card and "only sums of 4 or more" in card and "no guarantee" not in card
+    assert said in card and "sums of 4 or more" in card and "no guarantee" not in card
     value = gauges(private, experiment(privacy=PRIVACY))
     assert (value("privacy_epsilon"), value("privacy_epsilon_limit")) == pytest.approx((4.3772, 8), abs=1e-4)
 

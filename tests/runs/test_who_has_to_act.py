@@ -384,7 +384,7 @@ def test_a_refusal_holds_with_all_labels_and_without_until_either_is_approved(tm
         ({"objective": "captions"}, {}, "Would leave", "updates, counts, scores; no images"),
         ({}, {}, "Protection", "none: the coordinator sees your updates"),
         ({"use_all_labels": True}, {}, "Asks you to", "train a joint model on all your images, with logistic"),
-        ({"secure_aggregation": True}, ENROLLED, "Protection", "masks: the coordinator sees sums of updates, and your"),
+        ({"secure_aggregation": True}, ENROLLED, "Protection", "masks: the coordinator sees your scores, and sums can"),
         ({"secure_aggregation": True}, {}, "Protection", "masks, but not enrolled: the coordinator may control"),
         ({"secure_aggregation": True, "privacy": {"epsilon": 3, "unit": "image"}}, {}, "Risk", "not enrolled: "),
         ({"secure_aggregation": True, "privacy": {"epsilon": 3, "unit": "image"}}, ENROLLED, "Risk", "epsilon limits"),

@@ -1,5 +1,7 @@
 """The zeros at the end of one masked sum show no owner's mean feature. A run says so if older workers leave some."""
 
+from unittest.mock import MagicMock
+
 import pytest
 import torch
 
@@ -9,7 +11,9 @@ from quorate.learning.methods._moments import mean_and_covariance, symmetric
 from quorate.learning.methods.logistic import Logistic
 from quorate.learning.privacy import last_bits
 from quorate.learning.privacy.wide import WideScale
+from quorate.orchestrator.storage import run_folder
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
+from quorate.use.export import _card_privacy
 from quorate.workers.execution import worker
 from tests.support.four_sites import HALFWAY, NARROW, images, joint, sites
 from tests.support.objectives import command
@@ -145,3 +149,16 @@ def test_a_run_with_wide_numbers_names_the_sites_that_round_them(sites, monkeypa
 def test_the_protection_of_a_stored_run_says_whether_its_release_rounded(release, changes, is_coarse):
     started = StartedEvent(experiment=masked().model_dump(mode="json") | changes, code_version=release)
     assert (COARSE_NUMBERS in started.protection) == is_coarse
+
+
+@slow
+def test_the_model_card_says_whether_the_release_of_its_run_rounded(shapes, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    data = {"params": {"root": str(shapes)}, "partition": "by_domain"}
+    document = {"name": "card", "defaults": "0.38", "model": "tiny", "method": "logistic", "data": data}
+    result = quorate.run(document | {"secure_aggregation": True, "rounds": {"versions": 2}}, verbose=False)
+    facts = run_folder.read_run_adapter(result.folder).facts
+    for release, is_coarse in (("0.38.0", True), ("0.39.0", False)):
+        started = StartedEvent(experiment=masked().model_dump(mode="json"), code_version=release)
+        paragraphs = _card_privacy.section(facts, result.details, started, MagicMock())
+        assert (COARSE_NUMBERS in "".join(paragraphs)) == is_coarse

@@ -230,6 +230,17 @@ def test_the_first_screen_of_join_follows_the_policy(coordinator: Coordinator, w
 
 
 @pytest.mark.slow
+def test_an_enrolled_site_without_a_policy_is_not_said_to_allow_any_run(
+    coordinator: Coordinator, worker: MagicMock
+) -> None:
+    enrolment = {"public_key": "a" * 64, "tokens": {"north": "b" * 64}}
+    Path("site.yaml").write_text(f"data: {{params: {{root: images}}}}\nkey_holder: {enrolment}\n")
+    for words in (["check", "site.yaml"], ["check", "site.yaml", "--verbose"], ["join", "north.invitation"]):
+        said = quorate(*words).stdout
+        assert "enrolled" in said and "any run is allowed" not in said
+
+
+@pytest.mark.slow
 def test_join_shows_the_policy_once_at_each_start_and_warns_before_it_connects(
     coordinator: Coordinator, worker: MagicMock, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -25,12 +25,17 @@ def summary(request: ApprovalRequest, site: SiteData) -> dict[str, str]:
 
 
 def policy_rules(site: SiteData) -> str:
+    """The `policy_lines` in one line."""
+    return "; ".join(policy_lines(site))
+
+
+def policy_lines(site: SiteData) -> list[str]:
     """The policy, and what an enrolment adds to it."""
     rules = site.policy.lines()
     if site.key_holder:
         rules = [rule for rule in rules if rule not in Policy().lines()]
-        rules.append(f"enrolled: only sums of {site.key_holder.threshold} or more masked updates can be read")
-    return "; ".join(rules)
+        rules.append(f"enrolled: only masked updates leave, for sums of {site.key_holder.threshold} or more")
+    return rules
 
 
 def _task(experiment: Experiment, site: SiteData) -> str:
@@ -61,7 +66,7 @@ def _protection(experiment: Experiment, site: SiteData) -> str:
         return "none: the coordinator sees your updates"
     if not site.key_holder:
         return "masks, but not enrolled: the coordinator may control the key holder"
-    return "masks: the coordinator sees sums of updates, and your scores"
+    return "masks: the coordinator sees your scores, and sums can expose you"
 
 
 def _risk(experiment: Experiment, site: SiteData) -> str:

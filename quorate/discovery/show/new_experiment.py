@@ -63,7 +63,7 @@ model:
   backbone: {backbone}
   # {reason}{fit}
 {method}{public}
-# secure_aggregation: true  # with masks the coordinator sees only sums over several owners
+# secure_aggregation: true  # masks each update; the sums can still expose an owner
 {options}"""
 DEFAULTS = f'defaults: "{NEWEST_DEFAULTS}"  # each key that you leave out gets the best value for the method'
 PRIVACY = "# privacy: {epsilon: 3, unit: image}  # limits what the sums show of one image, at a cost in accuracy\n"

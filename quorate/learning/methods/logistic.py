@@ -102,8 +102,8 @@ class Logistic(Method):
         "hundred images. With more images it fades, but does not end, and with `model.inner_blocks` it fades more "
         "slowly. The sums also show about the mean feature of each class. With `use_all_labels` they are six times "
         "as many, and show the same for each fifth of the images. With `secure_aggregation` the orchestrator "
-        "sees the same, but only in sums over several owners. Privacy per image or group limits it. Down: the "
-        "candidates."
+        "sees the same in sums over several owners, which can still single one out. Privacy per image or group limits "
+        "it. Down: the candidates."
     )
     paper = (
         "Goldstein et al., Unwrapping ADMM: Efficient Distributed Computing via Transpose Reduction, arXiv 1504.02147"

@@ -9,15 +9,15 @@ from quorate.orchestrator.privacy.budget import group_epsilon
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.disclosure import in_words
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.events import StartedEvent
+from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent
 from quorate.schemas.report import Report
 from quorate.use.export._markdown import text
 
 MASKED = (
-    "The updates were masked: the orchestrator saw only sums of {floor} or more (secure aggregation). Masks do not "
-    "cover scores, and comparing sums can single an owner out."
+    "The updates were masked (secure aggregation): the orchestrator unmasked sums of {floor} or more. Masks do not "
+    "cover scores, and one sum or a comparison of sums can single an owner out."
 )
 
 PER_UNIT = (
@@ -70,6 +70,8 @@ def section(facts: AdapterFacts, report: Report, started: StartedEvent, evaluati
         yield BEFORE_0_4
     if report.split_numbers or started.has_split_numbers:
         yield f"The updates were masked, but this run {SPLIT_NUMBERS}."
+    elif started.has_coarse_numbers:
+        yield f"The updates were masked, but this run rounded its numbers, so {COARSE_NUMBERS}."
     elif experiment.get("secure_aggregation"):
         yield MASKED.format(**experiment["rounds"])
     yield from exact_figures(started)
