@@ -142,7 +142,7 @@ class StartedEvent(Facts):
             return f"updates are masked, but scores are not, and {older}, so {COARSE_NUMBERS}"
         is_masked, privacy = self.experiment.get("secure_aggregation"), self.experiment.get("privacy")
         if not privacy:
-            return "updates are masked, but scores are not, and sums can still expose an owner" if is_masked else ""
+            return "updates are masked, but scores are not, and sums can expose owners" if is_masked else ""
         budget = f"(epsilon {privacy['epsilon']:g}, delta {privacy['delta']:g})"
         if unit := privacy.get("unit"):
             masked = ", and updates are masked" if is_masked else ""

@@ -98,7 +98,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
             paths = images.paths
             shown = owners.for_display(experiment.data)
             findings.warnings += untested_in_experiment(experiment, shown)
-            voters = vote_rules.of_owners(owners)
+            voters = vote_rules.of_owners(shown)
             findings.warnings += [*vote_rules.warnings(plan, voters), *owner_count_warnings(plan, len(voters))]
             _check_images(shown, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
             findings.summary += _unknown_labels(images)
