@@ -63,7 +63,11 @@ def worker(tmp_path, monkeypatch):
     monkeypatch.setattr(logging.getLogger(), "handlers", [])
     monkeypatch.setenv("QUORATE_LOG", "warning")
     level = logging.getLogger().level
+    ours = logging.getLogger("quorate")
+    our_level = ours.level
+    ours.setLevel(logging.NOTSET)  # an earlier test of the Python API may have limited it to errors
     yield main
+    ours.setLevel(our_level)
     logging.getLogger().setLevel(level)
     logging.captureWarnings(False)
     structlog.reset_defaults()
