@@ -6,17 +6,16 @@ from typing import Annotated, Literal
 from pydantic import Field, NonNegativeInt, StringConstraints, TypeAdapter
 
 from quorate.schemas.base import Frozen, Name
+from quorate.schemas.causes import Stop
 from quorate.schemas.messages import ALL, BlobRef, Description, Manifest, TaskFailure
 from quorate.schemas.run_records import OpenTask
 
-SETTLED, ON_REQUEST = "the model has settled", "it was ended with `quorate finish`"
-"""Two reasons of `Stopped`."""
-NO_SECOND_SUM = "a new start would sum the constants a second time, which would expose the late sites"
-"""Why a masked run of release 0.36 or 0.37 ends with its early model."""
-MEMBER_GONE = "an owner has not answered in all of rounds.retries, and every masked sum needs the same owners"
-"""Why a simulation ends where a run with sites would pause."""
-ON_HOLD = "an offline site may still return"
-"""The reason of a stop that is always taken back, also for a site that is not ready (see `engine.stragglers`)."""
+SETTLED = Stop.SETTLED.value
+ON_REQUEST = Stop.ON_REQUEST.value
+ON_HOLD = Stop.ON_HOLD.value
+NO_SECOND_SUM = Stop.NO_SECOND_SUM.value
+MEMBER_GONE = Stop.MEMBER_GONE.value
+"""The reasons of `Stopped` as they are stored."""
 
 
 class DecisionHeader(Frozen):
@@ -121,7 +120,7 @@ class Retried(DecisionHeader):
 class Closed(DecisionHeader):
     """The round of a group is closed. These updates make `version + 1`; others that arrive count in a later version.
 
-    starts_anew: it counts none, and the next version has the model of version 0 (see `engine.early_start`).
+    starts_anew: it counts none, and the next version has the model of version 0 (see `engine.modes.early_start`).
     on_request: only releases 0.36 and 0.37 wrote it, and it has no effect.
     """
 

@@ -22,6 +22,7 @@ from quorate.orchestrator.monitoring.time_left import TimeLeft, versions_after
 from quorate.schemas import events
 from quorate.schemas._site_classes import overview
 from quorate.schemas.base import set_to
+from quorate.schemas.causes import Cause, classify
 from quorate.schemas.decisions import ON_HOLD
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import DeliveredEvent, DescribedEvent
@@ -32,7 +33,7 @@ from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.from_events.short_names import short_names, shortened
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.from_events.version_scores import newest_scores, scores_of
-from quorate.schemas.messages import ALL, OVERDUE, Split
+from quorate.schemas.messages import ALL, Split
 from quorate.schemas.run_records import Event
 
 SHOWN_REPEATS = 3
@@ -442,7 +443,7 @@ class ProgressDisplay(LiveDisplay):
 
     def _problem(self, event: Event, facts: events.Problem) -> None:
         """Print what went wrong, if it is no routine and one of the first few reasons of its kind."""
-        reason = "deadline" if facts.reason.startswith(OVERDUE) else facts.reason
+        reason = "deadline" if classify(Cause, facts.reason) is Cause.OVERDUE else facts.reason
         is_routine = reason in self.routine or isinstance(facts, events.ResentEvent)
         if self.verbose or (not is_routine and len(self.shown_reasons[event.event]) < SHOWN_REPEATS):
             is_old = isinstance(facts, events.LostEvent) and event.facts.get("base", event.version) < event.version

@@ -16,12 +16,12 @@ from quorate.infra.disk.files import os_errors
 from quorate.orchestrator.monitoring.actions import Action, actions
 from quorate.orchestrator.monitoring.time_left import versions_after
 from quorate.schemas import events
+from quorate.schemas.causes import Cause, classify
 from quorate.schemas.errors import SettingsError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.evaluations import Evaluation
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.from_events.version_scores import ScoreFeed, newest_scores
-from quorate.schemas.messages import OVERDUE
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_scores import macro
 
@@ -299,9 +299,10 @@ class Metrics:
 
 def reason_label(counter: str, reason: str) -> str:
     """The kind of a reason: the loop's own words, and no text from a worker or a library."""
-    if reason.endswith("attempts)"):
+    cause = classify(Cause, reason)
+    if cause is Cause.ALL_ATTEMPTS:
         return "attempts"
-    if reason.startswith(OVERDUE):
+    if cause is Cause.OVERDUE:
         return "deadline"
     head = reason.partition(":")[0]
     return head if counter != "updates_lost" or head in LOST else "failed"

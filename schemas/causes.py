@@ -1,0 +1,118 @@
+"""Why a run stops, and why a task fails, waits or is sent again.
+
+Code decides on these values. Messages, decisions and journals hold sentences instead, because every release must be
+able to read them. So each value is its sentence, in which `{}` stands for any text. `words` writes the sentence, and
+`classify` reads it. Never reword one: stored runs and older workers still use it.
+"""
+
+import re
+from enum import StrEnum
+from functools import cache
+from typing import TypeVar
+
+from quorate.schemas import messages
+
+
+class Sentence(StrEnum):
+    """A set of causes. The first one whose sentence fits counts, and the last one fits any text."""
+
+    def words(self, *details: object) -> str:
+        """Return the sentence, with one detail in each gap."""
+        return self.value.format(*details)
+
+    def details(self, words: str) -> tuple[str, ...]:
+        """Return what a sentence of this cause has in its gaps."""
+        match = _pattern(self.value).fullmatch(words)
+        return match.groups() if match else ()
+
+
+class Stop(Sentence):
+    """Why the current version is the last one, although the experiment allows more."""
+
+    SETTLED = "the model has settled"
+    ON_REQUEST = "it was ended with `quorate finish`"
+    ON_HOLD = "an offline site may still return"  # always taken back; it also covers a site that is not ready
+    MEMBER_GONE = "an owner has not answered in all of rounds.retries, and every masked sum needs the same owners"
+    NO_SECOND_SUM = "a new start would sum the constants a second time, which would expose the late sites"
+    NO_IMPROVEMENT = "the validation {} has not improved since version {}"
+    BUDGETS_SPENT = "{} of {} owners have spent their privacy budget"
+    TOO_FEW_WITH_BUDGET = "{} owners have spent their privacy budget, and too few of the others answer"
+    OTHER = "{}"
+
+    @property
+    def is_final(self) -> bool:
+        """Whether the run keeps no place for an absent site any more."""
+        return self in (Stop.ON_REQUEST, Stop.NO_SECOND_SUM)
+
+
+class Cause(Sentence):
+    """Why a task has failed, is sent again or postponed, or is given up."""
+
+    # What the loop says.
+    ALL_ATTEMPTS = "{} ({} attempts)"
+    WORKER_GONE = "worker gone"
+    LOST_ON_THE_WAY = "lost on the way"
+    KEYS_RENEWED = f"grant: {messages.KEY_EXPIRED}"  # such an attempt is not held against its owner
+    NEVER_BEGUN = "deadline: no worker has begun it within {} s"
+    NOT_BEGUN = "no worker has begun it in time"
+    OFFLINE = "the site is offline"
+    RUN_ON_HOLD = "the run is on hold"
+    GIVEN_UP = "given up"
+    TOO_STALE = "too stale"
+    MOVED = "moved"  # its clients are in another group now
+
+    # What workers say.
+    STILL_ENCODING = messages.STILL_ENCODING + "{}"
+    OVERDUE = messages.OVERDUE + "{}"
+    OVERDUE_WITH_CODE = "{}" + messages.OVERDUE + "{}"
+    DISK_FULL = "{}" + messages.DISK_FULL
+    QUOTA_USED = "{}" + messages.QUOTA_USED
+    KEY_EXPIRED = "{}" + messages.KEY_EXPIRED
+    DOWNLOAD_REFUSED = "GET answered 400"  # what workers up to 0.34 make of an expired key
+    UPLOAD_REFUSED = "PUT answered 400"
+    WITH_ADVICE = "{})"  # any other error that ends with its cure in brackets
+    OTHER = "{}"
+
+
+class OlderWorker(Sentence):
+    """How a worker of an earlier release says that it does not know a setting, or refuses a run."""
+
+    NO_AUTO_PRECISION = "open_clip: precision: Input should be 'fp32', 'bf16' or 'fp16'{}"
+    NO_INT8 = "open_clip: precision: Input should be 'fp32', 'bf16', 'fp16' or 'auto'{}"
+    NO_REDUCED_DECODING = "open_clip: unknown key 'reduced_decoding'{}"
+    NO_TOWER_INSPECTION = "open_clip: unknown key 'inspect_tower'{}"
+    NO_THRESHOLDS = "the setting is not understood: experiment.evaluate.thresholds{}"
+    NO_NARROW_PRESET = "fedclip: preset: Input should be 'default' or 'paper'{}"
+    NO_GATE_WIDTH = "fedclip: unknown key 'hidden'{}"
+    NO_TRAINING_ERROR = "fedclip: unknown key 'track_error'{}"
+    NO_AUTO_GATE_WIDTH = "fedclip: hidden: Input should be a valid integer{}"
+    NO_CCA = "no methods plugin 'cca'{}"
+    NO_PENALTY_UNIT = "{}: unknown key 'penalty_unit'{}"
+    UNKNOWN_KEY = "the setting is not understood: unknown key{}"
+    UNKNOWN_BACKBONE_KEY = "open_clip: unknown key{}"
+    NAMES_ITS_VERSION = "the run uses {} this worker uses {}"
+    OTHER_VERSION = "the run uses {}"
+
+    # Up to release 0.5, a refusal had no flag of its own.
+    SENDS_ONLY = "this site sends only {}"
+    NEEDS_SUMS = "this site needs sums of {}"
+    ENROLLED_ELSEWHERE = "this site is enrolled with {}"
+    NO_TOKEN = "site.yaml has no token for {} {}"
+    OTHER = "{}"
+
+
+S = TypeVar("S", bound=Sentence)
+
+
+def classify(causes: type[S], words: str) -> S:
+    """Return the cause that a sentence gives, as in `classify(Stop, "the model has settled")`."""
+    return next(cause for cause in causes if _pattern(cause.value).fullmatch(words))
+
+
+@cache
+def _pattern(sentence: str) -> re.Pattern[str]:
+    """A gap ends where the text after it first appears, and is never tried again. So huge texts are read quickly."""
+    first, *rest = map(re.escape, sentence.split("{}"))
+    inner_gaps = [f"(?>(.*?){text})" for text in rest[:-1]]
+    last_gap = [f"(.*){text}" for text in rest[-1:]]
+    return re.compile("".join([first, *inner_gaps, *last_gap]), re.DOTALL)

@@ -1,0 +1,111 @@
+"""Causes are stored and sent as sentences, so every release must write and read the same ones."""
+
+import pytest
+
+from quorate.schemas.causes import Cause, OlderWorker, Stop, classify
+
+KEY_EXPIRED = "the S3 key that signed the URL has expired or was revoked"
+OVERDUE = "did not finish within the deadline"
+
+# The sentences of release 0.38, with what they have in their gaps. Stored runs and workers use them: never change one.
+RELEASED = [
+    (Stop.SETTLED, "the model has settled", ()),
+    (Stop.ON_REQUEST, "it was ended with `quorate finish`", ()),
+    (Stop.ON_HOLD, "an offline site may still return", ()),
+    (
+        Stop.MEMBER_GONE,
+        "an owner has not answered in all of rounds.retries, and every masked sum needs the same owners",
+        (),
+    ),
+    (Stop.NO_SECOND_SUM, "a new start would sum the constants a second time, which would expose the late sites", ()),
+    (Stop.NO_IMPROVEMENT, "the validation accuracy has not improved since version 4", ("accuracy", "4")),
+    (Stop.BUDGETS_SPENT, "3 of 4 owners have spent their privacy budget", ("3", "4")),
+    (Stop.TOO_FEW_WITH_BUDGET, "2 owners have spent their privacy budget, and too few of the others answer", ("2",)),
+    (Cause.ALL_ATTEMPTS, "worker gone (3 attempts)", ("worker gone", "3")),
+    (Cause.WORKER_GONE, "worker gone", ()),
+    (Cause.LOST_ON_THE_WAY, "lost on the way", ()),
+    (Cause.KEYS_RENEWED, f"grant: {KEY_EXPIRED}", ()),
+    (Cause.NEVER_BEGUN, "deadline: no worker has begun it within 32 s", ("32",)),
+    (Cause.NOT_BEGUN, "no worker has begun it in time", ()),
+    (Cause.OFFLINE, "the site is offline", ()),
+    (Cause.RUN_ON_HOLD, "the run is on hold", ()),
+    (Cause.GIVEN_UP, "given up", ()),
+    (Cause.TOO_STALE, "too stale", ()),
+    (Cause.MOVED, "moved", ()),
+    (Cause.STILL_ENCODING, "still encoding images: 1,200 left, up to 3 min", (": 1,200 left, up to 3 min",)),
+    (Cause.OVERDUE, f"{OVERDUE} of 60 s (rounds.deadline_s)", (" of 60 s (rounds.deadline_s)",)),
+    (Cause.OVERDUE_WITH_CODE, f"infra: {OVERDUE} of 60 s (rounds.task_s)", ("infra: ", " of 60 s (rounds.task_s)")),
+    (Cause.DISK_FULL, "infra: its disk is full", ("infra: ",)),
+    (Cause.QUOTA_USED, "infra: its disk quota is used up", ("infra: ",)),
+    (Cause.KEY_EXPIRED, f"GET answered 400: {KEY_EXPIRED}", ("GET answered 400: ",)),
+    (Cause.DOWNLOAD_REFUSED, "GET answered 400", ()),
+    (Cause.UPLOAD_REFUSED, "PUT answered 400", ()),
+    (Cause.WITH_ADVICE, "no images (check data.root)", ("no images (check data.root",)),
+    (OlderWorker.NO_AUTO_PRECISION, "open_clip: precision: Input should be 'fp32', 'bf16' or 'fp16'", ("",)),
+    (OlderWorker.NO_INT8, "open_clip: precision: Input should be 'fp32', 'bf16', 'fp16' or 'auto'", ("",)),
+    (OlderWorker.NO_REDUCED_DECODING, "open_clip: unknown key 'reduced_decoding'", ("",)),
+    (OlderWorker.NO_TOWER_INSPECTION, "open_clip: unknown key 'inspect_tower'", ("",)),
+    (OlderWorker.NO_THRESHOLDS, "the setting is not understood: experiment.evaluate.thresholds", ("",)),
+    (OlderWorker.NO_NARROW_PRESET, "fedclip: preset: Input should be 'default' or 'paper'", ("",)),
+    (OlderWorker.NO_GATE_WIDTH, "fedclip: unknown key 'hidden'", ("",)),
+    (OlderWorker.NO_TRAINING_ERROR, "fedclip: unknown key 'track_error'", ("",)),
+    (OlderWorker.NO_AUTO_GATE_WIDTH, "fedclip: hidden: Input should be a valid integer", ("",)),
+    (OlderWorker.NO_CCA, "no methods plugin 'cca'", ("",)),
+    (OlderWorker.NO_PENALTY_UNIT, "logistic: unknown key 'penalty_unit'", ("logistic", "")),
+    (OlderWorker.UNKNOWN_KEY, "the setting is not understood: unknown key 'new'", (" 'new'",)),
+    (OlderWorker.UNKNOWN_BACKBONE_KEY, "open_clip: unknown key 'new'", (" 'new'",)),
+    (OlderWorker.NAMES_ITS_VERSION, "the run uses 0.38, this worker uses 0.30", ("0.38,", "0.30")),
+    (OlderWorker.OTHER_VERSION, "the run uses 0.38", ("0.38",)),
+    (OlderWorker.SENDS_ONLY, "this site sends only masked updates", ("masked updates",)),
+    (OlderWorker.NEEDS_SUMS, "this site needs sums of 3 owners", ("3 owners",)),
+    (OlderWorker.ENROLLED_ELSEWHERE, "this site is enrolled with another key holder", ("another key holder",)),
+    (OlderWorker.NO_TOKEN, "site.yaml has no token for north at its key holder", ("north", "at its key holder")),
+]
+SETS = (Stop, Cause, OlderWorker)
+CAUSES = [cause for causes in SETS for cause in causes]
+
+
+def name_of(cause):
+    return f"{type(cause).__name__}.{cause.name}"
+
+
+@pytest.mark.parametrize("cause", CAUSES, ids=name_of)
+def test_every_cause_is_read_back_from_its_own_words(cause):
+    details = ("first", "second")[: cause.value.count("{}")]
+    words = cause.words(*details)
+    assert classify(type(cause), words) is cause
+    assert cause.details(words) == details
+
+
+@pytest.mark.parametrize(("cause", "sentence", "details"), RELEASED, ids=[name_of(row[0]) for row in RELEASED])
+def test_a_released_sentence_is_still_read_and_written(cause, sentence, details):
+    assert classify(type(cause), sentence) is cause
+    assert cause.details(sentence) == details
+    assert cause.words(*details) == sentence
+
+
+def test_the_sentence_of_every_cause_is_pinned():
+    pinned = {name_of(cause) for cause, _, _ in RELEASED}
+    assert pinned == {name_of(cause) for cause in CAUSES if cause.name != "OTHER"}
+
+
+@pytest.mark.parametrize("causes", SETS)
+@pytest.mark.parametrize("words", ["", "out of memory", "two\nlines", "{0} {} .* [", "worker gone again"])
+def test_any_other_text_has_the_last_cause(causes, words):
+    assert classify(causes, words) is causes.OTHER
+    assert causes.OTHER.words(words) == words
+
+
+def test_a_sentence_of_another_cause_has_no_details():
+    assert Cause.ALL_ATTEMPTS.details("worker gone") == ()
+
+
+def test_the_last_attempt_counts_before_the_reason_for_which_it_has_failed():
+    assert classify(Cause, f"infra: {OVERDUE} of 60 s (rounds.deadline_s) (3 attempts)") is Cause.ALL_ATTEMPTS
+
+
+def test_a_huge_text_is_read():
+    huge = "a line of a traceback (one of many)\n" * 40_000 + "and no more"
+    assert [classify(causes, huge) for causes in SETS] == [causes.OTHER for causes in SETS]
+    assert classify(Cause, f"{huge}its disk is full") is Cause.DISK_FULL
+    assert Cause.STILL_ENCODING.details(f"still encoding images{huge}") == (huge,)
