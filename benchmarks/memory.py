@@ -22,7 +22,7 @@ from benchmarks.stack import environment, stack
 from quorate.infra import logs
 from quorate.infra.runtime import connect
 from quorate.infra.settings import read
-from quorate.orchestrator.engine.admission import BUDGET
+from quorate.orchestrator.engine.effects.admission import BUDGET
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.schemas.base import Frozen

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import Literal
+from typing import Literal, NamedTuple
 
 import structlog
 from pydantic import TypeAdapter, ValidationError
@@ -19,14 +19,12 @@ from quorate.infra.queues.bus import LocalBus
 from quorate.infra.runtime import CheckedStore, Runtime
 from quorate.infra.state_store.stream_copy import CopiedStream
 from quorate.learning.inference.adapter_file import flatten_groups
-from quorate.orchestrator.engine import awaited_clients, lost_tasks
-from quorate.orchestrator.engine.final_model import send_to_absent_sites
+from quorate.orchestrator.engine.effects import awaited_clients, lost_tasks
+from quorate.orchestrator.engine.effects.final_model import send_to_absent_sites
+from quorate.orchestrator.engine.effects.protected_rounds import keeping_lease, require_key_holder
+from quorate.orchestrator.engine.effects.registration import sites_joined_later
+from quorate.orchestrator.engine.effects.unwanted_tasks import withdraw_at_end
 from quorate.orchestrator.engine.loop import Loop
-from quorate.orchestrator.engine.notices import send_last_notices
-from quorate.orchestrator.engine.protected_rounds import keeping_lease, require_key_holder
-from quorate.orchestrator.engine.registration import sites_joined_later
-from quorate.orchestrator.engine.startup import Startup
-from quorate.orchestrator.engine.unwanted_tasks import withdraw_at_end
 from quorate.orchestrator.experiment import loader, preflight, refused_changes
 from quorate.orchestrator.experiment.loader import normalised
 from quorate.orchestrator.experiment.plan import Plan
@@ -37,6 +35,7 @@ from quorate.orchestrator.storage.cleanup import sweep
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT, Commits, put_once
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
 from quorate.orchestrator.storage.migration import migrated
+from quorate.orchestrator.storage.notices import send_last_notices
 from quorate.orchestrator.storage.outages import TRANSIENT, Backoff, OutageLog, with_retries
 from quorate.orchestrator.storage.run_folder import Outcome, Version
 from quorate.orchestrator.storage.waiting import save_waiting
@@ -67,6 +66,14 @@ SWEEP_S = 30.0
 """How long a run that has ended waits for a store that does not answer, to delete unneeded objects."""
 
 log = structlog.get_logger()
+
+
+class Ending(NamedTuple):
+    """How a run has ended, as in `Final`."""
+
+    status: Literal["finished", "failed", "cancelled"]
+    reason: str = ""
+    code: str = ""
 
 
 def execute(
@@ -279,50 +286,65 @@ def _run_to_end(
     outages: OutageLog, reopened: bool,
 ) -> None:  # fmt: skip
     """Start the run or go on with it until it ends, and record how it has ended."""
-    start = Startup(plan, runtime, commits, lease, watch)
-    journal, reason, code, loop = start.journal, "", "", None
-    status: Literal["finished", "failed", "cancelled"] = "finished"
+    loop = Loop(plan, runtime, commits, lease, watch)
+    ending = Ending("finished")
     try:
-        last, since = commits.last(), outages.began if outages.away else None
-        lease.version = last.version if last else 0  # the key holder may be away before that is loaded
-        commit = migrated(last, commits, plan.experiment) if last else start.commit(__version__, since)
-        extended = more_versions.extended(commit, commits, plan.experiment)
-        loop = Loop(plan.among(commit.descriptions), runtime, commits, lease, watch)
-        journal = loop.journal
-        loop.load(extended, invite_again=last is not None and (reopened or extended is not commit))
-        if extended is not commit:
-            journal.record("extended", commit.at, commit.version, **_grown(plan.experiment))
-        outages.record(journal, commit.at, commit.version)
+        _take_up(loop, commits, lease, outages, reopened=reopened)
         loop.run_to_end()
-        loop.refinement.warn_of_failures(commits, runtime.bus.clock.now())
-        reason = loop.state.stopped
+        if loop.rounds:
+            loop.rounds.refinement.warn_of_failures()
+        ending = Ending("finished", loop.state.stop_reason)
     except (RunFailed, KeyHolderUnavailable) as e:
-        status, reason, code = _ending(e, plan.experiment, lease)
-    at, last = runtime.bus.clock.now(), commits.last()
-    number = last.version if last else 0
-    if loop:
-        loop.delivery.record_unanswered(at)
-        loop.versions.sums.note((), at)
+        ending = _ending(e, plan.experiment, lease)
+    _record_end(loop, commits, ending, outages)
+    lost_tasks.report_at_end(runtime, commits.run, loop.state)
+
+
+def _take_up(loop: Loop, commits: Commits, lease: Lease, outages: OutageLog, *, reopened: bool) -> None:
+    """Load the last commit into the loop. A new run makes version 0 first."""
+    experiment = loop.plan.experiment
+    last = commits.last()
+    lease.version = last.version if last else 0  # the key holder may be away before that is loaded
+    if last:
+        commit = migrated(last, commits, experiment)
     else:
-        outages.record(journal, at, number)
-    best = loop.state.judged().best if loop and not (last and last.has_folds) else None
-    chosen = {"best": {"version": best.version, "validation": best.accuracy(best.sites)}} if best else {}
-    coded = {"code": code} if code else {}
-    journal.record("finished", at, number, status=status, reason=reason, **coded, **chosen, **_kept_at_sites(last))
-    stored = commits.put_journal(number, journal.events)
-    final = Final(run=commits.run, status=status, reason=reason, code=code, version=number, journal=stored, best=best)
+        commit = loop.start(__version__, outages.began if outages.away else None)
+    extended = more_versions.extended(commit, commits, experiment)
+    loop.load(extended, invite_again=last is not None and (reopened or extended is not commit))
+    if extended is not commit:
+        loop.journal.record("extended", commit.at, commit.version, **_grown(experiment))
+    outages.record(loop.journal, commit.at, commit.version)
+
+
+def _record_end(loop: Loop, commits: Commits, ending: Ending, outages: OutageLog) -> None:
+    at = loop.context.clock.now()
+    last = commits.last()
+    number = last.version if last else 0
+    if loop.rounds:
+        loop.rounds.delivery.record_unanswered(at)
+        loop.rounds.versions.sums.note((), at)
+    else:
+        outages.record(loop.journal, at, number)
+    best = loop.state.judged().best if loop.rounds and not (last and last.has_folds) else None
+    facts: dict[str, object] = {"status": ending.status, "reason": ending.reason}
+    if ending.code:
+        facts["code"] = ending.code
+    if best:
+        facts["best"] = {"version": best.version, "validation": best.accuracy(best.sites)}
+    loop.journal.record("finished", at, number, **facts, **_kept_at_sites(last))
+    stored = commits.put_journal(number, loop.journal.events)
+    final = Final(run=commits.run, version=number, journal=stored, best=best, **ending._asdict())
     commits.finish(_with_setting(final, loop, last))
-    lost_tasks.report_at_end(runtime, commits.run, loop.state if loop else start.tasks)
 
 
-def _with_setting(final: Final, loop: Loop | None, last: Commit | None) -> Final:
+def _with_setting(final: Final, loop: Loop, last: Commit | None) -> Final:
     """Name the last setting unless the commit does. The sweep then keeps it for absent sites."""
-    setting = (loop.versions.last_setting or loop.state.commit.setting) if loop else None
+    setting = (loop.rounds.versions.last_setting or loop.state.commit.setting) if loop.rounds else None
     return final if last and setting == last.setting else final.model_copy(update={"setting": setting})
 
 
-def _ending(error: Exception, experiment: Experiment, lease: Lease) -> tuple[Literal["failed", "cancelled"], str, str]:
-    """The status, reason and code of a run that an error ends. Raises an outage again, unless the run is cancelled."""
+def _ending(error: Exception, experiment: Experiment, lease: Lease) -> Ending:
+    """How an error ends a run. Raises an outage again, unless the run is cancelled."""
     if not isinstance(error, RunFailed):
         if not lease.state.flagged(lease.run, "cancel"):
             raise error
@@ -330,7 +352,7 @@ def _ending(error: Exception, experiment: Experiment, lease: Lease) -> tuple[Lit
     status: Literal["failed", "cancelled"] = "cancelled" if isinstance(error, Cancelled) else "failed"
     trains_at_sites = experiment.sites and not experiment.evaluate.all_images
     is_resumable = trains_at_sites and more_versions.is_resumable(status, str(error), error.code)
-    return status, f"{error}; the run can be resumed" if is_resumable else str(error), error.code
+    return Ending(status, f"{error}; the run can be resumed" if is_resumable else str(error), error.code)
 
 
 def _grown(experiment: Experiment) -> dict[str, object]:

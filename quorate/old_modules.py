@@ -51,6 +51,15 @@ IN_OTHER_FOLDERS = (
         "_dicom_files name_parts name_words neighbours other_sources part_names path_fields patients table_scope",
     ),
     ("quorate.orchestrator.discovery", "orchestrator.use.labelled", "run_choices trained_reading true_labels"),
+    ("quorate.orchestrator.engine", "orchestrator.engine.core", "groups ledger round_rule validation"),
+    (
+        "quorate.orchestrator.engine",
+        "orchestrator.engine.effects",
+        "admission aggregation continuation delivery final_model first_estimate first_state lost_tasks "
+        "protected_rounds publisher replay running_sum senders sum_watch sum_width unwanted_tasks update_checks "
+        "versions",
+    ),
+    ("quorate.orchestrator.engine", "orchestrator.storage", "notices"),
     ("quorate.orchestrator.export", "orchestrator.use", "_backbone_copy _open_model client_model"),
     ("quorate.orchestrator.use.review", "workers.linear", "left_out_scores"),
     ("quorate.workers", "workers.inference", "adapter_file classifier onnx_model"),
@@ -62,7 +71,42 @@ IN_OTHER_FOLDERS = (
     ("workers.data", "workers.data.shapes", "canvas strokes styles"),
 )
 """Modules that have kept their names, apart from a leading underscore: the old folder, the new one, and the names."""
+ENGINE_PARTS = {
+    "_comparisons": "effects.comparisons compat",
+    "attendance": "compat",
+    "awaited_clients": "effects.awaited_clients core.pauses core.site_status",
+    "decision_log": "compat",
+    "dispatch": "compat",
+    "early_start": "modes.early_start",
+    "encoding": "effects.encoding compat",
+    "events": "effects.events compat",
+    "increments": "effects.increments core.admission compat",
+    "listener": "compat",
+    "liveness": "effects.liveness compat",
+    "next_step": "compat core.decide.stages core.start core.state core.actions core.pauses",
+    "refinement": "effects.refinement compat",
+    "registration": "effects.registration effects.older_workers core.descriptions core.decide.tasks compat",
+    "run_state": "core.state",
+    "scheduler": "core.errors core.decide.training core.decide.evaluation compat",
+    "short_tasks": "core.short_tasks compat",
+    "site_monitor": "core.site_status compat",
+    "site_signs": "core.site",
+    "site_status": "core.site_status compat",
+    "stacks": "effects.stacks effects.run_rules compat",
+    "startup": "compat effects.startup effects.first_version",
+    "startup_tasks": "core.start compat",
+    "stragglers": "core.stragglers core.pauses compat",
+    "task_state": "core.state core.apply.tasks compat",
+}
+"""The modules of the engine that release 0.39 has divided, and their successors. `compat` is `compat.engine`."""
+
+
+def _in_engine(parts: str) -> str:
+    return " ".join("compat.engine" if part == "compat" else f"orchestrator.engine.{part}" for part in parts.split())
+
+
 MOVED = {
+    **{f"quorate.orchestrator.engine.{name}": _in_engine(parts) for name, parts in ENGINE_PARTS.items()},
     **{f"{old}.{name}": f"{new}.{name.lstrip('_')}" for old, new, names in IN_OTHER_FOLDERS for name in names.split()},
     "infra.celery_reader": "infra.celery_transport",
     "infra.documents": "infra.yaml_files",
@@ -141,7 +185,7 @@ MOVED = {
     "orchestrator.tasks": "orchestrator.engine.task_state",
     "orchestrator.tensorboard": "orchestrator.monitoring.tensorboard",
     "orchestrator.tenure": "orchestrator.storage.lease",
-    "orchestrator.timed": "orchestrator.engine.task_state infra.clock",
+    "orchestrator.timed": "orchestrator.engine.task_state infra.timer_queue",
     "orchestrator.view": "orchestrator.monitoring.progress_display",
     "orchestrator.vigil": "orchestrator.engine.liveness",
     "orchestrator.wording": "orchestrator.formatting",

@@ -7,6 +7,7 @@ def _now_in(module: str, names: str) -> dict[str, str]:
 
 RENAMED = {
     "quorate.old_paths": _now_in("old_modules", "IN_OTHER_FOLDERS MOVED"),
+    "quorate.infra.clock": {"K": "infra.timer_queue.V", **_now_in("infra.timer_queue", "TimerQueue V")},
     "quorate.data.encoding.tensor_cache": {"ActivationCache": "TensorCache"},
     "infra.blobs": {"outlet": "upload_target"},
     "infra.celery_app": {"celery_id": "infra.bus.celery_id"},

@@ -398,7 +398,7 @@ class PausedEvent(Problem):
 
 
 class OfflineEvent(Facts):
-    """A site has shown no sign of life for some time (see `engine.site_monitor`)."""
+    """A site has shown no sign of life for some time (see `engine.core.site_status`)."""
 
     site: str = ""
 

@@ -1,6 +1,6 @@
 """The discount s(lag) of late updates: four functions of staleness, which an experiment selects by name.
 
-`engine.aggregation` applies it when a round has closed.
+`engine.effects.aggregation` applies it when a round has closed.
 """
 
 from typing import Annotated, Any, Literal

@@ -35,7 +35,7 @@ from quorate.learning.method import INNER, Client, Update, added
 from quorate.learning.methods._narrow_gate import standardised, unit_parts
 from quorate.learning.pipeline import encode_update
 from quorate.learning.standardised import EMBEDDING_SHARE, Standardiser
-from quorate.orchestrator.engine.running_sum import RunningSum
+from quorate.orchestrator.engine.effects.running_sum import RunningSum
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 
 SGD = {"optimiser": "sgd", "lr": 0.025, "weight_decay": 0}

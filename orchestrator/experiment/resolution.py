@@ -2,7 +2,7 @@
 
 A step yields what it has changed and why. This module compares the experiment before and after each change, so no
 step can replace a written value unnoticed. With `defaults: "0.29"` that is a conflict, and otherwise a warning.
-`engine.startup` makes the few decisions that need the sites' answers.
+`engine.effects.first_version` makes the few decisions that need the sites' answers.
 """
 
 from collections.abc import Callable, Iterable, Iterator

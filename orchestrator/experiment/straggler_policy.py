@@ -1,21 +1,25 @@
 """Says what replaces a missing update, and names the reasons for which a round waits (docs/rounds.md).
 
-The policy follows from the experiment, and is never stored. `engine.stragglers` applies it to the open round.
+The policy follows from the experiment, and is never stored. `engine.core.stragglers` applies it to the open round.
 """
+
+from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import Literal, Self
+from typing import TYPE_CHECKING, Literal, Self
 
-from quorate.learning.method import Method
-from quorate.learning.orchestrator_plugins import Aggregator
-from quorate.learning.pipeline import Transform
 from quorate.orchestrator.experiment.adjustments import first_reason
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.rounds import Rounds
+
+if TYPE_CHECKING:  # the engine's core imports this module, and must not import torch
+    from quorate.learning.method import Method
+    from quorate.learning.orchestrator_plugins import Aggregator
+    from quorate.learning.pipeline import Transform
 
 MASKS_HIDE_MODELS = "masks hide each owner's model"
 
@@ -114,9 +118,9 @@ class StragglerPolicy:
         """Whether the running sum restarts in every round, because not all owners can be asked at once."""
         return self.reuses_shares and owners > self.rounds.in_flight
 
-    def explain(self, reason: Reason) -> str:
-        """Return the reason as a clause that can follow "because"."""
-        return reason.value.format(floor=self.rounds.floor, against_reuse=self.against_reuse)
+    def explain(self, reason: Enum) -> str:
+        """Return a `Reason`, or that of a mode, as a clause that can follow "because"."""
+        return str(reason.value).format(floor=self.rounds.floor, against_reuse=self.against_reuse)
 
 
 def _opening(experiment: Experiment, method: Method) -> Reason | None:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from math import inf, isinf
 from random import Random
 
-from quorate.infra.clock import TimerQueue
+from quorate.infra.timer_queue import TimerQueue
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.schemas.base import derive
 from quorate.schemas.from_events.short_names import owner_id

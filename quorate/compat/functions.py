@@ -6,10 +6,10 @@ from pathlib import Path
 from quorate.compute.tensors import Tensors
 from quorate.infra.clock import Clock
 from quorate.learning.linear.model_tensors import ModelTensors
-from quorate.orchestrator.engine.encoding import Batches
-from quorate.orchestrator.engine.registration import CheckedDescriptions
-from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.stragglers import required_owners
+from quorate.orchestrator.engine.core.descriptions import CheckedDescriptions
+from quorate.orchestrator.engine.core.state import RunState
+from quorate.orchestrator.engine.core.stragglers import required_owners
+from quorate.orchestrator.engine.effects.encoding import Batches
 from quorate.orchestrator.experiment.fold_rules import against_folds
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage import model_lookup

@@ -1,4 +1,4 @@
-"""Which of its local steps an owner takes in a task: all of them, or a portion (see `engine.short_tasks`)."""
+"""Which of its local steps an owner takes in a task: all, or a portion (see `engine.core.short_tasks`)."""
 
 import time
 from collections.abc import Callable, Iterable, Iterator

@@ -10,7 +10,7 @@ from quorate.api.functions import read
 from quorate.infra.plugins import plugin_class
 from quorate.learning import methods
 from quorate.learning.method import ONCE, Client, Update
-from quorate.orchestrator.engine import sum_width
+from quorate.orchestrator.engine.effects import sum_width
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.privacy.key_holder import KeyHolder
 from quorate.schemas.errors import Conflicts

@@ -18,17 +18,13 @@ from quorate.learning.method import State
 from quorate.learning.methods.fedavg import FedAvg
 from quorate.learning.pipeline import Label, write_update
 from quorate.orchestrator.aggregators.mean import Mean
-from quorate.orchestrator.engine.admission import Admission
-from quorate.orchestrator.engine.aggregation import Aggregation
-from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.versions import Versions
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.experiment import Experiment, Rounds
 from quorate.schemas.messages import ALL, BlobRef
 from quorate.schemas.run_records import Accepted, Commit, Event
+from tests.support.contexts import aggregation_after, context_of
 from tests.support.embedded import run
 from tests.support.toys import experiment, paint
 
@@ -115,14 +111,10 @@ def _mixed(root: Path, *, apply: str, alpha: float, tau: int, staleness: Any = "
               "staleness": staleness}  # fmt: skip
     made = plan(experiment(rounds=rounds))
     commits = Commits("r", FileBlobs(root))
-    state = RunState(made.experiment.rounds)
-    admission = Admission(made, commits, state, Simulator.of(made, virtual=True))
-    aggregation = Aggregation(made, commits, state, admission)
     models = {5 - tau: {ALL: _put(commits, 4.0)}, 5: {ALL: _put(commits, 10.0 if tau else 4.0)}}
     facts: dict[str, Any] = {"run": "r", "version": 5, "at": 1.0, "setting": NONE, "descriptions": (), "cursor": "1"}
-    Versions(made, commits, state, admission, aggregation).load(
-        Commit(**facts, models=models, journal=commits.put_journal(5, []))
-    )
+    commit = Commit(**facts, models=models, journal=commits.put_journal(5, []))
+    aggregation = aggregation_after(context_of(made, commits, root / "state"), commit)
     if alpha != 1:  # 0 is refused in an experiment: such a run would stand still
         aggregation.spec = aggregation.spec.model_copy(update={"server_lr": alpha})
     task = f"v{5 - tau}-a-0"

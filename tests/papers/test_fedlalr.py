@@ -15,7 +15,7 @@ from quorate.learning.methods.fedlalr import FIRST, SECOND, AmsGrad, FedLalr, la
 from quorate.learning.pipeline import encode_update
 from quorate.learning.setting import Setting
 from quorate.orchestrator.aggregators.mean import Mean
-from quorate.orchestrator.engine.update_checks import form_mismatch
+from quorate.orchestrator.engine.effects.update_checks import form_mismatch
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, PluginError

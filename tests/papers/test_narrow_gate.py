@@ -12,7 +12,7 @@ from quorate.learning.method import INNER, Client, Examples, State
 from quorate.learning.methods.fedclip import FedClip
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
-from quorate.orchestrator.engine.registration import refusal
+from quorate.orchestrator.engine.effects.older_workers import refusal
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data, SiteData

@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.plugins import load
-from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.core.facts import UpdateAccepted
+from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.selectors.oort import HIGHEST, Oort
 from quorate.orchestrator.simulation.simulator import Simulator
@@ -24,6 +25,10 @@ from quorate.schemas.run_records import Accepted, OpenTask
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run
 from tests.support.small_runs import FEDBUFF, QUORUM, SLOW, SYNC, events, small
+from tests.support.states import (
+    applied,
+    state_of,
+)
 from tests.support.tiers import Sweep
 from tests.support.toys import paint
 
@@ -104,13 +109,14 @@ def test_the_book_keeps_a_loss_that_can_be_and_how_long_the_answer_took(
     said: dict[str, float], kept: float | None, small_book: RunState
 ) -> None:
     task = OpenTask(task_id="t", kind="train", base=0, clients=("a",), asked_at=3.0)
-    found = small_book.accept(task, ClientResult(client="a", update=REF, weight=1, metrics=said), 7.5)
-    assert (found.loss, found.seconds) == (kept, 4.5)
+    applied(small_book, UpdateAccepted(task, ClientResult(client="a", update=REF, weight=1, metrics=said), 1, 7.5))
+    accepted = small_book.accepted["t", "a"]
+    assert (accepted.loss, accepted.seconds) == (kept, 4.5)
 
 
 @pytest.fixture
 def small_book(images: Path) -> RunState:
-    return RunState(small(images).rounds)
+    return state_of(small(images))
 
 
 # --- who is picked

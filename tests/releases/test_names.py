@@ -3,7 +3,7 @@
 names.txt has a module and its names on each line: all of the commits 4771cda, ba79307, 23babba (0.5.0), cd28676
 (0.6.0) and 771f64a, those without an underscore of 348cb2d (0.8.0) and 52043d5 (0.9.0), and those of 2845863 that
 have an equivalent. Of 11a69db (0.10.0) and ae4816b (0.11.0) it has those that the Python reference lists, and the
-commands.
+commands. Of 327ab01f (0.38.0) it has those of the engine.
 """
 
 import importlib
@@ -63,3 +63,9 @@ def test_carry_out_runs_a_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     report, folder = carry_out(file, name="a", resume=None, quiet=True, overrides=("rounds.versions=1",))
     assert (report.version, folder.name) == (1, "a")
     assert run(None, name=None, resume="a", as_json=True, overrides=()) == 0
+
+
+def test_a_replaced_part_of_the_loop_says_what_has_replaced_it() -> None:
+    startup_tasks = importlib.import_module("quorate.orchestrator.engine.startup_tasks")
+    with pytest.raises(ConfigError, match=r"StartupTasks .* `engine\.core\.start`"):
+        startup_tasks.StartupTasks()

@@ -11,7 +11,7 @@ import quorate
 from quorate.cli.app import quorate as cli
 from quorate.learning.method import Method, Update
 from quorate.learning.readout import Cosine
-from quorate.orchestrator.engine import validation
+from quorate.orchestrator.engine.core import validation
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError

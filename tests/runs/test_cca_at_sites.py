@@ -15,7 +15,7 @@ from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.infra.terminal.formatting import percent
 from quorate.learning.linear import cca
 from quorate.learning.methods.cca import GAINS, TRAIN, VAL, Cca
-from quorate.orchestrator.engine.registration import refusal
+from quorate.orchestrator.engine.effects.older_workers import refusal
 from quorate.orchestrator.experiment.loader import plan
 from quorate.reports import short_report
 from quorate.schemas.decisions import SETTLED

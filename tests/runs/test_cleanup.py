@@ -11,7 +11,6 @@ import pytest
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.state_store.state import FileState
 from quorate.orchestrator import run as runs
-from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import lease, outages, run_folder
 from quorate.orchestrator.storage.commits import KEEP_EVERY, Commits
@@ -19,6 +18,7 @@ from quorate.schemas.errors import BlobError, BlobUnavailable
 from quorate.schemas.run_records import Event
 from tests.support.crashes import counted_run, facts
 from tests.support.embedded import Fuse, Killed, ignore, run, runtime
+from tests.support.hand_loop import HandLoop
 from tests.support.small_runs import FEDBUFF, SLOW, small
 from tests.support.stage import Stage
 from tests.support.toys import paint
@@ -135,7 +135,7 @@ def _uploads(stage: Stage) -> list[str]:
     )
 
 
-def _version(stage: Stage, loop: Loop, *clients: str) -> None:
+def _version(stage: Stage, loop: HandLoop, *clients: str) -> None:
     """These clients do what they were asked last, and the version closes with them."""
     before = loop.state.version
     for client in clients:

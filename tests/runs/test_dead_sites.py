@@ -5,16 +5,15 @@ from math import inf
 import pytest
 
 from quorate.infra.state_store.state import FileState
-from quorate.orchestrator.engine.site_monitor import GONE_S, SiteMonitor
-from quorate.orchestrator.engine.site_status import RETURN_S, RETURN_SHARE
-from quorate.orchestrator.engine.task_state import TaskState
+from quorate.orchestrator.engine.core.site_status import GONE_S, RETURN_S, RETURN_SHARE
 from quorate.schemas.decisions import ON_HOLD, ON_REQUEST, SETTLED
-from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import OpenTask
 from quorate.workers.execution.site import CLAIM_S
 from tests.support.four_sites import NARROW, four, images, joint, sites
 from tests.support.hospitals import Trouble, assert_sites_survive_crashes
+from tests.support.observing import observe, state_at_sites
 from tests.support.small_runs import events
+from tests.support.states import set_site
 
 __all__ = ["images", "sites"]
 
@@ -115,12 +114,16 @@ def test_a_run_on_hold_survives_crashes(images, tmp_path, sweep):
     ("age_s", "is_suspect", "offline_at"), [(GONE_S, False, GONE_S), (4, True, 0), (4, False, None)]
 )
 def test_a_missed_renewal_or_a_lost_worker_makes_a_site_offline(age_s, is_suspect, offline_at, tmp_path):
-    store, tasks = FileState(tmp_path), TaskState(Rounds())
+    store, state = FileState(tmp_path), state_at_sites(joint(**FIXED))
     store.owner = lambda _: ("a worker", CLAIM_S - age_s)
-    tasks.open["t"] = OpenTask(task_id="t", kind="train", base=0, clients=("south",), site="south", asked_at=0)
-    monitor = SiteMonitor(store, DEADLINE_S, is_quick=True)
-    tasks.signs["south"].is_suspect = is_suspect
-    assert next((now for now in range(20) if monitor.check(tasks, now)), None) == offline_at
+    state.open["t"] = OpenTask(task_id="t", kind="train", base=0, clients=("south",), site="south", asked_at=0)
+    set_site(state, "south", signs={"is_suspect": is_suspect})
+
+    def is_offline(now):
+        observe(state, store, now)
+        return state.signs("south").seems_offline
+
+    assert next(filter(is_offline, range(20)), None) == offline_at
 
 
 def test_a_site_that_has_its_updates_still_gets_versions_to_catch_up(sites):

@@ -8,7 +8,7 @@ import torch
 
 import quorate
 from quorate.learning.inference.adapter_file import of_group, read_adapter, serialise
-from quorate.orchestrator.engine.continuation import Continuation
+from quorate.orchestrator.engine.effects.continuation import Continuation
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.scores.class_changes import AS_TRAINED, EarlierFacts
 from quorate.workers.scoring import earlier_model

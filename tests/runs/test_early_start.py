@@ -5,14 +5,19 @@ import contextlib
 import pytest
 
 from quorate.orchestrator.audit.event_rules import History
-from quorate.orchestrator.engine import encoding
-from quorate.orchestrator.engine.encoding import SOON_S
+from quorate.orchestrator.engine.core.apply import WRITERS
+from quorate.orchestrator.engine.core.apply.records import change_task
+from quorate.orchestrator.engine.core.apply.tasks import mark_sent
+from quorate.orchestrator.engine.core.decide.tasks import follow_up
+from quorate.orchestrator.engine.core.facts import Arrived, Listened, Observed, Replayed
+from quorate.orchestrator.engine.core.state import RunState
+from quorate.orchestrator.engine.effects import encoding
+from quorate.orchestrator.engine.effects.encoding import SOON_S
 from quorate.orchestrator.engine.loop import Loop
-from quorate.orchestrator.engine.startup_tasks import StartupTasks
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.activity import Activity
-from quorate.schemas.decisions import ON_HOLD
+from quorate.schemas.decisions import ON_HOLD, Sent
 from quorate.schemas.messages import STILL_ENCODING, Manifest
 from quorate.schemas.run_records import OpenTask
 from tests.support.embedded import Killed
@@ -20,6 +25,7 @@ from tests.support.four_sites import FOUR
 from tests.support.hospitals import REFUSES, Trouble, assert_sites_survive_crashes
 from tests.support.slow_encoder import ENCODING_S, as_written, commits_of, images, with_slow_south
 from tests.support.small_runs import events
+from tests.support.states import applied
 from tests.support.toys import COLOURS
 
 __all__ = ["images"]
@@ -39,10 +45,11 @@ def watched(sites, experiment, act=lambda _: None):
     return sites.run(experiment, watch=lambda event: (seen.append(event), act(event))), seen
 
 
-def begin_long_ago(tasks, task_ids):
-    """In virtual time there are no heartbeats, so a task would never count as begun."""
-    for task_id in task_ids:
-        tasks.open[task_id] = tasks.open[task_id].model_copy(update={"sent": True, "started_at": -60.0})
+def begin_long_ago(state, sent):
+    """In virtual time there are no heartbeats, so a task of the start would never count as begun."""
+    mark_sent(state, sent)
+    for task_id in sent.task_ids if state.start else ():
+        change_task(state, task_id, started_at=-60.0)
 
 
 def with_classes(made):
@@ -104,8 +111,8 @@ def test_a_site_that_is_ready_soon_is_awaited(images, tmp_path):
 
 @pytest.mark.parametrize("left_s", [120, None])
 def test_a_site_that_needs_minutes_or_has_long_been_loading_is_not_awaited(left_s, images, tmp_path, monkeypatch):
-    monkeypatch.setattr(StartupTasks, "activity_of", lambda *_: Activity(work="encoding images", left_s=left_s))
-    monkeypatch.setattr(StartupTasks, "mark_sent", begin_long_ago)
+    monkeypatch.setattr(RunState, "activity_of", lambda *_: Activity(work="encoding images", left_s=left_s))
+    monkeypatch.setitem(WRITERS, Sent, begin_long_ago)
     sites, seen = with_slow_south(tmp_path, images), []
 
     def watch(event):
@@ -120,7 +127,7 @@ def test_a_site_that_needs_minutes_or_has_long_been_loading_is_not_awaited(left_
 
 @slow
 def test_a_deferred_site_ends_the_task_that_it_has_begun(images, tmp_path, monkeypatch):
-    monkeypatch.setattr(StartupTasks, "mark_sent", begin_long_ago)
+    monkeypatch.setitem(WRITERS, Sent, begin_long_ago)
     outcome = with_slow_south(tmp_path, images).run(as_written("logistic", masks=False))
     assert events(outcome.events, "deferred") and not events(outcome.events, "ignored")
     assert outcome.report.encodes == len(list(images.rglob("*.png")))
@@ -134,15 +141,17 @@ def test_all_processes_of_a_deferred_site_go_on_encoding(images, tmp_path):
     loop = Loop(plan(made), runtime, commits_of(sites), Lease("r", "test", runtime.state), lambda _: None)
     loop.load(commits_of(sites).last())
     loop.state.open["begun"] = OpenTask(task_id="begun", kind="encode", base=0, clients=(), site="south", asked_at=0)
-    loop.attendance.check(10.0)
+    applied(loop.state, Replayed(0.0), Listened(10.0), Observed(10.0, {}, is_drained=True))
 
     def tasks_after(encodes):
         answer = Manifest(run="r", task_id="begun", attempt=1, worker="w", seconds=1, encodes=encodes)
-        loop.attendance.share_encoding(answer, 11.0)
+        applied(loop.state, Arrived(answer, 11.0))
+        applied(loop.state, *follow_up(loop.state, 11.0), at=11.0)
+        del loop.state.held["begun"]  # so that the next answer is no duplicate
         return sum(task.kind == "encode" for task in loop.state.open.values())
 
     assert tasks_after(32) == 1  # a single process takes the invitation next
-    loop.state.mark_started("v0-invite-south", 10.0)
+    change_task(loop.state, "v0-invite-south", started_at=10.0)
     assert [tasks_after(0), tasks_after(32)] == [1, 2]
 
 

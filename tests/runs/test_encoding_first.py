@@ -3,6 +3,7 @@
 import shutil
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +12,9 @@ import pytest
 import quorate
 from quorate.data.encoding import features
 from quorate.infra.queues.bus import POOL
-from quorate.orchestrator.engine.startup_tasks import ABSENT_S
+from quorate.orchestrator.engine.core.rules import Rules
+from quorate.orchestrator.engine.core.site_status import ABSENT_S
+from quorate.orchestrator.engine.effects.context import Context
 from quorate.schemas.experiment import Data, SiteData
 from quorate.schemas.messages import STARTING, Task
 from quorate.workers.execution import cache_filler, targets
@@ -24,6 +27,12 @@ from tests.support.worker_bench import Bench
 OTHER = {"name": BACKBONE, "params": {"seed": 1}}
 Encoded = Counter[tuple[str, str, int]]
 """Rows by the kind of task, `images` or `texts`, and the seed of the backbone."""
+
+
+def rules_of_real_pool(context: Context, usual: Callable[[Context], Rules] = Context.rules_for_start) -> Rules:
+    """A simulation in this process would not encode first."""
+    rules = usual(context)
+    return rules if rules.sites else replace(rules, is_instant=False)
 
 
 @pytest.fixture
@@ -47,7 +56,7 @@ def encoded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Encoded:
     monkeypatch.setattr(Worker, "handle", handle_noting_kind)
     for what in ("images", "texts"):
         monkeypatch.setattr(ToyBackbone, f"encode_{what}", counting(what))
-    monkeypatch.setattr("quorate.orchestrator.engine.startup.VirtualClock", type(None))
+    monkeypatch.setattr(Context, "rules_for_start", rules_of_real_pool)
     monkeypatch.setattr(cache_filler, "SHARE", 0)
     monkeypatch.setattr(features, "MAX_CHUNK", 4)
     monkeypatch.setattr(targets, "CHUNK", 4)

@@ -16,11 +16,13 @@ from quorate.infra.object_store.s3_keys import Keys, KeySource
 from quorate.infra.queues.bus import SentTasks
 from quorate.infra.runtime import CheckedStore, Runtime
 from quorate.orchestrator import run as runs
-from quorate.orchestrator.engine.publisher import MOST_RENEWALS
-from quorate.orchestrator.engine.task_state import ATTEMPTS, KEY_GONE, OUTLASTED
+from quorate.orchestrator.engine.core.apply.tasks import OUTLASTED
+from quorate.orchestrator.engine.core.state import ATTEMPTS
+from quorate.orchestrator.engine.effects.publisher import MOST_RENEWALS
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import outages
 from quorate.orchestrator.storage.lease import Lease
+from quorate.schemas.causes import Cause
 from quorate.schemas.errors import BlobUnavailable
 from quorate.schemas.run_records import Event
 from quorate.schemas.withdrawals import SentTask
@@ -98,7 +100,7 @@ def test_no_work_is_lost_or_repeated_and_no_site_is_blamed(
     assert (outcome.report.status, outcome.report.adapter_sha256) == ("finished", undisturbed.adapter_sha256)
     assert outcome.report.ledger == undisturbed.ledger and list(trained.values()) == [1] * 2 * len(SITES)
     reasons = [event.facts["reason"] for event in outcome.events if event.event in ("resent", "postponed", "lost")]
-    assert len(reasons) > ATTEMPTS and set(reasons) == {KEY_GONE}
+    assert len(reasons) > ATTEMPTS and set(reasons) == {Cause.KEYS_RENEWED.words()}
     assert not [path for path in tmp_path.rglob("*") if path.is_file() and b"a%2Bb" in path.read_bytes()], "a token"
 
 
@@ -125,7 +127,9 @@ def test_a_run_waits_for_new_keys_and_says_so(sites: OnAws, monkeypatch: pytest.
 def test_the_bare_400_of_an_older_worker_counts_as_expired_keys_but_not_for_ever(sites: OnAws) -> None:
     sites.troubles = [Trouble("north", "train", failure={"code": "infra", "message": "PUT answered 400"})]
     outcome = sites.run(federated({"versions": 1, "quorum": 2, "floor": 2}))
-    renewed = Counter(event.facts["task"] for event in outcome.events if event.facts.get("reason") == KEY_GONE)
+    renewed = Counter(
+        event.facts["task"] for event in outcome.events if event.facts.get("reason") == Cause.KEYS_RENEWED.words()
+    )
     assert set(renewed.values()) == {MOST_RENEWALS - 1} and outcome.report.status == "finished"
 
 

@@ -5,7 +5,7 @@ from math import inf
 import pytest
 
 import quorate
-from quorate.orchestrator.engine.scheduler import Scheduler
+from quorate.orchestrator.engine.core import errors
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.schemas.errors import AggregationError, Cancelled, QuorumError, RunFailed
 from tests.support.hospitals import Federation, Trouble, federated, painted
@@ -33,7 +33,7 @@ def test_the_code_decides_and_the_wording_only_without_one(reason, code, can_go_
 
 
 def test_a_run_goes_on_after_a_failure_in_other_words(tmp_path, monkeypatch):
-    monkeypatch.setattr(Scheduler, "failed", lambda *_: QuorumError("nobody came"))
+    monkeypatch.setattr(errors, "too_few_updates", lambda *_: QuorumError("nobody came"))
     sites = Federation(tmp_path, painted(tmp_path / "images"), [Trouble("south", "train", 1, inf)])
     failed = sites.run(federated(pause_s=0))
     assert failed.report.reason == "nobody came; the run can be resumed"

@@ -10,15 +10,17 @@ from structlog.testing import capture_logs
 from quorate.api.functions import read
 from quorate.infra import activity
 from quorate.infra.state_store.state import FileState
-from quorate.orchestrator.engine import awaited_clients, site_status
-from quorate.orchestrator.engine.liveness import LivenessMonitor
-from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.startup_tasks import StartupTasks
+from quorate.orchestrator.engine.core import site_status
+from quorate.orchestrator.engine.core.actions import EndStage
+from quorate.orchestrator.engine.core.decide import decide
+from quorate.orchestrator.engine.core.facts import Heartbeats, StageBegun
+from quorate.orchestrator.engine.core.start import Outlook, Stage
+from quorate.orchestrator.engine.effects import awaited_clients
+from quorate.orchestrator.engine.effects.startup import Startup
+from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring import progress_display
-from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.commits import Commits
-from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas import rounds
 from quorate.schemas.activity import Activity, Work
 from quorate.schemas.messages import BlobRef, Manifest, Ref, Task
@@ -28,6 +30,7 @@ from quorate.workers.execution import heartbeat
 from tests.stack.servers import eventually
 from tests.support.hospitals import BACKBONE, SITES, Federation
 from tests.support.small_runs import events
+from tests.support.states import applied, state_of
 from tests.support.toys import paint
 from tests.support.world import BEAT_S, HandClock, VirtualLease, World
 
@@ -87,6 +90,21 @@ def test_a_site_reports_each_kind_of_its_work(tmp_path, monkeypatch):
     assert reported == set(get_args(Work))
 
 
+class PlainWait(Stage):
+    def outlook(self, state, absent, now):
+        return Outlook()
+
+
+def answers_in(loop, stage):
+    """Run only this stage of the start."""
+    loop.context = loop.context.for_start()
+    loop._use(Startup(loop.context, "test"))
+    loop.follow([stage])
+    while (step := decide(loop.state, loop.context.clock.now())) != [EndStage()]:
+        loop.follow(step)
+    return loop.state.start.answers
+
+
 def describing(note_at, seconds):
     """When the start stops waiting for a site that needs so long, whether it has the answer, and what it has shown."""
     world, shown, planned = World(HandClock()), [], plan(joint())
@@ -108,10 +126,10 @@ def describing(note_at, seconds):
         return inner(run, after, until)
 
     world.stream.read = read_stream
-    liveness = LivenessMonitor("r", world.state, world.bus, Simulator.of(planned, virtual=False))
-    tasks = StartupTasks(planned, world.runtime, lease, liveness, Journal(shown.append))
+    commits = Commits("r", world.blobs)
+    loop = Loop(planned, world.runtime, commits, lease, shown.append)
     asked = OpenTask(task_id="v0-describe-south", kind="describe", base=0, clients=(), site="south", asked_at=began)
-    answers = tasks.ask([asked], Commits("r", world.blobs).put_setting(b"{}"))
+    answers = answers_in(loop, StageBegun(PlainWait(), (asked,), commits.put_setting(b"{}"), began))
     return clock.now() - began, bool(answers), {who for e in shown for who in e.facts.get("who", ())}
 
 
@@ -140,11 +158,11 @@ def test_the_start_gives_up_any_other_site(note_at, limit_s):
 
 
 def test_the_rounds_wait_for_a_late_site_while_it_advances():
-    state = RunState(Rounds(min_updates=3))
+    state = state_of(Rounds(min_updates=3))
     task = OpenTask(task_id="late", kind="describe", base=0, clients=(), site="south", asked_at=0, started_at=1)
     state.open[task.task_id] = task
     for now in (1000, 2000):
-        state.note_activities({"late": Activity(work="hashing files", percent=7)}, now)
+        applied(state, Heartbeats({"late": Activity(work="hashing files", percent=7)}, {}, now))
     assert site_status.joins_by(state, "south") == 1000 + state.spec.task_ttl_s
     assert awaited_clients._names(state, [task], now) == ["south (hashing files, 7 %)"]
 

@@ -7,8 +7,8 @@ import pytest
 
 from quorate.data.encoding import features
 from quorate.data.encoding.encoding_progress import Step, reporting_to
-from quorate.orchestrator.engine import startup
-from quorate.orchestrator.engine.startup_tasks import ABSENT_S
+from quorate.orchestrator.engine.core.site_status import ABSENT_S
+from quorate.orchestrator.engine.effects import encoding
 from quorate.schemas.errors import StillEncoding
 from quorate.schemas.experiment import Data, SiteData
 from quorate.workers.execution import cache_filler
@@ -54,7 +54,7 @@ def test_a_site_without_a_working_cache_does_not_begin_again_and_again(
 def test_a_run_pauses_for_a_site_that_still_encodes(
     images: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(startup, "encodes_first", lambda _: False)  # as with workers that do not know such tasks
+    monkeypatch.setattr(encoding, "encodes_first", lambda _: False)  # as with workers that do not know such tasks
     made = federated({"versions": 1, "retries": 0})
     expected = Federation(tmp_path / "in-time", images).run(made).report
     hurry(monkeypatch)

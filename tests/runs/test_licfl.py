@@ -9,7 +9,7 @@ import torch
 from quorate.compute.tensors import fingerprint
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.learning.method import KEPT
-from quorate.orchestrator.engine.groups import lag
+from quorate.orchestrator.engine.core.groups import lag
 from quorate.orchestrator.storage.commits import Commits
 from tests.support.crashes import assert_survives_crashes
 from tests.support.embedded import run

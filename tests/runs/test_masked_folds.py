@@ -159,6 +159,15 @@ def test_the_rule_holds_for_the_sites_that_are_really_summed(kind, is_needed):
 
 
 @pytest.mark.slow
+def test_a_first_sum_that_needs_more_owners_than_the_floor_says_how_many_if_one_is_lost():
+    lost = [Trouble("east", "train", seconds=1e9)]
+    report = at_sites(images(FOUR, west=1), {"floor": 3, "quorum": 3}, troubles=lost, pause_s=0).report
+    assert (report.status, report.code) == ("failed", "too_few_updates")
+    assert "got 3 updates" in report.reason and "at least 4 are needed" in report.reason
+    assert "use_all_labels: false" in report.reason and "rounds.floor" not in report.reason
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(("floor", "has_folds"), [(3, False), (4, True)])
 def test_a_run_that_goes_on_without_some_sites_needs_three_in_its_smallest_sum(floor, has_folds):
     report = at_sites(images(FOUR, west=1), {"floor": floor, "quorum": floor}, **NARROW).report

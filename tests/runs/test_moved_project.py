@@ -13,7 +13,7 @@ from PIL import Image
 
 import quorate
 from quorate.cli.app import quorate as cli
-from quorate.orchestrator.engine.startup import Startup
+from quorate.orchestrator.engine.effects.startup import Startup
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.storage.places import guesses
 from quorate.orchestrator.storage.run_folder import find_adapter, read_split
@@ -105,7 +105,7 @@ def test_a_run_that_had_no_version_yet_starts_at_the_new_place(project, monkeypa
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch:
-        patch.setattr(Startup, "init", stop)
+        patch.setattr(Startup, "_init", stop)
         begin()
     undisturbed = sha256(FILE, "--name", "whole")
     project.move(has_cache=False)

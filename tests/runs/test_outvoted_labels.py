@@ -10,7 +10,7 @@ from quorate.api.findings import Findings
 from quorate.cli import site_checks
 from quorate.infra import settings
 from quorate.infra.formats.yaml_files import Document
-from quorate.orchestrator.engine.events import late_site_warnings
+from quorate.orchestrator.engine.effects.events import late_site_warnings
 from quorate.orchestrator.experiment import loader, vote_rules
 from quorate.orchestrator.experiment.vote_rules import Voter
 from quorate.schemas.messages import Description, Split

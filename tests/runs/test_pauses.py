@@ -4,7 +4,7 @@ from math import inf
 
 import pytest
 
-from quorate.orchestrator.engine.startup_tasks import ABSENT_S
+from quorate.orchestrator.engine.core.site_status import ABSENT_S
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.preflight import floor_warnings
 from quorate.orchestrator.run import execute
@@ -54,7 +54,6 @@ def test_another_site_makes_version_0_if_the_first_has_left(images, tmp_path, un
 
 def test_a_site_that_leaves_while_it_encodes_is_waited_for(images, tmp_path, monkeypatch):
     monkeypatch.setattr(ToyBackbone, "is_slow", True, raising=False)
-    monkeypatch.setattr("quorate.orchestrator.engine.startup.VirtualClock", type(None))  # only real runs encode first
     sites = Federation(tmp_path, images, [Trouble("south", "encode")])
     outcome = sites.run(federated({"versions": 1}))
     assert began(outcome) >= NIGHT_S and outcome.report.status == "finished"

@@ -12,6 +12,7 @@ from scipy import stats
 from quorate.compute.tensors import norm, unpack
 from quorate.learning.pipeline import read_label
 from quorate.orchestrator.audit.event_rules import History
+from quorate.orchestrator.engine.core.facts import UpdateRejected
 from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.privacy.budget import epsilon
@@ -192,9 +193,10 @@ def loaded(made, root):
 def test_admission_keeps_the_limits_whoever_was_asked(images, tmp_path, *, participations, waiting, weight, reason):
     loop, (a, *_) = loaded(small(images, privacy=TWICE | {"participations": participations}), tmp_path)
     loop.state.accepted = {("other", a.client): a} if waiting else {}
-    task = OpenTask(task_id=a.task_id, kind="train", base=0, clients=[a.client], asked_at=0)
+    task = OpenTask(task_id=a.task_id, kind="train", base=1, clients=[a.client], asked_at=0)
     result = ClientResult(client=a.client, update=a.update, weight=weight)
-    assert getattr(loop.protected.admit(result, task, loop.state.model.tensors["all"]), "reason", None) == reason
+    checked = loop.rounds.admission._check_update(task, result, 0.0)
+    assert (checked.rejection.reason if isinstance(checked, UpdateRejected) else None) == reason
 
 
 def test_a_step_gets_the_mean_discount_and_spoilt_sums_end_the_run(images, tmp_path):
@@ -202,12 +204,12 @@ def test_a_step_gets_the_mean_discount_and_spoilt_sums_end_the_run(images, tmp_p
     fresh = [a.model_copy(update={"base": 1}) for a in late]
 
     def step(updates):
-        loop.lease.acquire()
+        loop.context.lease.acquire()
         try:
-            after = loop.protected.merge(updates, loop.admission.tensors).tensors["all"]
+            after = loop.rounds.protected.merge(updates, loop.rounds.admission.tensors).tensors["all"]
         finally:
-            loop.lease.release()
-        return norm({name: t - loop.state.model.tensors["all"][name] for name, t in after.items()})
+            loop.context.lease.release()
+        return norm({name: t - loop.context.model.tensors["all"][name] for name, t in after.items()})
 
     assert step(late[:1] + fresh[1:]) / step(fresh) == pytest.approx((0.5**0.5 + 3) / 4, rel=1e-3)
     assert [step(fresh[1:]) for _ in range(4)] == [0] * 4

@@ -4,8 +4,8 @@ from math import inf
 
 import pytest
 
-from quorate.orchestrator.engine.registration import refusal
-from quorate.orchestrator.engine.startup_tasks import DOOMED_S
+from quorate.orchestrator.engine.core.start import DOOMED_S
+from quorate.orchestrator.engine.effects.older_workers import refusal
 from quorate.orchestrator.launching import launcher
 from tests.support.hospitals import (
     PENDING,

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from quorate.infra.object_store.blobs import FileBlobs
-from quorate.orchestrator.engine import admission
+from quorate.orchestrator.engine.effects import admission
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.base import Frozen
 from tests.support.crashes import assert_survives_crashes, counted_run, facts, places

@@ -84,7 +84,7 @@ def test_a_decision_that_stands_twice_in_the_stream_is_made_once() -> None:
     engine.world.stream.stammers = True
     engine.steps(3)
     engine.a_replay_knows_the_same()
-    assert engine.loop is not None and len(engine.loop.state.training_tasks()) == 3
+    assert engine.loop is not None and len(engine.loop.state.tasks_that("train")) == 3
     engine.loop = None
     engine.steps(1)
     engine.teardown()

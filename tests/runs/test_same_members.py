@@ -1,12 +1,13 @@
 """Masked `logistic` has the same members in every sum, and a site can demand that of any method."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
 from quorate.infra.state_store.state import FileState
 from quorate.orchestrator.audit.event_rules import History
-from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.modes.same_members import SameMembers
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
@@ -176,7 +177,8 @@ def test_a_demanding_site_does_not_join_a_run_that_has_begun(sites):
 
 
 def test_the_key_holder_enforces_the_demand(sites, monkeypatch):
-    monkeypatch.setattr(RunState, "members", lambda _: set())
+    demand = SameMembers.demand
+    monkeypatch.setattr(SameMembers, "demand", lambda *given: replace(demand(*given), members=frozenset()))
     sites.troubles, sites.settings, seen = [Trouble("south", "train", base=1)], {"east": DEMANDS}, []
     with pytest.raises(AssertionError, match="south is not in every masked sum"):  # the audit
         sites.run(averaging(), watch=seen.append)

@@ -5,7 +5,7 @@ from math import inf
 import pytest
 import torch
 
-from quorate.orchestrator.engine import running_sum
+from quorate.orchestrator.engine.effects import running_sum
 from quorate.workers.execution import description
 from tests.support.four_sites import FOUR, GOALS, IMAGES, four, images, joint, sites
 from tests.support.hospitals import Trouble

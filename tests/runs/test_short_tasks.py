@@ -2,7 +2,6 @@
 
 from collections import defaultdict
 from functools import partial
-from types import SimpleNamespace
 
 import pytest
 import torch
@@ -11,7 +10,8 @@ from pydantic import ValidationError
 from quorate.learning.local_steps import LocalSteps
 from quorate.learning.method import Examples
 from quorate.learning.training import Recipe, epochs, fit
-from quorate.orchestrator.engine import short_tasks
+from quorate.orchestrator.engine.core import short_tasks
+from quorate.orchestrator.engine.core.facts import Timed
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import AcceptedEvent, of_type
@@ -20,6 +20,7 @@ from quorate.schemas.rounds import Rounds
 from quorate.schemas.run_records import OpenTask, Pace
 from tests.support.four_sites import FOUR, IMAGES, four, images, joint
 from tests.support.hospitals import assert_sites_survive_crashes
+from tests.support.states import applied, state_of
 
 __all__ = ["images"]
 
@@ -172,9 +173,7 @@ def test_a_worker_refuses_a_smaller_portion():
 
 
 def state_with(**paces):
-    roster, commit = SimpleNamespace(sites=dict.fromkeys(paces)), SimpleNamespace(descriptions=())
-    spec = Rounds(short_tasks=True, grace_s=0, grace_factor=1)
-    return SimpleNamespace(spec=spec, paces=paces, roster=roster, commit=commit, offline=frozenset())
+    return state_of(Rounds(short_tasks=True, grace_s=0, grace_factor=1), paces=paces)
 
 
 def task_for(state, client):
@@ -220,7 +219,7 @@ def test_a_slow_owner_goes_through_all_its_images(count, steps_s):
         done += task.portion.share
         seconds = steps_s * task.portion.share
         result = ClientResult(client="slow", weight=1, steps=len(batches), training_s=seconds)
-        short_tasks.note_pace(state, task, result, seconds, is_simulated=False)
+        applied(state, Timed(task, result, seconds, is_simulated=False))
         assert task.portion.share < 1
     assert seen == set(range(count))
 

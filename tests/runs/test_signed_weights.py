@@ -18,6 +18,6 @@ def test_a_signed_update_weighs_at_most_the_described_images(claimed, counted):
     loop.state.open[task.task_id] = loop.state.open[task.task_id].model_copy(update={"site": "clinic"})
     result = manifest.results[0].model_copy(update={"weight": float(claimed), "private": None})
     body, now = manifest.model_copy(update={"results": (result,)}).model_dump_json(), stage.world.clock.now()
-    loop.dispatcher.dispatch(SignedEntry("99-0", now, "manifest", body, "clinic"), replaying=False)
-    loop.dispatcher.settle(now)
+    stage.world.stream.entries.append(SignedEntry("99-0", now, "manifest", body, "clinic"))
+    loop.drain()
     assert [a.weight for a in loop.state.accepted.values()] == [counted]

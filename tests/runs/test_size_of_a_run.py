@@ -13,8 +13,8 @@ from quorate.discovery.show.new_experiment import PHOTOS, training_texts
 from quorate.infra import memory, settings
 from quorate.infra.sites import calls
 from quorate.learning.methods.logistic import Logistic
-from quorate.orchestrator.engine import startup
-from quorate.orchestrator.engine.first_estimate import checked_estimate
+from quorate.orchestrator.engine.effects import first_version
+from quorate.orchestrator.engine.effects.first_estimate import checked_estimate
 from quorate.orchestrator.experiment import fold_rules, preflight
 from quorate.orchestrator.experiment.estimate import SIGLIP_TOWER, Shapes, Tower, estimate, rounded
 from quorate.orchestrator.experiment.loader import plan, read_experiment
@@ -129,7 +129,7 @@ def test_a_run_with_sites_says_what_it_needs(tmp_path):
 
 def test_updates_that_an_invited_key_holder_cannot_take_end_the_run_before_version_0(tmp_path, monkeypatch):
     monkeypatch.setattr(calls, "MAX_BYTES", 100)
-    monkeypatch.setattr(startup, "checked_estimate", lambda *given: checked_estimate(*given[:3], "site:holder"))
+    monkeypatch.setattr(first_version, "checked_estimate", lambda *given: checked_estimate(*given[:3], "site:holder"))
     outcome = Federation(tmp_path).run(secure_aggregation=True, **LOGISTIC)
     assert outcome.report.status == "failed" and outcome.commit is None
     assert "an invited key holder takes at most" in outcome.report.reason

@@ -6,7 +6,7 @@ import pytest
 import torch
 from structlog.testing import capture_logs
 
-from quorate.orchestrator.engine import sum_width
+from quorate.orchestrator.engine.effects import sum_width
 from quorate.orchestrator.experiment.capacity import too_large_to_unmask
 from quorate.orchestrator.experiment.estimate import Shapes
 from quorate.orchestrator.experiment.loader import plan

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.orchestrator.engine import startup
+from quorate.orchestrator.engine.effects import first_version
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Model
 from quorate.schemas.messages import Split
@@ -66,7 +66,7 @@ def test_a_class_that_two_sites_write_in_another_case_is_one(images: Path, tmp_p
 def test_a_version_0_that_is_too_large_is_not_read(
     images: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(startup, "LARGEST_STATE", 100)
+    monkeypatch.setattr(first_version, "LARGEST_STATE", 100)
     report = run(small(images), tmp_path).report
     assert report.status == "failed" and "version 0 is unreadable: " in report.reason and "too many" in report.reason
 

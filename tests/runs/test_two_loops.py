@@ -13,9 +13,7 @@ from quorate.infra.queues.bus import LocalBus
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.stream import Entry, FileStream
 from quorate.orchestrator import run as runs
-from quorate.orchestrator.engine import scheduler
-from quorate.orchestrator.engine.loop import Loop
-from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.core.decide.training import training_tasks
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
@@ -27,9 +25,11 @@ from quorate.workers.execution.worker import Worker
 from tests.support import embedded
 from tests.support.crashes import facts
 from tests.support.embedded import Killed, ignore
+from tests.support.hand_loop import HandLoop
 from tests.support.run_audit import whole
 from tests.support.small_runs import MODES, small
 from tests.support.stage import Stage
+from tests.support.states import state_of
 from tests.support.toys import paint
 from tests.support.world import Fuse, HandClock, MemoryState
 
@@ -88,7 +88,7 @@ def files(root: Path) -> dict[str, bytes]:
     return {str(p): p.read_bytes() for p in root.rglob("*") if p.is_file() and "cache" not in p.parts}
 
 
-def two_have_answered(stage: Stage) -> Loop:
+def two_have_answered(stage: Stage) -> HandLoop:
     """A loop that has asked, and as many answers as a version takes have come: its next step closes."""
     loop = stage.loop("first")
     loop.step()
@@ -173,7 +173,7 @@ def stage() -> Stage:
 def test_a_version_adopted_in_a_replay_is_gone_on_from_where_it_stands(stage: Stage) -> None:
     """One loop had seen two updates and another three; the commit of the first lands while a third loop replays."""
     first = two_have_answered(stage)
-    third: list[Loop] = []
+    third: list[HandLoop] = []
 
     def second_closes_with_all(*what: str) -> None:
         stage.works("cem")
@@ -211,14 +211,14 @@ def test_who_adopts_a_version_takes_over_what_was_decided_after_it(stage: Stage)
         for _ in range(3):
             second.step()
         assert second.state.version == 1
-        asked.extend((task.task_id, task.attempt) for task in second.state.training_tasks())
+        asked.extend((task.task_id, task.attempt) for task in second.state.tasks_that("train"))
         stage.world.state.lease = None
 
     stage.before("put", V1, overtaken)
     while first.state.version == 0:
         first.step()
     first.step()
-    assert [(o.task_id, o.attempt) for o in first.state.training_tasks()] == asked
+    assert [(o.task_id, o.attempt) for o in first.state.tasks_that("train")] == asked
     assert max(Counter((t.task_id, t.attempt) for t in stage.world.bus.queue).values()) == 1
     assert len([d for d in stage.decided("asked") if d.version == 1]) == 1
     stage.ends(first)
@@ -247,7 +247,9 @@ def test_who_was_overtaken_by_more_than_one_version_stands_at_the_last(stage: St
 def test_whose_updates_another_loop_has_counted_and_deleted_goes_on_from_its_commit(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("quorate.orchestrator.engine.admission.BUDGET", 0)  # so that a fold reads them from the store
+    monkeypatch.setattr(
+        "quorate.orchestrator.engine.effects.admission.BUDGET", 0
+    )  # so that a fold reads them from the store
     first = two_have_answered(stage)
 
     def overtaken(*what: str) -> None:
@@ -266,7 +268,7 @@ def test_whose_updates_another_loop_has_counted_and_deleted_goes_on_from_its_com
 def test_an_update_that_is_missing_though_nobody_was_faster_ends_the_loop(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("quorate.orchestrator.engine.admission.BUDGET", 0)
+    monkeypatch.setattr("quorate.orchestrator.engine.effects.admission.BUDGET", 0)
     loop = two_have_answered(stage)
     stage.before(
         "arrive", '"closed"', lambda *what: stage.world.blobs.delete(*stage.world.blobs.keys("runs/r/updates/"))
@@ -295,8 +297,8 @@ def test_a_decision_about_updates_that_are_gone_is_ignored_and_the_run_goes_on(s
 def test_a_stream_that_tells_the_end_of_a_round_alone_leads_to_no_task_that_was_asked_before(client: str) -> None:
     """Who is asked again after a retry got the number of the one task that the emptied stream still knew."""
     stage = Stage(in_flight=1, quorum=1, floor=1)
-    book = RunState(stage.made.rounds, seq=1, roster=stage.loop("never").state.roster)
-    (asked,) = scheduler.training_tasks(book, [client], 1000.0)
+    state = state_of(stage.made, seq=1, roster=stage.loop("never").state.roster)
+    (asked,) = training_tasks(state, [client], 1000.0)
     assert asked.task_id == f"v0-{client}-1"
     stage.world.stream.arrive("decision", Asked(version=0, tasks=(asked,)).model_dump_json())
     loop = stage.loop("first")
@@ -326,7 +328,7 @@ def test_what_another_loop_asked_and_may_not_is_ignored(*, free: bool) -> None:
     second.replay()
     said = "asked: more than may be in flight" if free else f"asked: {client} is not free"
     assert [e.facts["reason"] for e in stage.told if e.event == "ignored"] == [said]
-    assert sorted(c for o in second.state.training_tasks() for c in o.clients) == sorted(busy)
+    assert sorted(c for o in second.state.tasks_that("train") for c in o.clients) == sorted(busy)
     stage.ends(second)
 
 

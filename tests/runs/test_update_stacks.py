@@ -12,7 +12,7 @@ from quorate.infra.object_store import blobs
 from quorate.learning.codecs.raw import Raw
 from quorate.learning.pipeline import Label
 from quorate.learning.update_stack import Row, open_stack, write_stack
-from quorate.orchestrator.engine import stacks
+from quorate.orchestrator.engine.effects import stacks
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage import keys

@@ -7,17 +7,18 @@ from math import inf
 import pytest
 
 from quorate.infra.object_store.blobs import FileBlobs
-from quorate.orchestrator.engine import lost_tasks
-from quorate.orchestrator.engine.task_state import TaskState
+from quorate.orchestrator.engine.effects import lost_tasks
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.storage.commits import Commits, JournalReader
+from quorate.schemas.causes import Cause
 from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import ALL
 from quorate.schemas.run_records import OpenTask, Round
 from tests.support import embedded
 from tests.support.hospitals import PENDING, Federation, Trouble, federated, painted
 from tests.support.small_runs import small
+from tests.support.states import state_of
 from tests.support.toys import paint
 
 TWO_OF_THREE = {"quorum": 2, "floor": 2, "max_staleness": 20}
@@ -66,7 +67,7 @@ def test_monitors_learn_why_an_update_would_not_count(tmp_path, facts, cause):
     told, sites = [], Federation(tmp_path, tmp_path, seconds={"east": 1.0})
     runtime = replace(sites.runtime(), report_lost=lambda *report: told.append(report))
     task = OpenTask(task_id="t", kind="train", clients=("east",), site="east", asked_at=0.0, **facts)
-    state = TaskState(Rounds(max_staleness=1), 5, {ALL: Round(bases=(4, 5))})
+    state = state_of(Rounds(max_staleness=1), version=5, rounds={ALL: Round(bases=(4, 5))})
     lost_tasks.report_outdated(runtime, "r", state, task)
     assert told == [("r", task, cause)]
 
@@ -86,7 +87,7 @@ def test_monitors_learn_that_a_task_was_lost_on_the_way_only_if_nothing_else_exp
     sites.queues[site] = [None] * waiting
     runtime = replace(sites.runtime(), report_lost=lambda *report: told.append(report))
     task = OpenTask(task_id="t", kind="evaluate", base=0, clients=(site,), site=site, asked_at=0.0)
-    lost_tasks.report_missing(runtime, "r", task, "lost on the way")
+    lost_tasks.report_missing(runtime, "r", task, Cause.LOST_ON_THE_WAY)
     assert told == [("r", task, cause)]
 
 

@@ -4,6 +4,7 @@ import io
 import time
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
@@ -15,10 +16,11 @@ from quorate.infra.clock import VirtualClock
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.infra.settings import Settings
 from quorate.infra.state_store.state import FileState
-from quorate.orchestrator.engine import awaited_clients, encoding
-from quorate.orchestrator.engine.groups import Roster
-from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.site_signs import Status
+from quorate.orchestrator.engine.core.facts import Heartbeats, Setback
+from quorate.orchestrator.engine.core.groups import Roster
+from quorate.orchestrator.engine.core.site_status import busy_sites
+from quorate.orchestrator.engine.core.state import TaskNotes
+from quorate.orchestrator.engine.effects import awaited_clients, encoding
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.progress_display import SITES_EVERY_S, ProgressDisplay
@@ -32,7 +34,7 @@ from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.waiting import save_waiting
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.activity import Activity
-from quorate.schemas.decisions import ON_HOLD
+from quorate.schemas.causes import Cause, Stop
 from quorate.schemas.errors import StoreUnavailable
 from quorate.schemas.events import LASTING_S, STARTS_ANEW, TRUE_S, WaitingEvent, first
 from quorate.schemas.messages import ALL, Description, Split
@@ -46,6 +48,7 @@ from tests.support.embedded import Killed
 from tests.support.hospitals import federated
 from tests.support.slow_encoder import as_written, images, with_slow_south
 from tests.support.small_runs import events
+from tests.support.states import applied, set_site, state_of
 
 __all__ = ["images"]
 
@@ -69,10 +72,10 @@ def task(kind, site, number=0, started_at=1.0):
 def beside_late_site():
     """A round in which `west` uploads, while `late` encodes."""
     west = Description(site="west", clients={"west": Split(train=9)}, classes=("a", "b"), fingerprint="f")
-    state = RunState(Rounds(), 1, {ALL: Round(bases=(0, 1), asked=1)}, Roster.of([west], {}, ()))
+    state = state_of(Rounds(), version=1, rounds={ALL: Round(bases=(0, 1), asked=1)}, roster=Roster.of([west], {}, ()))
     state.open["west"] = task("train", "west").model_copy(update={"task_id": "west", "base": 1, "clients": ("west",)})
     state.open["describe-late-0"] = task("describe", "late")
-    state.note_activities({"describe-late-0": ENCODING, "west": Activity(work="uploading", percent=7)}, 2.0)
+    applied(state, Heartbeats({"describe-late-0": ENCODING, "west": Activity(work="uploading", percent=7)}, {}, 2.0))
     return state
 
 
@@ -131,9 +134,9 @@ def test_a_round_names_a_site_that_encodes_although_it_does_not_wait_for_it(disp
 
 
 def test_a_site_that_owes_two_evaluations_is_named_once_with_its_work():
-    state = RunState(Rounds())
+    state = state_of(Rounds())
     state.open.update({f"evaluate-south-{n}": task("evaluate", "south", n) for n in range(2)})
-    state.note_activities({"evaluate-south-0": ENCODING}, 2.0)
+    applied(state, Heartbeats({"evaluate-south-0": ENCODING}, {}, 2.0))
     (who,) = waiting(awaited_clients.in_round(state, 2.0)).who
     assert who.endswith(f"south {IN_WORDS}")
 
@@ -141,10 +144,11 @@ def test_a_site_that_owes_two_evaluations_is_named_once_with_its_work():
 def test_a_site_that_has_not_begun_to_join_has_images_to_encode_unless_it_says_otherwise():
     state = beside_late_site()
     state.open["describe-late-0"] = task("describe", "late", started_at=None).model_copy(update={"sent": True})
-    state.signs["late"].is_claimed = True
-    assert awaited_clients.busy_sites(state, 9.0) == {"late"}
+    set_site(state, "late", signs={"is_claimed": True})
+    assert busy_sites(state, 9.0) == {"late"}
     assert "encode" in waiting(awaited_clients.in_round(state, 9.0)).doing["late"]
-    state.excuses["describe-late-0"] = "the owner has not approved it yet"
+    excuse = Setback("describe-late-0", Cause.OTHER, "the owner has not approved it yet", 1.0)
+    state.task_notes["describe-late-0"] = TaskNotes(excuse=excuse)
     assert "late" not in waiting(awaited_clients.in_round(state, 2.0)).doing
 
 
@@ -153,15 +157,16 @@ def test_a_site_that_is_online_has_the_limit_of_its_task():
     assert not waiting(awaited_clients.in_round(state, 2.0)).has_limit, "a pause may follow below the floor"
     state.open["west"] = task("evaluate", "west")
     usual = waiting(awaited_clients.in_round(state, 2.0)).left_s
-    state.statuses = {"west": Status("silent", 9.0)}
+    set_site(state, "west", name="silent", until=9.0)
     assert waiting(awaited_clients.in_round(state, 2.0)).left_s == usual > 7
 
 
 def test_a_run_on_hold_says_for_whom_it_waits(displays):
     state = beside_late_site()
-    state.stopped, state.offline = ON_HOLD, frozenset({"west"})
-    state.policy = replace(state.policy, goes_on_at_once=True)
-    state.statuses = {"late": Status("encoding", 600.0), "west": Status("silent", 15.0)}
+    state.stop = Stop.ON_HOLD
+    state.rules = replace(state.rules, policy=replace(state.rules.policy, goes_on_at_once=True))
+    set_site(state, "late", name="encoding", until=600.0)
+    set_site(state, "west", name="silent", until=15.0, is_offline=True)
     assert not waiting(awaited_clients.in_round(state, 2.0)).on_hold, "the model has no scores yet"
     watched, reported, *others = displays(awaited_clients.in_round(state, 2.0, delivered=state.version))
     assert f"waiting for late {IN_WORDS}, west (offline)" in reported
@@ -179,11 +184,11 @@ def test_of_an_old_message_only_the_joining_sites_remain_and_only_for_a_while(di
 
 
 def test_a_loop_that_is_blocked_by_the_key_holder_says_so_until_the_sum_has_come(displays, monkeypatch):
-    state, seen = beside_late_site(), []
-    state.journal = Journal(seen.append)
+    seen = []
+    context = SimpleNamespace(state=beside_late_site(), journal=Journal(seen.append), clock=VirtualClock(), run="r")
     request = MaskRequest.model_construct(terms=Terms.model_construct(length=1), seeds=())
     monkeypatch.setattr(RemoteKeyHolder, "_request", lambda *_: (200, bytes(4)))
-    with awaited_clients.showing_key_holder(state, VirtualClock(), "r"):
+    with awaited_clients.showing_key_holder(lambda: context):
         RemoteKeyHolder("http://127.0.0.1").sum_masks(request)
         monkeypatch.setattr(RemoteKeyHolder, "_request", lambda *_: (503, b""))
         with pytest.raises(StoreUnavailable):
@@ -201,7 +206,7 @@ def test_without_a_terminal_the_progress_of_a_site_gets_a_line_now_and_then(monk
     monkeypatch.setattr(progress_display.time, "monotonic", lambda: now)
     display, state = display_of(federated()), beside_late_site()
     for now in range(100):
-        state.note_activities({"describe-late-0": Activity(work="encoding images", percent=now)}, now)
+        applied(state, Heartbeats({"describe-late-0": Activity(work="encoding images", percent=now)}, {}, now))
         display.watch(awaited_clients.in_round(state, 2.0))
     lines, every_s = display.console.file.getvalue().splitlines(), int(SITES_EVERY_S)
     assert [line.rpartition(", ")[2] for line in lines] == [f"{n} %)" for n in range(every_s, 100, every_s)]

@@ -25,9 +25,9 @@ from quorate.infra.settings import Settings
 from quorate.infra.site_access import UP_FOLDER, write_environment
 from quorate.infra.sites import status
 from quorate.infra.sites.status import SiteStatus
-from quorate.orchestrator.engine import awaited_clients
-from quorate.orchestrator.engine.events import _first_warnings
-from quorate.orchestrator.engine.task_state import TaskState
+from quorate.orchestrator.engine.core.facts import Heard
+from quorate.orchestrator.engine.effects import awaited_clients
+from quorate.orchestrator.engine.effects.events import first_warnings
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.actions import actions
 from quorate.orchestrator.monitoring.progress_display import ProgressDisplay
@@ -39,6 +39,7 @@ from quorate.orchestrator.storage.lease import Lease
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT
 from quorate.reports import site_runs
 from quorate.schemas.base import Choice
+from quorate.schemas.decisions import Started
 from quorate.schemas.errors import Refused
 from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import SiteData
@@ -58,6 +59,7 @@ from tests.support.hospitals import PENDING, federated, painted
 from tests.support.hospitals import Federation as Hospitals
 from tests.support.hospitals import Trouble as Failing
 from tests.support.site_federation import Federation, command, site_in
+from tests.support.states import applied, set_site, state_of
 
 APPROVE = "to do at south: approve or refuse run r with `quorate approve`"
 ENROLLED = {"key_holder": {"public_key": "a" * 64, "tokens": {"north": "b" * 64}, "threshold": 3}}
@@ -156,21 +158,21 @@ def test_a_cancelled_run_asks_nothing_of_anybody(job):
 
 
 def test_the_trouble_of_a_site_lasts_until_it_works_or_answers(tmp_path):
-    tasks = TaskState(federated().rounds)
-    tasks.open["t"] = OpenTask(task_id="t", kind="train", base=0, clients=("north",), site="north", asked_at=0)
+    state = state_of(federated())
+    state.open["t"] = OpenTask(task_id="t", kind="train", base=0, clients=("north",), site="north", asked_at=0)
     task = SimpleNamespace(run="r", task_id="t", attempt=1)
 
     def to_do(now=0.0):
-        event = awaited_clients.with_troubles(Event(event="waiting", at=now, wall=0, version=0), tasks)
+        event = awaited_clients.with_troubles(Event(event="waiting", at=now, wall=0, version=0), state)
         return [str(a) for a in actions({"r": {s: Trouble(**t) for s, t in event.facts["troubles"].items()}})]
 
-    tasks.note_trouble(task_failure(task, OSError(errno.ENOSPC, "No space left", "/secret"), site_in(tmp_path)))
-    tasks.mark_started("t", 0.0)
+    applied(state, Heard(task_failure(task, OSError(errno.ENOSPC, "No space left", "/secret"), site_in(tmp_path))))
+    applied(state, Started(version=0, task_ids=("t",)))
     assert to_do() == ["to do at north: make room on the disk: tasks of run r fail"]
     assert not to_do(awaited_clients.WORKING_S)
-    tasks.note_trouble(Manifest(run="r", task_id="t", attempt=2, worker="w", seconds=1))
+    applied(state, Heard(Manifest(run="r", task_id="t", attempt=2, worker="w", seconds=1)))
     assert not to_do()
-    tasks.refused["north"] = "no\x1b\nway"
+    set_site(state, "north", refusal="no\x1b\nway")
     assert to_do() == ["to do at the coordinator: talk to north, which takes no part in run r: no  way"]
 
 
@@ -231,7 +233,7 @@ def test_a_run_says_that_an_old_site_costs_it_the_unfamiliar_flag():
     def warnings(**changes):
         facts = {"clients": {}, "classes": ("a", "b"), "fingerprint": "f"}
         found = [Description(site="east", flags=True, **facts), Description(site="north", **facts)]
-        return list(_first_warnings(plan(federated(**changes)), found))
+        return list(first_warnings(plan(federated(**changes)), found))
 
     assert warnings() == ["this model cannot flag unfamiliar images: a new run needs Quorate 0.9 or later at north"]
     assert not warnings(method="ridge")

@@ -12,15 +12,15 @@ from quorate.api.functions import read
 from quorate.infra import activity
 from quorate.infra.queues.bus import SentTasks, is_notice
 from quorate.infra.state_store.state import FileState
-from quorate.orchestrator.engine import awaited_clients
-from quorate.orchestrator.engine.liveness import WORKER_GONE, LivenessMonitor
-from quorate.orchestrator.engine.site_monitor import BUSY_S, OFFLINE_S, SiteMonitor
-from quorate.orchestrator.engine.task_state import TaskState
+from quorate.orchestrator.engine.core.facts import Heartbeats
+from quorate.orchestrator.engine.core.site_status import BUSY_S, OFFLINE_S, busy_sites
+from quorate.orchestrator.engine.effects import awaited_clients
+from quorate.orchestrator.engine.effects.liveness import LivenessMonitor
 from quorate.orchestrator.storage.lease import Lease
 from quorate.reports.ledger_text import heading
 from quorate.reports.site_runs import open_runs
+from quorate.schemas.causes import Cause
 from quorate.schemas.errors import StoreUnavailable
-from quorate.schemas.experiment import Rounds
 from quorate.schemas.run_records import OpenTask
 from quorate.schemas.withdrawals import SentTask
 from quorate.workers.execution import heartbeat, withdrawal
@@ -28,6 +28,7 @@ from quorate.workers.governance.ledger import Ledger
 from tests.support.embedded import Killed
 from tests.support.hospitals import BACKBONE, SITES, Bus, Federation, Trouble, painted
 from tests.support.messages import DESCRIBE_TASK
+from tests.support.observing import observe, state_at_sites
 from tests.support.small_runs import events
 
 
@@ -94,11 +95,16 @@ def test_a_slow_task_that_may_count_goes_on(images, tmp_path, rounds):
 
 
 def test_a_task_that_has_stopped_after_the_last_version_is_neither_lost_nor_sent_again(images, tmp_path, monkeypatch):
-    def check_health(_, state, lease):
-        return [], [(task, WORKER_GONE) for task in state.training_tasks() if state.has_last_version()]
+    stopped = []
+
+    def check_health(_, state):
+        lost = [(task, Cause.WORKER_GONE) for task in state.tasks_that("train") if state.has_last_version()]
+        stopped.extend(lost)
+        return Heartbeats({}, {}, 0.0), [], lost
 
     monkeypatch.setattr(LivenessMonitor, "check_health", check_health)
     sites, outcome = beside_a_slow_site(tmp_path, images, 20, joint(versions=1))
+    assert len(stopped) == 1
     assert [task.kind for task in sites.withdrawn] == ["train"] and not events(outcome.events, "lost", "resent")
 
 
@@ -210,16 +216,15 @@ def test_work_that_does_not_stop_in_time_ends_with_its_process(tmp_path, monkeyp
 
 
 def test_the_progress_names_a_site_that_is_online_and_lets_its_task_wait(tmp_path):
-    store, tasks = FileState(tmp_path), TaskState(Rounds())
+    store, state = FileState(tmp_path), state_at_sites(joint())
     store.owner = lambda name: ("a worker", None) if name.endswith("north") else None
     for site in ("north", "south"):
-        tasks.open[site] = OpenTask(task_id=site, kind="describe", base=0, clients=(), site=site, asked_at=0, sent=True)
-    monitor = SiteMonitor(store, OFFLINE_S)
-    monitor.check(tasks, 0)
-    assert not awaited_clients.busy_sites(tasks, BUSY_S), "its worker may have died since it has renewed the claim"
-    monitor.check(tasks, BUSY_S - 1)
-    assert not awaited_clients.busy_sites(tasks, BUSY_S - 1)
-    event = awaited_clients.at_start(tasks.open.values(), BUSY_S, 600, busy=awaited_clients.busy_sites(tasks, BUSY_S))
+        state.open[site] = OpenTask(task_id=site, kind="describe", base=0, clients=(), site=site, asked_at=0, sent=True)
+    observe(state, store, 0)
+    assert not busy_sites(state, BUSY_S), "its worker may have died since it has renewed the claim"
+    observe(state, store, BUSY_S - 1)
+    assert not busy_sites(state, BUSY_S - 1)
+    event = awaited_clients.at_start(state.open.values(), BUSY_S, 600, busy=busy_sites(state, BUSY_S))
     assert event.facts["who"] == [
         "site north (online, probably busy with another run)", "site south (no worker has taken the task yet)",
     ]  # fmt: skip

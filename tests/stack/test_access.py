@@ -26,7 +26,7 @@ from quorate.infra.queues.celery_bus import CeleryBus
 from quorate.infra.state_store.redis_state import RedisState, client
 from quorate.infra.state_store.redis_stream import RedisStream
 from quorate.infra.state_store.stream import REFUSED, START, Entry, SignedEntry
-from quorate.orchestrator.engine.liveness import LivenessMonitor
+from quorate.orchestrator.engine.effects.liveness import LivenessMonitor
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage.outages import warn_once

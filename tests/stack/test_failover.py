@@ -21,7 +21,7 @@ from quorate.infra.local.local_servers import S3, Redis
 from quorate.infra.runtime import connect
 from quorate.infra.state_store.redis_state import RedisState, client, key
 from quorate.orchestrator import run as runs
-from quorate.orchestrator.engine.protected_rounds import ProtectedRounds
+from quorate.orchestrator.engine.effects.protected_rounds import ProtectedRounds
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import StoreUnavailable

@@ -11,7 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 from quorate.compute.tensors import unpack
 from quorate.infra.clock import VirtualClock
 from quorate.orchestrator.audit.auditor import audit
-from quorate.orchestrator.engine.loop import Loop
+from quorate.orchestrator.engine.core.state import Phase
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
@@ -20,6 +20,7 @@ from quorate.schemas.errors import AggregationError, LeaseLost, QuorumError, Sto
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import OWN
 from quorate.schemas.run_records import Event, Final
+from tests.support.hand_loop import HandLoop
 from tests.support.world import HandClock, Killed, VirtualLease, World, commit_zero
 
 OUTCOMES = (
@@ -129,8 +130,8 @@ class Engine(RuleBasedStateMachine):
         })  # fmt: skip
         names = [f"c{i}" * (1 + i % 2) for i in range(clients)]
         self.commits = commit_zero(self.world, self.experiment, names, self._watch)
-        self.loop: Loop | None = None
-        self.ghost: Loop | None = None
+        self.loop: HandLoop | None = None
+        self.ghost: HandLoop | None = None
         self._live()
 
     def _watch(self, event: Event) -> None:
@@ -149,7 +150,7 @@ class Engine(RuleBasedStateMachine):
         if not self.world.state.acquire("r", lease.owner, LEASE_S):
             self.world.passes(LEASE_S)
             assert self.world.state.acquire("r", lease.owner, LEASE_S)
-        self.loop = Loop(plan(self.experiment), self.world.runtime, self.commits, lease, self._watch)
+        self.loop = HandLoop(plan(self.experiment), self.world.runtime, self.commits, lease, self._watch)
         self._guarded(self._take_up)
 
     def _take_up(self) -> None:
@@ -345,7 +346,7 @@ class Engine(RuleBasedStateMachine):
         commits = Commits("r", other.blobs)
         last = commits.last()
         assert last is not None
-        loop = Loop(plan(self.experiment), other.runtime, commits, self._lease(other), lambda event: None)
+        loop = HandLoop(plan(self.experiment), other.runtime, commits, self._lease(other), lambda event: None)
         loop.load(last)
         loop.replay()
         replayed, lived = known(loop), known(self.loop)
@@ -353,7 +354,7 @@ class Engine(RuleBasedStateMachine):
 
     def _hear_all(self) -> None:
         assert self.loop is not None
-        if not self.loop.replayed:  # it has adopted what another one committed
+        if self.loop.state.phase is not Phase.ROUNDS:  # it has adopted what another one committed
             self.loop.replay()
         self.loop.drain()
 
@@ -368,10 +369,10 @@ class Engine(RuleBasedStateMachine):
         if self.loop is None or self.ended:
             return
         book = self.loop.state
-        assert sum(len(o.clients) for o in book.training_tasks()) <= self.experiment.rounds.in_flight
+        assert sum(len(o.clients) for o in book.tasks_that("train")) <= self.experiment.rounds.in_flight
         assert book.version >= self.version
         self.version = book.version
-        clients = [c for o in book.training_tasks() for c in o.clients]
+        clients = [c for o in book.tasks_that("train") for c in o.clients]
         assert len(clients) == len(set(clients)), "a client has one unexpired task at most"
 
     def what_a_task_refers_to_is_there(self) -> None:
@@ -417,7 +418,7 @@ class Engine(RuleBasedStateMachine):
             assert unpack(self.world.blobs.get(blob))["w"].isfinite().all()
 
 
-def known(loop: Loop) -> dict[str, Any]:
+def known(loop: HandLoop) -> dict[str, Any]:
     """What a loop knows. When it learnt it is another matter on a wall clock, and sending is not a fact of the book."""
     dump = loop.state.dump()
     dump["open"] = sorted((o.task_id, o.attempt) for o in dump["open"])

@@ -3,13 +3,13 @@
 from collections.abc import Callable
 from typing import Any
 
-from quorate.orchestrator.engine.loop import Loop
 from quorate.orchestrator.experiment.loader import plan
 from quorate.schemas.decisions import DECISION
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Task
 from quorate.schemas.run_records import Event
 from tests.support.embedded import ignore
+from tests.support.hand_loop import HandLoop
 from tests.support.run_audit import whole
 from tests.support.world import HandClock, VirtualLease, World, commit_zero
 
@@ -31,7 +31,7 @@ class Stage:
         self.world.state.value = "0"
         self.told: list[Event] = []
 
-    def loop(self, name: str) -> Loop:
+    def loop(self, name: str) -> HandLoop:
         """Another process takes the run up: its lease has lapsed."""
         self.world.state.lease = None
         lease = VirtualLease("r", name, self.world.state)
@@ -39,7 +39,7 @@ class Stage:
         lease.acquire()
         last = self.commits.last()
         assert last is not None
-        loop = Loop(plan(self.made), self.world.runtime, self.commits, lease, self.told.append)
+        loop = HandLoop(plan(self.made), self.world.runtime, self.commits, lease, self.told.append)
         loop.load(last)
         return loop
 
@@ -55,7 +55,7 @@ class Stage:
         found = [DECISION.validate_json(e.body) for e in self.world.stream.entries if e.author == "decision"]
         return [d for d in found if d.kind == kind]
 
-    def ends(self, loop: Loop) -> None:
+    def ends(self, loop: HandLoop) -> None:
         """All work is done at once, until the run is over."""
         while loop.step():
             while self.world.bus.queue:

@@ -11,7 +11,7 @@ import pytest
 from quorate.infra.clock import VirtualClock
 from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.state import claim_name
-from quorate.orchestrator.engine import encoding
+from quorate.orchestrator.engine.effects import encoding
 from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
 from tests.support.crashes import NEVER
 from tests.support.embedded import Fuse, Fused

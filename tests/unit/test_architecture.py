@@ -22,6 +22,7 @@ from PIL import Image
 import quorate
 from quorate.orchestrator.experiment.plugin_list import FAMILIES
 from tests.support.sources import product_files
+from tests.support.state_writes import state_writes
 
 ROOT = Path(__file__).parents[2]
 ORDER = (
@@ -34,7 +35,7 @@ BESIDE = {"__init__", "__main__", "plugin", "compat", "old_folders", "old_module
 """What is in no layer: the entry points, and what keeps released names working."""
 
 FROM_WORKERS = {
-    "engine.site_monitor": {"execution.site"},
+    "engine.effects.inbox": {"execution.site"},
     "experiment.capacity": {"execution.site_result"},
     "experiment.estimate": {"execution.private_state"},
     "experiment.preflight": {"execution.run_data"},
@@ -80,6 +81,15 @@ HOMES = {
 
 LONGEST_MODULE = 600  # lines
 LONGEST_FUNCTION = 40  # statements, so that writing one on each line costs nothing
+
+CORE = "orchestrator.engine.core"
+PURE = (
+    CORE, "schemas", "infra.timer_queue", "infra.terminal.formatting",
+    "orchestrator.experiment.label_rules", "orchestrator.experiment.straggler_policy",
+    "__future__", "abc", "bisect", "collections", "dataclasses", "enum", "itertools", "math", "random", "statistics",
+    "typing",
+)  # fmt: skip
+"""All that the engine's core may import. It has no store, clock, journal or torch."""
 
 Sources = dict[str, str]
 
@@ -221,6 +231,40 @@ def unreadable_is_not_absent(module: str, source: str) -> list[str]:
     return [call[0] for call in calls]  # a job of the service and an entry of `os.scandir` are not paths
 
 
+def pure_core(module: str, source: str) -> list[str]:
+    """Imports with which the engine's core could reach the outside."""
+    names = {name for name, _ in _imports(source)} if _within(module, (CORE,)) else set()
+    return sorted(name for name in names if not _within(name, PURE))
+
+
+def single_writer(module: str, source: str) -> list[str]:
+    """Changes to the state of a run outside of `apply`, and uses of `apply` outside of the loop."""
+    is_writer = _within(module, (f"{CORE}.apply", f"{CORE}.ledger"))  # only the writers call the ledger's
+    if is_writer or not _within(module, ("orchestrator.engine", "orchestrator.run")):
+        return []
+    allowed = {f"{CORE}.apply", f"{CORE}.apply.apply"} if module == "orchestrator.engine.loop" else set()
+    imports = {name for name, _ in _imports(source) if _within(name, (f"{CORE}.apply",))}
+    return sorted(imports - allowed) + state_writes(source, is_state_class=module == f"{CORE}.state")
+
+
+def modes_plugged_in(module: str, source: str) -> list[str]:
+    """Imports of a single mode, and the names of modes in the core."""
+    package = "orchestrator.engine.modes"
+    modes = [name.rpartition(".")[2] for name in _sources() if name.startswith(f"{package}.")]
+    imports = [name for name, _ in _imports(source) if _within(name, tuple(f"{package}.{mode}" for mode in modes))]
+    names = "|".join(name.replace("_", "_?") for name in (*modes, "joint_start"))
+    return imports + (re.findall(names, source, re.IGNORECASE) if _within(module, (CORE,)) else [])
+
+
+def values_not_wording(module: str, source: str) -> list[str]:
+    """Places where the engine reads a sentence. `schemas.causes.classify` does that for it."""
+    if not _within(module, ("orchestrator.engine",)):
+        return []
+    text = r"\b\w*(?:reason|words|message|why|excuse|refusal)"
+    reading = rf"{text}\.(?:startswith|endswith|removeprefix|removesuffix|partition)\(|{text} [=!]= |^import re$"
+    return re.findall(reading, source, re.MULTILINE)
+
+
 def _within(module: str, homes: tuple[str, ...]) -> bool:
     return any(f"{module}.".startswith(f"{home}.") for home in homes)
 
@@ -238,6 +282,10 @@ RULES: tuple[Rule, ...] = (
     short,
     synchronous,
     unreadable_is_not_absent,
+    pure_core,
+    single_writer,
+    modes_plugged_in,
+    values_not_wording,
 )
 
 
@@ -289,6 +337,23 @@ def test_every_module_keeps_the_rule(rule: Rule) -> None:
         (synchronous, "infra.object_store.blobs", "async def f(): ..."),
         (unreadable_is_not_absent, "infra.object_store.blobs", "(root / key).exists()"),
         (unreadable_is_not_absent, "infra.object_store.blobs", "filter(Path.is_dir, owners)"),
+        (pure_core, f"{CORE}.owners", "import time"),
+        (pure_core, f"{CORE}.owners", "def f():\n    import torch"),
+        (pure_core, f"{CORE}.decide.rounds", "from quorate.orchestrator.storage.journal import Journal"),
+        (pure_core, f"{CORE}.apply.tasks", "from quorate.orchestrator.engine.effects import publisher"),
+        (single_writer, f"{CORE}.decide.rounds", "def f(state):\n    state.stop = None"),
+        (single_writer, f"{CORE}.state", "def f(self):\n    self.seq += 1"),
+        (single_writer, f"{CORE}.start", "def f(state):\n    start_of(state).answers.clear()"),
+        (single_writer, "orchestrator.engine.effects.rounds", "def f(self):\n    del self.state.open['t']"),
+        (single_writer, "orchestrator.engine.effects.rounds", "def f(self):\n    self.state.ledger.count([], lost=1)"),
+        (single_writer, "orchestrator.engine.modes.a", "def f(state):\n    seen = state.seen\n    seen |= {1}"),
+        (single_writer, "orchestrator.engine.modes.a", f"from quorate.{CORE}.apply import apply"),
+        (single_writer, "orchestrator.engine.loop", f"from quorate.{CORE}.apply import tasks"),
+        (modes_plugged_in, f"{CORE}.owners", "if state.rules.policy.has_same_members: pass"),
+        (modes_plugged_in, f"{CORE}.owners", "why = Reason.JOINT_START"),
+        (modes_plugged_in, "orchestrator.engine.loop", "from quorate.orchestrator.engine.modes import early_start"),
+        (values_not_wording, f"{CORE}.errors", "has_hint = why.endswith(')')"),
+        (values_not_wording, "orchestrator.engine.effects.inbox", "is_gone = failure.message == 'worker gone'"),
     ],
 )
 def test_a_rule_catches_what_it_forbids(rule: Rule, module: str, source: str) -> None:
@@ -311,6 +376,8 @@ def test_a_rule_catches_what_it_forbids(rule: Rule, module: str, source: str) ->
         (lazily, "models._clip", "def f():\n    import open_clip"),
         (alone, "models.tiny", "from quorate.models._clip import FrozenClip"),
         (alone, "workers.execution.worker", "from quorate.learning.methods import fedavg"),
+        (single_writer, "orchestrator.engine.effects.rounds", "def f(self, state):\n    self.state = state"),
+        (single_writer, f"{CORE}.owners", "def f(state):\n    seen = set(state.seen)\n    seen.add(1)"),
         (short, "infra.object_store.blobs", "a = 1\n" * 600),
         (short, "infra.object_store.blobs", "def f():\n    'A docstring.'\n" + "    a = 1\n" * 40),
         (short, "infra.object_store.blobs", "def f():\n    return [\n" + "        1,\n" * 100 + "    ]"),
@@ -359,6 +426,15 @@ def test_no_test_file_is_imported() -> None:
 
 def _test_modules(source: str) -> list[str]:
     return re.findall(r"\btests(?:\.\w+)*\.test_\w+", source.replace(" import test_", ".test_"))
+
+
+def test_the_core_of_the_engine_loads_no_store_clock_journal_or_torch() -> None:
+    program = f"import sys, quorate.{CORE}.apply, quorate.{CORE}.decide; print(*sys.modules)"
+    ran = subprocess.run([sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=True)
+    loaded = [name.removeprefix("quorate.") for name in ran.stdout.split()]
+    stores = ("infra.object_store", "infra.state_store", "infra.queues", "orchestrator.storage")
+    assert f"{CORE}.decide.rounds" in loaded
+    assert [name for name in loaded if _within(name, (*stores, "infra.clock", "torch"))] == []
 
 
 FRESH = """

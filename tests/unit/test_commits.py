@@ -10,18 +10,15 @@ from quorate.compute.tensors import Tensors
 from quorate.infra.object_store.blobs import FileBlobs
 from quorate.learning.method import Traits
 from quorate.learning.pipeline import Label, write_update
-from quorate.orchestrator.engine.admission import Admission
-from quorate.orchestrator.engine.aggregation import Aggregation
-from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.versions import Versions
+from quorate.orchestrator.engine.effects.context import Context
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import sweep
 from quorate.orchestrator.storage.commits import Commits
 from quorate.schemas.errors import BlobError, BlobExists, BlobMissing
 from quorate.schemas.messages import ALL, BlobRef, Description, Manifest, Split
 from quorate.schemas.run_records import Accepted, Commit, Event, Final, Held, LedgerEntry, OpenTask, Round
+from tests.support.contexts import aggregation_after, context_of
 from tests.support.toys import experiment
 
 RUN = "r"
@@ -211,11 +208,9 @@ def _there(commits: Commits, ref: BlobRef) -> bool:
 # --- the step of a stale update (FedAsync: w + a s (delta + base - w))
 
 
-def _versions(tmp_path: Path, **rounds: Any) -> tuple[Versions, Commits]:
-    made = plan(experiment(rounds=rounds))
-    commits, state = Commits(RUN, FileBlobs(tmp_path / "blobs")), RunState(made.experiment.rounds)
-    admission = Admission(made, commits, state, Simulator.of(made, virtual=True))
-    return Versions(made, commits, state, admission, Aggregation(made, commits, state, admission)), commits
+def _context(tmp_path: Path, **rounds: Any) -> tuple[Context, Commits]:
+    commits = Commits(RUN, FileBlobs(tmp_path / "blobs"))
+    return context_of(plan(experiment(rounds=rounds)), commits, tmp_path / "state"), commits
 
 
 def _accepted(commits: Commits, delta: Tensors, base: int) -> Accepted:
@@ -246,11 +241,11 @@ WHOLE = {"staleness": "constant", "server_lr": 1.0}
 def test_mixing_and_adding_agree_only_for_a_fresh_update(
     tmp_path: Path, numbers: dict[str, Any], lag: int, expected: float
 ) -> None:
-    versions, commits = _versions(tmp_path, **MIX, **numbers)
+    context, commits = _context(tmp_path, **MIX, **numbers)
     models = {5 - lag: {ALL: _model(commits, 4.0)}, 5: {ALL: _model(commits, 10.0)}}
-    versions.load(_commit(commits, 5, models=models))
+    aggregation = aggregation_after(context, _commit(commits, 5, models=models))
     accepted = _accepted(commits, {"w": torch.tensor([8.0])}, 5 - lag)
-    assert versions.aggregation.merge([accepted]).tensors[ALL]["w"].tolist() == pytest.approx([expected])
+    assert aggregation.merge([accepted]).tensors[ALL]["w"].tolist() == pytest.approx([expected])
 
 
 def _both(value: float) -> Tensors:
@@ -259,9 +254,9 @@ def _both(value: float) -> Tensors:
 
 def test_a_late_update_adds_its_change_but_pulls_means_towards_its_own_value(tmp_path: Path) -> None:
     # Both tensors were 4 at the base and are 10 now, and the client ended at 12. s = 1/sqrt(1 + 3) = 0.5.
-    versions, commits = _versions(tmp_path, **MIX, staleness="sqrt")
-    versions.plan.method.traits = Traits(means=("moment.",))
+    context, commits = _context(tmp_path, **MIX, staleness="sqrt")
+    context.plan.method.traits = Traits(means=("moment.",))
     models = {n: {ALL: commits.put_model(n, _both(value))} for n, value in ((2, 4.0), (5, 10.0))}
-    versions.load(_commit(commits, 5, models=models))
-    merged = versions.aggregation.merge([_accepted(commits, _both(8.0), 2)])
+    aggregation = aggregation_after(context, _commit(commits, 5, models=models))
+    merged = aggregation.merge([_accepted(commits, _both(8.0), 2)])
     assert merged.tensors[ALL] == {"w": 10 + 0.5 * 8, "moment.w": 10 + 0.5 * (12 - 10)}

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from quorate.orchestrator.engine.registration import check_descriptions, classes_of
+from quorate.orchestrator.engine.core.descriptions import check_descriptions, classes_of
 from quorate.schemas.messages import Description, Split
 
 

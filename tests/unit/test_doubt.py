@@ -20,7 +20,7 @@ from quorate.learning.inference._familiar import distance_of, outline
 from quorate.learning.inference._flags import Flags
 from quorate.learning.inference._temperature import confidence
 from quorate.learning.method import Examples
-from quorate.orchestrator.engine.update_checks import _impossible_doubt
+from quorate.orchestrator.engine.effects.update_checks import _impossible_doubt
 from quorate.reports._doubt import sentences
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.base import Choice

@@ -11,7 +11,7 @@ from pydantic import ValidationError
 from quorate.compute.tensors import generator
 from quorate.data.splitting.group_split import Overlap, overlaps
 from quorate.learning.linear.personal_model import adapt
-from quorate.orchestrator.engine.update_checks import _impossible_doubt
+from quorate.orchestrator.engine.effects.update_checks import _impossible_doubt
 from quorate.reports._doubt import details, sentences
 from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations

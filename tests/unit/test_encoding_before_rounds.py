@@ -9,7 +9,7 @@ import quorate
 from quorate.compat.functions import encode_images
 from quorate.infra.clock import VirtualClock
 from quorate.learning.method import Method
-from quorate.orchestrator.engine.encoding import IMAGES_PER_TASK, MOST_PUBLIC, TASKS, Batches
+from quorate.orchestrator.engine.effects.encoding import IMAGES_PER_TASK, MOST_PUBLIC, TASKS, Batches
 from quorate.schemas.messages import Description, Manifest, Split
 from quorate.schemas.run_records import OpenTask
 from tests.support.toys import experiment, paint

@@ -20,21 +20,24 @@ from quorate.infra.state_store.stream import FileStream
 from quorate.learning.codecs.raw import Raw
 from quorate.learning.method import State
 from quorate.learning.pipeline import Label, write_update
-from quorate.orchestrator.engine.admission import Admission
-from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.update_checks import MAX_WEIGHT, MIN_WEIGHT, admit
+from quorate.orchestrator.engine.core.state import RunState
+from quorate.orchestrator.engine.effects.admission import Admission
+from quorate.orchestrator.engine.effects.rounds import RoundEffects
+from quorate.orchestrator.engine.effects.update_checks import MAX_WEIGHT, MIN_WEIGHT, admit
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
-from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.base import canonical, digest
-from quorate.schemas.decisions import Asked, read_entry
+from quorate.schemas.decisions import read_entry
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Manifest, Rejected, TaskFailure
-from quorate.schemas.run_records import Commit, Event, OpenTask
+from quorate.schemas.run_records import Event, OpenTask
 from quorate.workers.execution.worker import Worker
 from tests.support.call_counts import at_most_calls
+from tests.support.contexts import context_of, hand_in, take_in
 from tests.support.mutations import mutants, noise
+from tests.support.states import (
+    ask,
+)
 from tests.support.toys import Office, ToyBackbone, experiment, paint
 
 RUN, TASK = "r", "v0-ann-0"
@@ -52,6 +55,7 @@ class Door:
     """Admission, and before each message a new run state with one open task of ann and bob, of a kind."""
 
     def __init__(self, root: Path) -> None:
+        self.root = root
         self.blobs = FileBlobs(root)
         self.plan = plan(experiment())
         self.events: list[Event] = []
@@ -67,23 +71,22 @@ class Door:
 
     def hear(self, author: str, body: str, kind: str = "train") -> RunState:
         """What the state is after that entry."""
-        state = RunState(self.plan.experiment.rounds, journal=Journal(self.events.append), model=State({ALL: MODEL}))
-        state.commit = Commit.model_construct(descriptions=())  # a real state is loaded from one
-        admission = Admission(self.plan, Commits(RUN, self.blobs), state, Simulator.of(self.plan, virtual=True))
+        context = context_of(self.plan, Commits(RUN, self.blobs), self.root / "state", self.events.append)
+        context.model = State({ALL: MODEL})
+        state = context.state
         task = OpenTask.model_validate(
             {"task_id": TASK, "kind": kind, "base": 0, "clients": ("ann", "bob"), "asked_at": 0.0}
         )
-        state.add_tasks(Asked(version=0, tasks=(task,)), 0.0, instant=True)
+        ask(state, task)
         self.events.clear()
         try:
             said = read_entry(author, body)
         except ValidationError:
             return state
         if isinstance(said, Manifest):
-            admission.receive(said, 1.0)
-            admission.release(1.0)
+            hand_in(Admission(context), said, 1.0)
         elif isinstance(said, TaskFailure) and said.task_id == TASK:
-            admission.fail_task(task, 1.0, said.message)
+            take_in(context, RoundEffects(context).fail(task, said, 1.0))
         return state
 
 

@@ -11,8 +11,8 @@ from pydantic import ValidationError
 from quorate.infra.object_store.blobs import FileBlobs, readable
 from quorate.infra.queues.bus import LARGEST, LocalBus
 from quorate.orchestrator import run as runs
-from quorate.orchestrator.engine import publisher
-from quorate.orchestrator.engine.publisher import Publisher
+from quorate.orchestrator.engine.effects import publisher
+from quorate.orchestrator.engine.effects.publisher import Publisher
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.storage import keys
 from quorate.schemas.errors import BlobCorrupt, BlobMissing, ConfigError, GrantRefused

@@ -6,14 +6,22 @@ import pytest
 
 from quorate.infra.queues.bus import LocalBus
 from quorate.infra.state_store.state import FileState
-from quorate.orchestrator.engine.liveness import LOST_AFTER, SETTLE_S, LivenessMonitor
-from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.core import facts
+from quorate.orchestrator.engine.core.state import RunState
+from quorate.orchestrator.engine.effects.liveness import LOST_AFTER, SETTLE_S, LivenessMonitor
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
-from quorate.schemas.decisions import Asked
 from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import Manifest
-from quorate.schemas.run_records import Held, OpenTask
+from quorate.schemas.run_records import OpenTask
+from tests.support.states import (
+    applied,
+    ask,
+    expire,
+    mark_sent,
+    mark_started,
+    state_of,
+)
 from tests.support.toys import experiment
 
 
@@ -47,9 +55,9 @@ def store(tmp_path: Path) -> Beats:
 
 @pytest.fixture
 def state() -> RunState:
-    made = RunState(Rounds())
+    made = state_of(Rounds())
     task = OpenTask(task_id="v0-ann-0", kind="train", base=0, clients=("ann",), attempt=1, asked_at=0.0)
-    made.add_tasks(Asked(version=0, tasks=(task,)), 0.0, instant=False)
+    ask(made, task)
     return made
 
 
@@ -62,7 +70,7 @@ def look(state: RunState, monitor: LivenessMonitor, now: float) -> list[str]:
     """Look, note who was heard, and name the tasks to send again."""
     heard, gone = monitor.check(state.unanswered(), now, state.expired)
     for task in heard:
-        state.mark_started(task.task_id, now)
+        mark_started(state, task.task_id, now)
     return [task.task_id for task, _ in gone]
 
 
@@ -82,7 +90,7 @@ def test_a_worker_heard_once_and_silent_twice_is_gone(state: RunState, monitor: 
 def test_a_worker_that_an_earlier_life_heard_is_missed_within_seconds(
     state: RunState, monitor: LivenessMonitor, store: Beats
 ) -> None:
-    state.mark_started("v0-ann-0", -100.0)
+    mark_started(state, "v0-ann-0", -100.0)
     assert [look(state, monitor, t) for t in (1.0, 2.0, 3.0)] == [[]] * 3  # it may be heard yet
     assert look(state, monitor, 1.0 + SETTLE_S) == ["v0-ann-0"]
 
@@ -111,7 +119,7 @@ def test_a_task_whose_manifest_is_here_has_lost_nobody(state: RunState, monitor:
     store.heard = set()
     look(state, monitor, 5.0)
     answer = Manifest(run="r", task_id="v0-ann-0", attempt=1, worker="w", seconds=1.0)
-    state.held[answer.task_id] = Held(due=9.0, manifest=answer)
+    applied(state, facts.Arrived(answer, 9.0))
     assert look(state, monitor, 6.0) == []
 
 
@@ -122,12 +130,12 @@ def test_a_task_that_is_in_no_queue_and_with_nobody_is_lost(
     assert [look(state, monitor, 0.0) for _ in range(LOST_AFTER)] == [
         []
     ] * LOST_AFTER  # the bus has not surely taken it
-    state.mark_sent(["v0-ann-0"])
+    mark_sent(state, "v0-ann-0")
     assert [look(state, monitor, 0.0) for _ in range(LOST_AFTER)] == [[]] * (LOST_AFTER - 1) + [["v0-ann-0"]]
 
 
 def test_a_task_that_waits_in_a_queue_is_not_lost(state: RunState, monitor: LivenessMonitor, bus: Queue) -> None:
-    state.mark_sent(["v0-ann-0"])
+    mark_sent(state, "v0-ann-0")
     bus.length = 0
     assert [look(state, monitor, 0.0) for _ in range(LOST_AFTER - 1)] == [[]] * (LOST_AFTER - 1)
     bus.length = 1
@@ -139,7 +147,7 @@ def test_a_task_that_waits_in_a_queue_is_not_lost(state: RunState, monitor: Live
 def test_a_task_that_somebody_is_at_is_not_lost(
     state: RunState, monitor: LivenessMonitor, bus: Queue, store: Beats
 ) -> None:
-    state.mark_sent(["v0-ann-0"])
+    mark_sent(state, "v0-ann-0")
     bus.length, store.heard = 0, {"v0-ann-0.1"}
     assert [look(state, monitor, 0.0) for _ in range(2 * LOST_AFTER)] == [[]] * (2 * LOST_AFTER)
 
@@ -148,8 +156,8 @@ def test_a_task_whose_queue_has_given_a_later_one_is_lost_though_more_wait_there
     state: RunState, monitor: LivenessMonitor, bus: Queue, store: Beats
 ) -> None:
     later = OpenTask(task_id="v0-bob-1", kind="train", base=0, clients=("bob",), attempt=1, asked_at=1.0)
-    state.add_tasks(Asked(version=0, batch=1, tasks=(later,)), 1.0, instant=False)
-    state.mark_sent(["v0-ann-0", "v0-bob-1"])
+    ask(state, later, at=1.0)
+    mark_sent(state, "v0-ann-0", "v0-bob-1")
     assert [look(state, monitor, 2.0) for _ in range(2 * LOST_AFTER)] == [[]] * (2 * LOST_AFTER)
     store.heard = {"v0-bob-1.1"}
     assert [look(state, monitor, 3.0) for _ in range(LOST_AFTER)] == [[]] * (LOST_AFTER - 1) + [["v0-ann-0"]]
@@ -159,8 +167,8 @@ def test_one_that_was_answered_before_anybody_was_heard_has_left_the_queue_too(
     state: RunState, monitor: LivenessMonitor, bus: Queue
 ) -> None:
     later = OpenTask(task_id="v0-bob-1", kind="train", base=0, clients=("bob",), attempt=1, asked_at=1.0)
-    state.add_tasks(Asked(version=0, batch=1, tasks=(later,)), 1.0, instant=False)
-    state.mark_sent(["v0-ann-0", "v0-bob-1"])
+    ask(state, later, at=1.0)
+    mark_sent(state, "v0-ann-0", "v0-bob-1")
     assert look(state, monitor, 2.0) == []
     del state.open["v0-bob-1"]
     assert [look(state, monitor, 3.0) for _ in range(LOST_AFTER)] == [[]] * (LOST_AFTER - 1) + [["v0-ann-0"]]
@@ -168,8 +176,8 @@ def test_one_that_was_answered_before_anybody_was_heard_has_left_the_queue_too(
 
 def test_one_that_has_expired_may_still_be_in_the_queue(state: RunState, monitor: LivenessMonitor) -> None:
     later = OpenTask(task_id="v0-bob-1", kind="train", base=0, clients=("bob",), attempt=1, asked_at=1.0)
-    state.add_tasks(Asked(version=0, batch=1, tasks=(later,)), 1.0, instant=False)
-    state.mark_sent(["v0-ann-0", "v0-bob-1"])
+    ask(state, later, at=1.0)
+    mark_sent(state, "v0-ann-0", "v0-bob-1")
     assert look(state, monitor, 2.0) == []
-    state.expired["v0-bob-1"] = state.open.pop("v0-bob-1")
+    expire(state, "v0-bob-1")
     assert [look(state, monitor, 3.0) for _ in range(2 * LOST_AFTER)] == [[]] * (2 * LOST_AFTER)

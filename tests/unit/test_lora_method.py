@@ -21,12 +21,11 @@ from quorate.learning.adapters._image_tower import with_faster_attention
 from quorate.learning.linear.frozen_probe import PENALTY, Probe
 from quorate.learning.method import Examples
 from quorate.learning.methods.lora import WEIGHT, FederatedLora, lr_factor
-from quorate.orchestrator.engine.attendance import Attendance
-from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.core.decide import attendance
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.monitoring.time_left import TimeLeft, time_left_of
 from quorate.orchestrator.outcome import tuning
-from quorate.schemas.decisions import Resent
+from quorate.schemas.decisions import Expired, Resent
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Data
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
@@ -35,6 +34,10 @@ from quorate.schemas.run_records import OpenTask
 from quorate.schemas.scores._paired import Difference
 from quorate.schemas.scores.benefit import Question
 from tests.support import toys
+from tests.support.states import (
+    applied,
+    state_of,
+)
 
 SETTING = toys.setting(toys.experiment(method={"name": "lora"}, rounds={"in_flight": 2, "quorum": 2, "floor": 2}))
 OWNERS = [toys.examples(SETTING, 30, 1), toys.examples(SETTING, 10, 2)]
@@ -158,15 +161,11 @@ def test_the_verdict_follows_the_interval(gain, start, end):
 
 @pytest.mark.parametrize(("now", "started_at", "gives_up"), [(600, None, False), (1300, None, True), (1300, 1, False)])
 def test_the_last_scores_do_not_wait_for_hours_if_the_pool_is_dead(now, started_at, gives_up):
-    planned = plan(resolved())
-    planned = replace(planned, experiment=planned.experiment.model_copy(update={"sites": None}))
-    state, decisions = RunState(planned.experiment.rounds, version=15), Mock()
+    state = state_of(plan(resolved()).experiment.model_copy(update={"sites": None}), version=15)
     state.open["t"] = OpenTask(task_id="t", kind="evaluate", base=15, clients=(), asked_at=0, started_at=started_at)
-    Attendance(planned, state, decisions).check(now)
-    assert decisions.give_up.called == gives_up
-    state.mark_resent(Resent(version=15, task_id="t", attempt=2, reason="worker gone"), now)
-    Attendance(planned, state, decisions).check(now + 100)
-    assert decisions.give_up.call_count == gives_up, "a worker that has just died gets time to return"
+    assert any(isinstance(action, Expired) for action in attendance.check(state, now)) == gives_up
+    applied(state, Resent(version=15, task_id="t", attempt=2, reason="worker gone"), at=now)
+    assert not attendance.check(state, now + 100), "a worker that has just died gets time to return"
 
 
 def test_the_time_left_follows_the_last_rounds_and_counts_down():

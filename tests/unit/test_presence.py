@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from quorate.orchestrator.engine.round_rule import Close, Progress, Retry, Wait, decide
+from quorate.orchestrator.engine.core.round_rule import Close, Progress, Retry, Wait, decide
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.simulation.latencies.trace import Trace
 from quorate.orchestrator.simulation.presences.sessions import Sessions

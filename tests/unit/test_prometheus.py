@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from quorate.infra.local.free_ports import free_port, is_free
-from quorate.orchestrator.engine import admission, stacks, update_checks
+from quorate.orchestrator.engine.effects import admission, stacks, update_checks
 from quorate.orchestrator.monitoring.prometheus import LOST, NAMED_CLIENTS, VALUES, Metrics, reason_label, serve
 from quorate.schemas.errors import SettingsError
 from quorate.schemas.run_records import Event

@@ -13,7 +13,7 @@ from quorate.compute.tensors import Tensors
 from quorate.learning.method import State
 from quorate.learning.methods.fedavg import FedAvg
 from quorate.orchestrator.aggregators.mean import Mean
-from quorate.orchestrator.engine.round_rule import (
+from quorate.orchestrator.engine.core.round_rule import (
     Close,
     Progress,
     Retry,

@@ -1,16 +1,20 @@
 """Which clients share a task: those that one site plays, no more than the experiment says, in the order picked."""
 
+from dataclasses import replace
+
 import pytest
 
-from quorate.learning.method import State
-from quorate.orchestrator.engine import scheduler
-from quorate.orchestrator.engine.round_rule import Progress
-from quorate.orchestrator.engine.run_state import RunState
+from quorate.orchestrator.engine.core.decide import rounds, training
+from quorate.orchestrator.engine.core.round_rule import Progress
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import BlobRef, Description, Split
 from quorate.schemas.run_records import Commit
+from tests.support.states import (
+    ask,
+    loaded,
+)
 from tests.support.toys import experiment
 
 BLOB = BlobRef(key="k", sha256="0" * 64, size=1)
@@ -39,9 +43,8 @@ def commit() -> Commit:
     ],
 )
 def test_clients_share_a_task_within_their_site(most: int, shared: list[tuple[str, ...]]) -> None:
-    state = RunState(Rounds(clients_per_task=most))
-    state.load(commit(), State({}))
-    tasks = scheduler.training_tasks(state, PICKED, now=1.0)
+    state = loaded(Rounds(clients_per_task=most), commit())
+    tasks = training.training_tasks(state, PICKED, now=1.0)
     assert [t.clients for t in tasks] == shared
     sites = {"n": "north", "s": "south", "p": None}
     assert [t.site for t in tasks] == [sites[clients[0][0]] for clients in shared]
@@ -57,9 +60,8 @@ def test_only_the_wait_for_simulated_dropouts_is_scaled(
     dropout: float, accepted: int, virtual: bool, deadline_s: float
 ) -> None:
     planned = plan(experiment(rounds={"floor": 4, "deadline_s": 60}, simulate={"dropout": dropout, "time_scale": 0.2}))
-    state = RunState(planned.experiment.rounds)
-    state.load(commit(), State({}))
-    state.open.update({task.task_id: task for task in scheduler.training_tasks(state, PICKED, now=0.0)})
-    asking = scheduler.Scheduler(planned, state, None, None, Simulator.of(planned, virtual=virtual))
+    state = loaded(planned.experiment, commit())
+    state.rules = replace(state.rules, simulation=Simulator.of(planned, virtual=virtual))
+    ask(state, *training.training_tasks(state, PICKED, now=0.0))
     progress = Progress((1.0,) * accepted, asked=8, in_flight=7, opened_at=0.0)
-    assert asking.round_numbers("all", progress).deadline_s == deadline_s
+    assert rounds.numbers_for_rule(state, "all", progress).deadline_s == deadline_s

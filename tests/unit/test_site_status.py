@@ -3,24 +3,34 @@
 import re
 from math import inf
 from pathlib import Path
-from typing import get_args, get_type_hints
+from typing import get_args
 
 import pytest
 
-from quorate.orchestrator.engine import next_step, site_status
-from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.site_monitor import GONE_S, SiteMonitor
-from quorate.orchestrator.engine.site_signs import Status
-from quorate.orchestrator.engine.task_state import Pause, TaskState
-from quorate.schemas.decisions import ON_HOLD, ON_REQUEST
+from quorate.orchestrator.engine.core import facts, site_status, start
+from quorate.orchestrator.engine.core.actions import End, Read, Wait, WaitCause
+from quorate.orchestrator.engine.core.decide import course, decide, stages
+from quorate.orchestrator.engine.core.site import Status, StatusName
+from quorate.orchestrator.engine.core.site_status import GONE_S
+from quorate.orchestrator.engine.core.state import Pause, Phase
+from quorate.orchestrator.experiment.loader import plan
+from quorate.schemas.causes import Stop
+from quorate.schemas.decisions import Postponed, Stopped
 from quorate.schemas.experiment import START_S
 from quorate.schemas.messages import Description
 from quorate.schemas.rounds import Rounds
-from quorate.schemas.run_records import Commit, OpenTask
+from quorate.schemas.run_records import OpenTask
+from quorate.workers.execution.site import RENEW_S
 from tests.support.four_sites import joint
+from tests.support.states import (
+    applied,
+    ask,
+    set_site,
+    state_of,
+)
 
 MANUAL = Path(__file__).parents[2] / "docs/reference/rounds.md"
-MONITOR = SiteMonitor(None, 60.0, is_quick=True)
+PLAN = plan(joint(defaults="0.38"))
 ROUNDS = Rounds(versions=4, min_updates=2)
 JOINS_BY = max(ROUNDS.unattended_s, START_S)
 
@@ -29,34 +39,42 @@ def task(kind, **more):
     return OpenTask(task_id=kind, kind=kind, base=0, clients=(), site="south", asked_at=0, **more)
 
 
-def rounds_with(*, has_joined=True, silent_since=inf, **fields):
-    state = RunState(ROUNDS, **fields)
+def rounds_with(*, has_joined=True, silent_since=inf, refusal=None, excuse=None, **fields):
+    made = PLAN.experiment.model_copy(update={"rounds": ROUNDS, "sites": ("south",)})
     described = [Description.model_construct(site="south")] if has_joined else []
-    state.commit = Commit.model_construct(descriptions=described, began=0.0, offline=(), counted=())
-    state.signs["south"].silent_since = silent_since
-    state.offline = frozenset({"south"} if silent_since < inf else ())
-    state.open.update({} if has_joined else {"describe": task("describe")})
+    state = state_of(made, rules={"policy": PLAN.straggler_policy}, descriptions=described, **fields)
+    set_site(state, "south", is_offline=silent_since < inf, refusal=refusal, signs={"silent_since": silent_since})
+    if not has_joined:
+        ask(state, task("describe"))
+    if excuse:
+        applied(state, Postponed(version=0, task_id="describe", attempt=2, reason=excuse, delay_s=0))
     return state
+
+
+def start_with(outlook, **fields):
+    made = PLAN.experiment.model_copy(update={"rounds": ROUNDS, "start_s": 100})
+    return state_of(made, phase=Phase.START, start=start.Start(outlook=outlook, end=100), **fields)
 
 
 @pytest.mark.parametrize(
     ("situation", "now", "expected"),
     [
         ({}, 10, Status("ready")),
-        ({"refused": {"south": "no"}}, 10, Status("refused")),
-        ({"refused": {"south": "no"}, "has_joined": False}, 10, Status("encoding", JOINS_BY)),
+        ({"refusal": "no"}, 10, Status("refused")),
+        ({"refusal": "no", "has_joined": False}, 10, Status("encoding", JOINS_BY)),
         ({"silent_since": 4}, 18, Status("silent", 4 + site_status.RETURN_S)),
         ({"silent_since": 4}, 19, Status("gone")),
         ({"silent_since": 100}, 110, Status("silent", 125)),
-        ({"silent_since": 4, "stopped": ON_REQUEST}, 10, Status("gone")),
+        ({"silent_since": 4, "stop": Stop.ON_REQUEST}, 10, Status("gone")),
         ({"has_joined": False}, 10, Status("encoding", JOINS_BY)),
         ({"has_joined": False}, JOINS_BY, Status("invited")),
-        ({"has_joined": False, "excuses": {"describe": "not approved yet"}}, 10, Status("invited")),
+        ({"has_joined": False, "excuse": "not approved yet"}, 10, Status("invited")),
         ({"has_joined": False, "silent_since": 4}, 10, Status("gone")),
     ],
 )
 def test_the_status_in_the_rounds(situation, now, expected):
-    assert site_status.in_rounds(rounds_with(**situation), "south", joint(defaults="0.38"), MONITOR, now) == expected
+    status = site_status.in_rounds(rounds_with(**situation), now)["south"]
+    assert (status.name, status.until) == (expected.name, expected.until)
 
 
 @pytest.mark.parametrize(
@@ -69,9 +87,10 @@ def test_the_status_in_the_rounds(situation, now, expected):
     ],
 )
 def test_the_status_at_the_start(started_at, silent_since, now, expected):
-    tasks, wait = TaskState(ROUNDS), site_status.StartWait(start_s=100, end=100, awaits_offline=True)
-    tasks.open["describe"], tasks.signs["south"].silent_since = task("describe", started_at=started_at), silent_since
-    assert site_status.at_start(tasks, "south", wait, MONITOR, now) == expected
+    state = start_with(start.Outlook(awaits_offline=True))
+    ask(state, task("describe", started_at=started_at))
+    set_site(state, "south", signs={"silent_since": silent_since})
+    assert start.statuses(state, now)["south"] == expected
 
 
 @pytest.mark.parametrize(
@@ -86,29 +105,40 @@ def test_the_status_at_the_start(started_at, silent_since, now, expected):
     ],
 )
 def test_the_next_step_of_the_start(until, is_paused, needs_absent, expected):
-    tasks = TaskState(ROUNDS, pause=Pause(frozenset({"south"}), 0, 9) if is_paused else None)
-    tasks.statuses = {"south": Status("invited", until)}
-    assert next_step.next_start_step(tasks, next_step.Outlook(needs_absent), would_pause=needs_absent) == expected
+    state = start_with(start.Outlook(needs_absent), pause=Pause(frozenset({"south"}), 0, 9) if is_paused else None)
+    set_site(state, "south", name="invited", until=until)
+    assert stages.next_start_step(state, would_pause=needs_absent) == expected
 
 
 @pytest.mark.parametrize(
     ("situation", "south", "must_finish", "expected"),
     [
-        ({"version": 1}, "ready", True, "finish"),
-        ({"version": 3, "stopped": ON_HOLD}, "ready", False, "go on"),
-        ({"version": 3}, "silent", False, "hold"),
-        ({"version": 1}, "silent", False, "train"),
-        ({"version": 3, "stopped": ON_HOLD}, "silent", False, "deliver"),
-        ({"version": 4}, "ready", False, "end"),
+        (
+            {"version": 1},
+            "ready",
+            True,
+            [facts.Suspected(frozenset()), Stopped(version=1, reason=Stop.ON_REQUEST.words())],
+        ),
+        ({"version": 3, "stop": Stop.ON_HOLD}, "ready", False, [Stopped(version=3, reason="")]),
+        ({"version": 3}, "silent", False, [Stopped(version=3, reason=Stop.ON_HOLD.words())]),
+        ({"version": 1}, "silent", False, Read()),
+        ({"version": 3, "stop": Stop.ON_HOLD}, "silent", False, Wait(WaitCause.HOLD, inf)),
+        ({"version": 4}, "ready", False, End()),
     ],
 )
 def test_the_next_step_of_the_rounds(situation, south, must_finish, expected):
-    state = rounds_with(**situation, statuses={"south": Status(south)})
-    assert next_step.next_step(state, tuple, must_finish=must_finish) == expected
+    state = rounds_with(**situation)
+    set_site(state, "south", name=south)
+    applied(state, facts.FinishFlag(must_finish))
+    applied(state, facts.EvaluationPlanned(state.version, sites=1, is_last=state.has_last_version()))
+    assert decide(state, 10) == expected
 
 
 def test_the_manual_has_a_row_for_each_status_and_step():
-    tables = re.findall(r"(?m)^\| (?:status|step) \|.*\n.*\n((?:\|.*\n)+)", MANUAL.read_text(encoding="utf-8"))
+    tables = re.findall(r"(?m)^\| (?:status|step|change) \|.*\n.*\n((?:\|.*\n)+)", MANUAL.read_text(encoding="utf-8"))
     in_manual = [set(re.findall(r"(?m)^\| (.+?) \|", table)) for table in tables]
-    steps = {step for part in get_args(next_step.Step) for step in get_args(part)}
-    assert in_manual == [set(get_args(get_type_hints(Status)["name"])), set(get_args(next_step.StartStep)), steps]
+    assert in_manual == [set(get_args(names)) for names in (StatusName, stages.StartStep, course.Change)]
+
+
+def test_a_site_is_gone_two_seconds_after_its_worker_should_have_renewed_its_claim():
+    assert GONE_S == RENEW_S + 2

@@ -1,28 +1,31 @@
 """A worker that was given up may only have stalled. Its heartbeats then count again, and its task is not done twice."""
 
-from types import SimpleNamespace
-
 import pytest
 
 from quorate.infra.clock import Clock
 from quorate.infra.queues.bus import LocalBus
 from quorate.infra.state_store.state import FileState, site_beat
-from quorate.orchestrator.engine.liveness import LOST_AFTER, SETTLE_S, WORKER_GONE, LivenessMonitor
-from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.site_monitor import SiteMonitor
-from quorate.orchestrator.engine.task_state import ATTEMPTS
-from quorate.orchestrator.engine.unwanted_tasks import is_unwanted
+from quorate.orchestrator.engine.core import facts
+from quorate.orchestrator.engine.core.decide import attendance
+from quorate.orchestrator.engine.core.state import ATTEMPTS
+from quorate.orchestrator.engine.effects.liveness import LOST_AFTER, SETTLE_S, LivenessMonitor
+from quorate.orchestrator.engine.effects.unwanted_tasks import is_unwanted
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.schemas.activity import Activity
-from quorate.schemas.decisions import Postponed, Resent
+from quorate.schemas.causes import Cause
+from quorate.schemas.decisions import Offline, Postponed, Resent
 from quorate.schemas.experiment import Rounds
 from quorate.schemas.messages import TaskFailure, attempt_id
 from quorate.schemas.run_records import OpenTask
 from quorate.schemas.withdrawals import SentTask
+from tests.support.four_sites import joint
+from tests.support.states import applied, mark_sent, mark_started, state_of
 from tests.support.toys import experiment
 
 BUSY = Activity(work="training")
+QUICK = plan(joint()).straggler_policy
+"""With this policy, one lost task is enough to call a site offline."""
 
 
 class Seconds(Clock):
@@ -36,16 +39,17 @@ class Watched:
     """One task of a site, and the part of a loop that looks at it every second. beats: the attempts that are heard."""
 
     def __init__(self, root, kind="train"):
-        store, self.bus = FileState(root), LocalBus(lambda _: None)
-        self.bus.clock, self.bus.backlog, self.beats, self.offline = Seconds(), lambda _: 1, [], frozenset()
+        store = FileState(root)
+        self.bus = LocalBus(lambda _: None)
+        self.bus.clock = Seconds()
+        self.bus.backlog = lambda _: 1
+        self.beats = []
         store.notes = lambda _, ids: dict.fromkeys(self._heard() & set(ids), BUSY.model_dump_json())
         store.beating = lambda _, ids: self._heard() & set(ids)
-        self.lease = SimpleNamespace(renew=lambda _: True)
-        self.state = RunState(Rounds(task_s=600))
-        self.state.images_of = lambda _: 0
+        made = joint().model_copy(update={"rounds": Rounds(task_s=600), "sites": ("north",)})
+        self.state = state_of(made, rules={"policy": QUICK})
         self.state.open["t"] = OpenTask(task_id="t", kind=kind, base=0, clients=(), site="north", asked_at=0, sent=True)
         self.liveness = LivenessMonitor("r", store, self.bus, Simulator.of(plan(experiment()), virtual=False))
-        self.sites = SiteMonitor(store, 60, is_quick=True)
 
     def _heard(self):
         return {site_beat("north", attempt_id("t", attempt)) for attempt in self.beats}
@@ -54,29 +58,43 @@ class Watched:
     def task(self):
         return self.state.open["t"]
 
+    @property
+    def offline(self):
+        return self.state.offline_sites()
+
     def hear(self, *attempts, seconds=2):
-        """Returns the reasons for which tasks were sent again."""
-        self.beats, reasons = attempts, []
+        """Returns the causes for which tasks were sent again."""
+        self.beats = attempts
+        causes = []
         for _ in range(seconds):
-            now = self.bus.clock.at = self.bus.clock.at + 1
-            started, lost = self.liveness.check_health(self.state, self.lease)
-            for task in started:
-                self.state.mark_started(task.task_id, now)
-            for task, reason in lost:
-                self.state.signs[task.site].is_suspect = True
-                self.repeat(task, reason)
-                reasons.append(reason)
-            self.offline = self.state.offline = self.sites.check(self.state, now)
-        return reasons
+            self.bus.clock.at += 1
+            causes += self._check_tasks(self.bus.clock.at)
+            self._check_sites(self.bus.clock.at)
+        return causes
+
+    def _check_tasks(self, now):
+        heartbeats, started, lost = self.liveness.check_health(self.state)
+        applied(self.state, heartbeats)
+        for task in started:
+            mark_started(self.state, task.task_id, now)
+        for task, cause in lost:
+            applied(self.state, facts.Setback(task.task_id, cause, cause.words(), now))
+            self.repeat(task, cause.words())
+        return [cause for _, cause in lost]
+
+    def _check_sites(self, now):
+        applied(self.state, facts.Listened(now), facts.Observed(now, claims={}))
+        actions = attendance.check(self.state, now)
+        applied(self.state, *(action for action in actions if isinstance(action, Offline)), at=now)
 
     def repeat(self, task, reason):
         again = Resent(version=0, task_id=task.task_id, attempt=task.attempt + 1, reason=reason)
-        self.state.mark_resent(again, self.bus.clock.at)
-        self.state.mark_sent([task.task_id])
+        applied(self.state, again, at=self.bus.clock.at)
+        mark_sent(self.state, task.task_id)
 
     def stall(self):
         self.hear(1, seconds=round(SETTLE_S))
-        assert self.hear() == [WORKER_GONE] and self.offline == {"north"}
+        assert self.hear() == [Cause.WORKER_GONE] and self.offline == {"north"}
 
     def withdrawn(self):
         sent = {"task_id": "t", "kind": self.task.kind, "base": 0, "site": "north"}
@@ -98,14 +116,15 @@ def test_stalls_use_up_no_attempts_and_a_death_is_still_noticed_at_the_second_lo
         watched.stall()
         watched.hear(1)
         assert watched.state.attempts_used(watched.task) == 1
-    assert [watched.hear(seconds=1), watched.hear(seconds=1)] == [[], [WORKER_GONE]]
+    assert [watched.hear(seconds=1), watched.hear(seconds=1)] == [[], [Cause.WORKER_GONE]]
     assert watched.withdrawn() == list(range(2, watched.task.attempt))
 
 
 def test_the_last_heartbeat_of_a_failed_attempt_is_no_work(tmp_path):
     watched = Watched(tmp_path)
     watched.hear(1)
-    watched.state.note_trouble(TaskFailure(run="r", task_id="t", attempt=1, code="infra", message="out of memory"))
+    failure = TaskFailure(run="r", task_id="t", attempt=1, code="infra", message="out of memory")
+    applied(watched.state, facts.Heard(failure))
     watched.repeat(watched.task, "out of memory")
     watched.hear(1)
     assert watched.task.started_at is None and not watched.hear() and not watched.withdrawn()
@@ -129,6 +148,7 @@ def test_a_stall_does_not_lose_the_tasks_that_wait_behind_the_stalled_one(tmp_pa
 
 def test_a_late_site_that_encodes_on_after_a_stall_has_no_excuse_left(tmp_path):
     watched = Watched(tmp_path, "describe")
-    watched.state.postpone(Postponed(version=0, task_id="t", attempt=2, reason=WORKER_GONE, delay_s=30), 0)
+    applied(watched.state, Postponed(version=0, task_id="t", attempt=2, reason=Cause.WORKER_GONE.words(), delay_s=30))
+    assert watched.state.notes(watched.task).excuse
     watched.hear(1)
-    assert watched.task.started_at is not None and not watched.state.excuses
+    assert watched.task.started_at is not None and not watched.state.notes(watched.task).excuse

@@ -2,18 +2,23 @@
 
 import pytest
 
-from quorate.orchestrator.engine import awaited_clients
-from quorate.orchestrator.engine.groups import Roster
-from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.site_signs import Status
-from quorate.orchestrator.engine.stragglers import required_owners
+from quorate.orchestrator.engine.core import facts
+from quorate.orchestrator.engine.core.groups import Roster
+from quorate.orchestrator.engine.core.stragglers import required_owners
+from quorate.orchestrator.engine.effects import awaited_clients
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.straggler_policy import Reason, about_slow_sites
 from quorate.reports.short_report import waiting_for
+from quorate.schemas.decisions import Invited, Offline
 from quorate.schemas.events import WaitingEvent, first
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Description, Split
-from quorate.schemas.run_records import Commit, OpenTask, Round
+from quorate.schemas.run_records import OpenTask, Round
 from tests.support.four_sites import FOUR, joint
+from tests.support.states import (
+    applied,
+    set_site,
+    state_of,
+)
 
 BLOB = BlobRef(key="some/blob", sha256="0" * 64, size=1)
 MASKS = {"secure_aggregation": True}
@@ -30,13 +35,19 @@ def round_without_west(changes, version=1, lag=0, answered=FOUR[:3]):
     made = planned(changes)
     sites = [Description(site=s, clients={s: Split(train=9)}, classes=("a", "b"), fingerprint="f") for s in FOUR]
     rounds = {ALL: Round(bases=tuple(range(version + 1)), asked=len(FOUR))}
-    state = RunState(made.experiment.rounds, version, rounds, Roster.of(sites, {}, ()))
-    state.policy, state.commit = made.straggler_policy, Commit.model_construct(descriptions=tuple(sites))
+    state = state_of(
+        made.experiment,
+        rules={"policy": made.straggler_policy},
+        descriptions=sites,
+        version=version,
+        rounds=rounds,
+        roster=Roster.of(sites, {}, ()),
+    )
     for site in FOUR:
         base = version - lag if site == "west" else version
         task = OpenTask(task_id=site, kind="train", base=base, clients=(site,), site=site, asked_at=0)
         if site in answered:
-            state.accept(task, ClientResult(client=site, update=BLOB, weight=1.0), 1.0)
+            applied(state, facts.UpdateAccepted(task, ClientResult(client=site, update=BLOB, weight=1.0), 1, 1.0))
         else:
             state.open[site] = task
     return state
@@ -61,7 +72,7 @@ def required(state):
 def test_a_round_waits_for_the_reason_that_the_policy_predicts(changes, replacement, reason):
     state = round_without_west(changes)
     state.latest = {update.client: update for update in state.accepted.values()}
-    assert (state.policy.replacement, state.policy.why_rounds_wait(len(FOUR))) == (replacement, reason)
+    assert (state.rules.policy.replacement, state.rules.policy.why_rounds_wait(len(FOUR))) == (replacement, reason)
     assert required(state) == ({"west": reason} if reason else {})
 
 
@@ -90,7 +101,7 @@ def test_an_owner_is_required_once_the_others_have_converged_unless_it_is_offlin
     state = round_without_west(LOGISTIC | {"rounds": {"min_updates": 1}})
     state.changes = dict.fromkeys(FOUR[:3], 0.0)
     assert required(state) == {"west": Reason.CONVERGED}
-    state.offline = frozenset({"west"})
+    applied(state, Offline(version=state.version, sites=("west",)))
     assert required(state) == {}
 
 
@@ -99,8 +110,8 @@ def test_an_owner_is_required_once_the_others_have_converged_unless_it_is_offlin
 )
 def test_a_joining_site_is_required_only_in_a_run_that_cannot_hold_for_it(changes, reasons):
     state = round_without_west(changes)
-    state.invite("late", 0.0)
-    state.statuses = {"late": Status("encoding", 600.0)}
+    applied(state, Invited(version=state.version, sites=("late",)))
+    set_site(state, "late", name="encoding", until=600.0)
     assert required(state) == reasons
 
 

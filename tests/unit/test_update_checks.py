@@ -22,22 +22,26 @@ from quorate.learning.codecs.fp16 import Fp16
 from quorate.learning.codecs.raw import Raw
 from quorate.learning.method import State
 from quorate.learning.pipeline import Codec, Label, write_update
-from quorate.orchestrator.engine import admission
-from quorate.orchestrator.engine.admission import Admission
-from quorate.orchestrator.engine.run_state import RunState
-from quorate.orchestrator.engine.update_checks import admit, form_mismatch, implausible, largest
+from quorate.orchestrator.engine.core.state import RunState
+from quorate.orchestrator.engine.effects import admission
+from quorate.orchestrator.engine.effects.admission import Admission
+from quorate.orchestrator.engine.effects.update_checks import admit, form_mismatch, implausible, largest
 from quorate.orchestrator.experiment.loader import plan
-from quorate.orchestrator.simulation.simulator import Simulator
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.cleanup import referenced
 from quorate.orchestrator.storage.commits import Commits
-from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas.base import Choice, Frozen, digest
-from quorate.schemas.decisions import Asked
 from quorate.schemas.errors import BlobError, CodecError
 from quorate.schemas.messages import ALL, BlobRef, ClientResult, Manifest, Rejected
 from quorate.schemas.run_records import Commit, Event, LedgerEntry, OpenTask
 from quorate.schemas.scores.class_scores import Predictions
+from tests.support import contexts
+from tests.support.states import (
+    ask,
+    expire,
+    open_next_round,
+    retry,
+)
 from tests.support.toys import experiment
 
 SLOW = (HealthCheck.too_slow,)
@@ -402,10 +406,13 @@ class Setup:
     blobs: FileBlobs
     events: list[Event]
 
+    @property
+    def garbage(self) -> set[str]:
+        return self.admission.context.garbage.marked
+
     def hand_in(self, *results: ClientResult, task: str = TASK, at: float = 1.0) -> None:
         manifest = Manifest(run=RUN, task_id=task, attempt=1, worker="w", results=results, seconds=0.1)
-        self.admission.receive(manifest, at)
-        self.admission.release(at)
+        contexts.hand_in(self.admission, manifest, at)
 
     def said(self, event: str) -> list[tuple[str | None, Any]]:
         return [(e.client, e.facts.get("reason")) for e in self.events if e.event == event]
@@ -414,11 +421,11 @@ class Setup:
 def _setup(tmp_path: Path, **changes: object) -> Setup:
     blobs, events = FileBlobs(tmp_path / "blobs"), list[Event]()
     made = plan(experiment(**changes))
-    state = RunState(made.experiment.rounds, journal=Journal(events.append), model=State({ALL: MODEL}))
-    admission = Admission(made, Commits(RUN, blobs), state, Simulator.of(made, virtual=True))
+    context = contexts.context_of(made, Commits(RUN, blobs), tmp_path / "state", events.append)
+    context.model = State({ALL: MODEL})
     task = OpenTask(task_id=TASK, kind="train", base=0, clients=(CLIENT, "bob"), asked_at=0.0)
-    state.add_tasks(Asked(version=0, tasks=(task,)), 0.0, instant=True)
-    return Setup(admission, state, blobs, events)
+    ask(context.state, task)
+    return Setup(Admission(context), context.state, blobs, events)
 
 
 def _refs(blobs: FileBlobs, client: str, *, data: bytes | None = None) -> dict[str, BlobRef]:
@@ -437,7 +444,7 @@ def test_an_accepted_update_is_kept_and_a_refused_one_is_rubbish(tmp_path: Path)
     commit = Commit(
         run=RUN, at=0, setting=BLOB, descriptions=(), models={}, cursor="0", journal=BLOB, **setup.state.dump()
     )
-    assert setup.state.garbage.marked - referenced(commit) == {bad["update"].key, bad["private"].key}
+    assert setup.garbage - referenced(commit) == {bad["update"].key, bad["private"].key}
     assert setup.state.ledger.entries == {
         "ann": LedgerEntry(asked=1, accepted=1),
         "bob": LedgerEntry(asked=1, rejected=1),
@@ -469,16 +476,16 @@ def test_a_worker_cannot_have_anything_deleted_that_was_not_its_to_write(
     setup.hand_in(ClientResult(client=client, weight=1.0, **mine))  # type: ignore[arg-type]
     assert [c for c, _ in setup.said("rejected")] == [client]
     granted = {keys.upload(RUN, kind, TASK, 1, c) for kind in ("updates", "private") for c in (CLIENT, "bob")}
-    assert setup.state.garbage.marked <= granted
+    assert setup.garbage <= granted
 
 
 def test_a_second_manifest_of_a_task_changes_nothing(tmp_path: Path) -> None:
     setup = _setup(tmp_path)
     good = ClientResult(client="ann", weight=3.0, **_refs(setup.blobs, "ann"))  # type: ignore[arg-type]
     setup.hand_in(good)
-    before = (dict(setup.state.ledger.entries), dict(setup.state.accepted), set(setup.state.garbage.marked))
+    before = (dict(setup.state.ledger.entries), dict(setup.state.accepted), set(setup.garbage))
     setup.hand_in(good.model_copy(update={"weight": 9.0}))
-    assert (setup.state.ledger.entries, setup.state.accepted, setup.state.garbage.marked) == before
+    assert (setup.state.ledger.entries, setup.state.accepted, setup.garbage) == before
     assert setup.said("ignored") == [(None, "duplicate")]
     assert before[0]["bob"] == LedgerEntry(asked=1, lost=1)  # the manifest said nothing of bob
 
@@ -493,10 +500,10 @@ def test_the_first_of_two_results_of_a_client_counts(tmp_path: Path) -> None:
 def test_two_tasks_of_a_client_from_the_same_version_count_once(tmp_path: Path) -> None:
     setup, again = _setup(tmp_path), f"{TASK}-again"
     first = ClientResult(client="ann", weight=3.0, **_refs(setup.blobs, "ann"))  # type: ignore[arg-type]
-    setup.state.expire(TASK)  # given up and asked once more; then both answer
-    setup.state.retry(1.0)
+    expire(setup.state, TASK)  # given up and asked once more; then both answer
+    retry(setup.state, 1.0)
     task = OpenTask(task_id=again, kind="train", base=0, clients=("ann",), asked_at=1.0)
-    setup.state.add_tasks(Asked(version=0, tasks=(task,)), 1.0, instant=True)
+    ask(setup.state, task, at=1.0)
     update = setup.blobs.put(keys.upload(RUN, "updates", again, 1, "ann"), _bytes(_delta(), client="ann"))
     setup.hand_in(ClientResult(client="ann", weight=3.0, update=update), task=again, at=2.0)
     setup.hand_in(first, at=3.0)
@@ -508,7 +515,7 @@ def test_two_tasks_of_a_client_from_the_same_version_count_once(tmp_path: Path) 
 def test_a_manifest_of_an_unknown_task_or_another_run_is_ignored(tmp_path: Path) -> None:
     setup = _setup(tmp_path)
     setup.hand_in(task="v9-nobody-9")
-    setup.admission.receive(Manifest(run="other", task_id=TASK, attempt=1, worker="w", seconds=0.0), 1.0)
+    contexts.hand_in(setup.admission, Manifest(run="other", task_id=TASK, attempt=1, worker="w", seconds=0.0), 1.0)
     assert setup.said("ignored") == [(None, "unknown or too old")] * 2
     assert setup.state.ledger.entries == {"ann": LedgerEntry(asked=1), "bob": LedgerEntry(asked=1)}
 
@@ -516,15 +523,15 @@ def test_a_manifest_of_an_unknown_task_or_another_run_is_ignored(tmp_path: Path)
 def test_what_is_too_stale_is_refused(tmp_path: Path) -> None:
     setup = _setup(tmp_path, rounds={"max_staleness": 1})
     good = ClientResult(client="ann", weight=3.0, **_refs(setup.blobs, "ann"))  # type: ignore[arg-type]
-    setup.state.open_round(1, 1.0)
-    setup.state.open_round(2, 2.0)
+    open_next_round(setup.state, 1.0)
+    open_next_round(setup.state, 2.0)
     setup.hand_in(good, at=3.0)
     assert setup.said("rejected") == [("ann", "too stale")]
 
 
 def test_a_late_update_says_how_far_it_lags(tmp_path: Path) -> None:
     setup = _setup(tmp_path)
-    setup.state.open_round(1, 1.0)
+    open_next_round(setup.state, 1.0)
     setup.hand_in(ClientResult(client="ann", weight=3.0, **_refs(setup.blobs, "ann")), at=3.0)  # type: ignore[arg-type]
     (late,) = [e for e in setup.events if e.event == "late"]
     assert (late.client, late.version, late.facts["base"], late.facts["lag"]) == ("ann", 1, 0, 1)

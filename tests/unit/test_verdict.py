@@ -5,8 +5,8 @@ import io
 import pytest
 from rich.console import Console
 
-from quorate.orchestrator.engine import validation
-from quorate.orchestrator.engine.update_checks import unusable_personal_model
+from quorate.orchestrator.engine.core import validation
+from quorate.orchestrator.engine.effects.update_checks import unusable_personal_model
 from quorate.orchestrator.outcome import summary
 from quorate.reports import plain_text
 from quorate.reports._sections import verdicts

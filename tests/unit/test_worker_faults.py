@@ -20,7 +20,7 @@ from quorate import __version__
 from quorate.compute import device
 from quorate.infra.state_store.stream import START
 from quorate.models import _reproducible
-from quorate.orchestrator.engine.registration import refusal
+from quorate.orchestrator.engine.effects.older_workers import refusal
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError, ConnectionTooSlow, DataError
 from quorate.schemas.experiment import SiteData

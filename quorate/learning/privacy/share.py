@@ -1,4 +1,4 @@
-"""An owner's share of a running sum, which is its latest update times its weight (see `engine.running_sum`)."""
+"""An owner's share of a running sum, which is its latest update times its weight (`engine.effects.running_sum`)."""
 
 from dataclasses import dataclass
 

@@ -1,0 +1,81 @@
+"""The errors with which a run ends when a round cannot close."""
+
+from collections import Counter
+from collections.abc import Collection
+
+from quorate.infra.terminal.formatting import listed
+from quorate.orchestrator.engine.core import owners
+from quorate.orchestrator.engine.core.state import RunState
+from quorate.schemas.causes import Cause, classify
+from quorate.schemas.errors import QuorumError
+from quorate.schemas.run_records import LedgerEntry
+
+NAMED = 8
+"""Most clients that an error message names."""
+
+
+def too_few_updates(state: RunState, group: str) -> QuorumError:
+    """Return the error for a round below its floor: what was needed, who was asked, and what became of it."""
+    if lacking := sorted(owners.lacking_members(state)):
+        reason = _clause(_commonest_reason(state, lacking))
+        return lacking_member(state, f"no update of {listed(lacking, NAMED)} has counted{reason}")
+    spec = owners.round_numbers(state, group)
+    progress = owners.progress(state, group)
+    ledger = {client: row for client, row in sorted(state.ledger.entries.items()) if state.group_of(client) == group}
+    asked = [f"{client} ({_outcomes(row)})" for client, row in ledger.items()]
+    more = f" and {len(asked) - NAMED} more" if len(asked) > NAMED else ""
+    few = " of too few owners" if progress.clients_needed and progress.accepted >= spec.floor else ""
+    reason = _commonest_reason(state, ledger)
+    hint = "lower rounds.floor, raise rounds.deadline_s, or see in the ledger which owners are lost"
+    needed = max(spec.floor, state.rules.least) if state.rules.experiment.is_protected else spec.floor
+    if needed > spec.floor:
+        hint = "start the absent sites; a new run with use_all_labels: false needs fewer owners"
+    return QuorumError(
+        f"version {state.version + 1} of run {state.rules.run} got {progress.accepted} updates{few}, at least "
+        f"{needed} are needed, and asking {spec.retries} times more did not help; "
+        f"asked so far: {', '.join(asked[:NAMED]) or 'nobody, because none was present'}{more}{_clause(reason)}",
+        hint="" if classify(Cause, reason) is Cause.WITH_ADVICE else hint,
+    )
+
+
+def lacking_member(state: RunState, cause: str) -> QuorumError:
+    """Return the error for a run that cannot make another version with all the members that a mode demands."""
+    run = state.rules.run
+    reason = owners.demand(state).reason
+    rule = state.rules.policy.explain(reason) if reason else "every version needs certain owners"
+    hint = f"its last model is {run}@{state.version}" if state.version else ""
+    return QuorumError(f"run {run}: {rule}, but {cause}", hint=hint)
+
+
+def refused_by_too_many(state: RunState, willing: int, floor: int) -> QuorumError:
+    """Return the error for a run whose remaining owners cannot reach the floor."""
+    site, reason = list(state.refusals().items())[-1]
+    others = f"{willing} other owners cannot reach rounds.floor {floor}"
+    return QuorumError(f"run {state.rules.run}: the {others}, and {site} cannot take part: {reason}")
+
+
+def failed_new_start(state: RunState, cause: str) -> QuorumError:
+    """Return the error for a run that has started anew, and cannot make a version."""
+    run = state.rules.run
+    early = state.first_version - 1
+    hint = f"its early model is {run}@{early}" if early else ""
+    return QuorumError(f"run {run}: its new start has made no version, because {cause}", hint=hint)
+
+
+def _commonest_reason(state: RunState, clients: Collection[str]) -> str:
+    """Why these clients have no accepted update since the last version; empty if nothing is known.
+
+    Tasks that were sent again count too: if no worker can do a task, each says so once, and then it just expires.
+    """
+    problems = (problem for problem in state.problems if problem.client is None or problem.client in clients)
+    reasons = Counter[str](problem.facts["reason"] for problem in problems)
+    return reasons.most_common(1)[0][0][:300] if reasons else ""
+
+
+def _clause(reason: str) -> str:
+    return f"; the reason most often given: {reason}" if reason else ""
+
+
+def _outcomes(row: LedgerEntry) -> str:
+    numbers = {"accepted": row.accepted, "late": row.late, "rejected": row.rejected, "lost": row.lost}
+    return f"{row.asked} times: " + (", ".join(f"{n} {fate}" for fate, n in numbers.items() if n) or "no answer yet")

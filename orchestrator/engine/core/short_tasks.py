@@ -1,0 +1,70 @@
+"""Gives a slow owner a portion of a task, so that its update arrives with the others' (`rounds.short_tasks`).
+
+As in FedCompass (Li et al., arXiv 2309.14675), the number of local steps follows each owner's measured speed. Here the
+first task is whole, and so are the tasks of at least half of the owners and half of the images. So owners of similar
+speed train as in synchronous rounds.
+"""
+
+from bisect import bisect_left
+from itertools import accumulate
+
+from quorate.orchestrator.engine.core.facts import Timed
+from quorate.orchestrator.engine.core.state import RunState
+from quorate.schemas import releases
+from quorate.schemas.messages import SHORTEST_SHARE, Portion
+from quorate.schemas.run_records import OpenTask, Pace
+
+LEAST_TRAINING = 0.5
+"""A task trains at least this share of the time that its other work takes. Fewer steps would hardly shorten it."""
+
+
+def with_portions(state: RunState, tasks: tuple[OpenTask, ...]) -> tuple[OpenTask, ...]:
+    """Return the training tasks with their portions. One that several owners share gets none, and stays whole."""
+    if not state.spec.short_tasks:
+        return tasks
+    older = {d.site for d in state.descriptions if d.site and not releases.SHORT_TASKS.is_known_to(d.release)}
+    usual_s = _usual_s(state)
+    return tuple(
+        task if task.site in older or len(task.clients) > 1 else _shortened(state, task, usual_s) for task in tasks
+    )
+
+
+def _usual_s(state: RunState) -> float:
+    """The time within which half of the online owners, with half of their images, do a whole task.
+
+    Short tasks for an owner with most of the images doubled FedCLIP's rounds, and cost accuracy.
+    """
+    offline = state.offline_sites()
+    online = (pace for client, pace in state.paces.items() if state.roster.sites.get(client) not in offline)
+    paces = sorted(online, key=lambda pace: pace.usual_s)
+    weights = list(accumulate(pace.weight for pace in paces))
+    return paces[max((len(paces) - 1) // 2, bisect_left(weights, weights[-1] / 2))].usual_s if paces else 0.0
+
+
+def _shortened(state: RunState, task: OpenTask, usual_s: float) -> OpenTask:
+    """The task is whole, unless its owner would then miss the grace period. usual_s: what the others need for one."""
+    pace = state.paces.get(task.clients[0])
+    if pace is None or not pace.steps_s or pace.usual_s <= usual_s + state.spec.grace_after(usual_s):
+        return task.model_copy(update={"portion": Portion()})
+    seconds = max(usual_s - pace.other_s, LEAST_TRAINING * pace.other_s)
+    share = round(min(1.0, max(SHORTEST_SHARE, seconds / pace.steps_s)), 2)
+    portion = Portion(start=pace.position, share=share) if share < 1 else Portion()
+    return task.model_copy(update={"portion": portion})
+
+
+def pace_after(state: RunState, timed: Timed) -> Pace | None:
+    """Return what an accepted update shows of its owner's speed; None if it shows nothing."""
+    portion = timed.task.portion
+    client = timed.result.client
+    if portion is None or not timed.result.steps:
+        return None
+    training_s = timed.seconds if timed.is_simulated else min(timed.seconds, timed.result.training_s)
+    before = state.paces.get(client, Pace())
+    keeps_earlier = state.rules.experiment.switches.tolerates_slow_tasks  # see `Pace.usual_s`
+    return Pace(
+        steps_s=training_s / portion.share,
+        other_s=timed.seconds - training_s,
+        weight=sum(site.clients[client].train for site in state.descriptions if client in site.clients),
+        position=round(before.position + portion.share, 2),
+        earlier_s=(before.whole_s or None) if keeps_earlier else None,
+    )

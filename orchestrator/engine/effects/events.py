@@ -1,0 +1,98 @@
+"""The facts and warnings that the journal gets about the sites, at the start and when one joins later."""
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Any
+
+from quorate.learning.method import Method
+from quorate.orchestrator.experiment import vote_rules
+from quorate.orchestrator.experiment.plan import Plan
+from quorate.orchestrator.experiment.starting_model import split_warnings
+from quorate.orchestrator.experiment.unused_keys import owner_count_warnings
+from quorate.orchestrator.privacy.budget import group_epsilon
+from quorate.orchestrator.simulation.simulator import Simulator
+from quorate.schemas._site_classes import lone_class_warnings
+from quorate.schemas.experiment import Setting
+from quorate.schemas.from_events._image_sets import digests
+from quorate.schemas.messages import Description
+from quorate.schemas.run_records import OpenTask
+from quorate.schemas.scores.untested import SiteTest
+
+
+def adapters(method: Method, clients: Iterable[str]) -> dict[str, dict[str, str]]:
+    """The fact `adapters`: the name of each client's adapter. No such fact if all clients train the same."""
+    named = {client: name for client in clients if (name := method.adapter_of(client))}
+    return {"adapters": named} if named else {}
+
+
+def site_warnings(plan: Plan, found: Description) -> Iterator[str]:
+    """What the description of a site, or of the pool, means for test images and for the privacy budget."""
+    yield from split_warnings(found.split_changes, found.site)
+    budget, clients = plan.privacy_budget, sum(split.train > 0 for split in found.clients.values())
+    if budget and found.site and clients > 1:
+        whole = group_epsilon(budget.spent(budget.participations, budget.spec.clip), clients)
+        yield (
+            f"epsilon {budget.spec.epsilon:g} holds for each owner, but site {found.site} takes part as {clients} "
+            f"owners: for all its images together epsilon is up to {whole:g}"
+        )
+
+
+def _tests(descriptions: Iterable[Description]) -> dict[str, dict[str, Any]]:
+    """The fact `tests`."""
+    tests = {d.site or "": SiteTest(classes=d.classes, review=d.review, gaps=d.gaps) for d in descriptions}
+    return {"tests": {site: test.model_dump(mode="json", exclude_defaults=True) for site, test in tests.items()}}
+
+
+def described_facts(
+    plan: Plan,
+    setting: Setting,
+    descriptions: Collection[Description],
+    missing: Iterable[OpenTask],
+    simulator: Simulator,
+) -> dict[str, Any]:
+    """What the event `described` says. missing: the tasks of the sites that have not answered."""
+    clients = {c: s.model_dump() for d in descriptions for c, s in d.clients.items()}
+    classes = {found.site: found.classes for found in descriptions if found.site}
+    return {
+        "clients": clients,
+        "held_out": sorted({h for d in descriptions for h in d.held_out}),
+        "skipped": {d.site or "pool": d.skipped for d in descriptions if d.skipped},
+        "domains": {c: names for d in descriptions for c, names in d.domains.items()},
+        "classes": setting.classes,
+        "fingerprint": setting.fingerprint,
+        "unknown": simulator.unknown(clients),
+        "missing": sorted(task.site or "pool" for task in missing),
+        **({"same_members": True} if plan.straggler_policy.has_same_members else {}),
+        **adapters(plan.method, clients),
+        **digests(setting.split),
+        **({"site_classes": classes} if classes else {}),
+        **_tests(descriptions),
+    }
+
+
+def first_warnings(plan: Plan, descriptions: Collection[Description]) -> Iterator[str]:
+    """What the descriptions at the start of a run give reason to warn of."""
+    for found in descriptions:
+        yield from site_warnings(plan, found)
+    classes = {found.site: found.classes for found in descriptions if found.site}
+    are_labels = plan.experiment.objective == "multi_label"
+    yield from lone_class_warnings(classes, plan.experiment.model.classes, are_labels=are_labels)
+    yield from vote_rules.warnings(plan, vote_rules.of_descriptions(descriptions))
+    yield from vote_rules.codec_warnings(plan)
+    yield from owner_count_warnings(plan, len(vote_rules.of_descriptions(descriptions)))
+    older = [found.site or "the pool" for found in descriptions if not found.flags]
+    if older and plan.has_outline and not plan.experiment.privacy:
+        yield f"this model cannot flag unfamiliar images: a new run needs Quorate 0.9 or later at {', '.join(older)}"
+
+
+def late_site_warnings(plan: Plan, descriptions: Sequence[Description]) -> Iterator[str]:
+    """What to warn of when the last of these sites has just joined."""
+    yield from site_warnings(plan, descriptions[-1])
+    before = vote_rules.of_descriptions(descriptions[:-1])
+    yield from vote_rules.warnings(plan, vote_rules.of_descriptions(descriptions), before)
+
+
+def site_facts(site: str, found: Description) -> dict[str, Any]:
+    """What the event `joined` says of a site."""
+    clients = {client: split.model_dump() for client, split in found.clients.items()}
+    facts = {"site": site, "held_out": sorted(found.held_out), "domains": found.domains, "clients": clients}
+    return facts | _tests([found])

@@ -1,0 +1,197 @@
+"""What the start works out between its stages: the setting that the sites agree on, and the model of version 0."""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+
+from quorate.learning.method import State
+from quorate.orchestrator.engine.core.descriptions import CheckedDescriptions, classes_of
+from quorate.orchestrator.engine.core.start import active_clients, start_of
+from quorate.orchestrator.engine.effects import running_sum, sum_width
+from quorate.orchestrator.engine.effects.context import Context
+from quorate.orchestrator.engine.effects.continuation import Continuation
+from quorate.orchestrator.engine.effects.events import described_facts, first_warnings
+from quorate.orchestrator.engine.effects.first_estimate import checked_estimate
+from quorate.orchestrator.engine.effects.first_state import read_first_state
+from quorate.orchestrator.engine.effects.older_workers import dispensable_needs
+from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules, masked_folds, starting_model
+from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
+from quorate.orchestrator.experiment.renamed_classes import Renames
+from quorate.schemas.errors import ConfigError, RunFailed
+from quorate.schemas.experiment import Setting
+from quorate.schemas.messages import BlobRef, Description
+from quorate.schemas.names import unknown_names
+from quorate.schemas.objective import FEWEST_CLASSES
+from quorate.schemas.run_records import OpenTask
+from quorate.schemas.splits import EarlierRun
+from quorate.schemas.worker_needs import Need
+
+LARGEST_STATE = 4 * 1024**3
+"""Bytes of the tensors of version 0: adapters, or all of a CLIP."""
+
+MOST_WARNINGS = 20
+"""The most warnings of the worker that makes version 0 that are recorded."""
+
+MOST_NAMED = 8
+"""Most clients that an error message names."""
+
+
+@contextmanager
+def failing_the_run(context: Context) -> Iterator[None]:
+    """In this block, a mistake in the experiment raises RunFailed, so that the run records it."""
+    try:
+        yield
+    except ConfigError as e:
+        raise RunFailed(f"run {context.run}: {e.message}", hint=e.hint) from None
+
+
+def earlier_run(context: Context) -> EarlierRun | None:
+    """Return the run that the experiment starts from."""
+    with failing_the_run(context):
+        return starting_model.earlier_run(context.plan.experiment)
+
+
+# --- the setting
+
+
+def simpler_setting(context: Context, checked: CheckedDescriptions) -> Setting | None:
+    """Return a setting with which the sites must describe their data again; None if this one suits them."""
+    return _for_older_sites(context, checked) or _without_folds(context, checked)
+
+
+def _for_older_sites(context: Context, checked: CheckedDescriptions) -> Setting | None:
+    """The setting without what older sites lack, if they can then take part. Records what that costs."""
+    setting = context.plan.first_setting
+    sites: dict[Need, list[str]] = defaultdict(list)
+    for site, reason in checked.refused.items():
+        for need in dispensable_needs(reason, setting):
+            sites[need].append(site)
+    for need, older in sites.items():
+        setting = need.without(setting) or setting
+        record = context.note if need.is_harmless else context.warn
+        record(f"{need.loss}: {', '.join(older)} must be upgraded for {need.name}")
+    return setting if sites else None
+
+
+def _without_folds(context: Context, checked: CheckedDescriptions) -> Setting | None:
+    """The setting without `use_all_labels`, if the sites' data do not suit it. Records why."""
+    experiment = context.plan.experiment
+    with failing_the_run(context):
+        classes = len(starting_model.classes_of(experiment, classes_of(checked.fitting)))
+    owners = [split for site in checked.fitting for split in (site.clients | site.held_out).values()]
+    if reason := fold_rules.against_auto(experiment, owners, classes, earlier_run(context)):
+        context.note(f"{fold_rules.PLAIN_SPLIT}: {reason}")
+    elif reason := context.plan.against_folds(checked.fitting, classes):
+        context.warn(f"{fold_rules.PLAIN_SPLIT}: {reason}")
+    plain = experiment.with_all_labels(False)
+    return context.plan.first_setting.model_copy(update={"experiment": plain}) if reason else None
+
+
+def agree(context: Context, descriptions: tuple[Description, ...]) -> Setting:
+    """Return the classes and the backbone of the run. Raises RunFailed if there is no common one."""
+    plan = context.plan
+    fingerprints = sorted({site.fingerprint for site in descriptions})
+    if len(fingerprints) > 1:
+        hint = "same weights, architecture and preprocessing are needed everywhere"
+        raise RunFailed(f"run {context.run}: the workers hold {len(fingerprints)} different backbones", hint=hint)
+    with failing_the_run(context):
+        constant_rules.check_owners(plan, active_clients(context.state, descriptions))
+        classes, left_out = _common_classes(context, descriptions)
+    return Setting(
+        experiment=plan.sealed_experiment,
+        classes=classes,
+        fingerprint=fingerprints[0],
+        split=None if plan.experiment.sites else descriptions[0].split,
+        earlier=earlier_run(context) if plan.experiment.sites else None,
+        flags=plan.has_outline and all(site.flags for site in descriptions),
+        left_out_labels=left_out,
+        penalty_unit=plan.penalty_unit,
+        constants_once=plan.constants_once,
+    )
+
+
+def _common_classes(context: Context, descriptions: tuple[Description, ...]) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """The classes of the run, and the labels that it leaves out."""
+    experiment = context.plan.experiment
+    least = FEWEST_CLASSES[experiment.objective]
+    known = starting_model.read(experiment.start_from).facts.classes if experiment.start_from else ()
+    renamed = Renames.of(experiment, known, descriptions).clear
+    offered = starting_model.classes_of(experiment, classes_of(descriptions), renamed) if least else ()
+    left_out = label_rules.left_out(experiment, descriptions, offered)
+    classes = tuple(name for name in offered if name not in unknown_names(left_out, [*known, *renamed.values()]))
+    if len(classes) < least:
+        holders = "sites" if experiment.sites else "data"
+        raise RunFailed(f"run {context.run}: the {holders} have {len(classes)} class, at least {least} are needed")
+    return classes, left_out
+
+
+def record_described(
+    context: Context, setting: Setting, descriptions: tuple[Description, ...], missing: Collection[OpenTask]
+) -> tuple[Description, ...]:
+    """Record what the sites hold. Returns the descriptions without their large parts, as commits repeat them."""
+    plan = context.plan
+    warnings = (*label_rules.warnings(setting), *first_warnings(plan, descriptions))
+    descriptions = tuple(site.model_copy(update={"split": None, "client_classes": {}}) for site in descriptions)
+    facts = described_facts(plan, setting, descriptions, missing, context.simulator)
+    context.journal.record("described", context.clock.now(), 0, **facts)
+    for reason in (*warnings, *running_sum.warnings(plan, descriptions)):
+        context.warn(reason)
+    if text := masked_folds.about_first_sum(plan.experiment, plan.least_for_folds):
+        context.note(text)
+    if plan.members:
+        demanding = ", ".join(str(site.site) for site in descriptions if site.same_members)
+        context.note(f"every round waits for all sites, because of policy.same_members at {demanding}")
+    return descriptions
+
+
+# --- the model
+
+
+def read_model(context: Context, blob: BlobRef) -> State:
+    """Return version 0 as a worker has made it: the tensors of each group, and its clients. Raises RunFailed."""
+    plan = context.plan
+    model, warnings = read_first_state(context.runtime.blobs, context.run, blob, LARGEST_STATE)
+    for warning in (*warnings[:MOST_WARNINGS], *plan.warnings, *privacy_warnings(plan)):
+        context.warn(warning[:1000])
+    _check_clients(context, model.assignment)
+    return model
+
+
+def _check_clients(context: Context, assignment: Mapping[str, str]) -> None:
+    """Raises RunFailed if the method names clients that nobody has; warns if a missing site may have them."""
+    state = context.state
+    clients = sorted({client for site in state.descriptions for client in (*site.clients, *site.held_out)})
+    if not (unknown := sorted(assignment.keys() - {*clients, *state.joined_sites()})):
+        return
+    reason = f"the method's parameters name the owner {unknown[0]}, which nobody has"
+    if not start_of(state).absent:
+        more = ", ..." if len(clients) > MOST_NAMED else ""
+        raise RunFailed(f"run {context.run}: {reason}", hint=f"there are {', '.join(clients[:MOST_NAMED])}{more}")
+    context.warn(reason)
+
+
+def start_from(context: Context, model: State, agreed: Setting) -> tuple[State, dict[str, BlobRef]]:
+    """Return version 0 with the model of an earlier run, and that model for the comparison. Raises RunFailed."""
+    if agreed.experiment.start_from is None:
+        return model, {}
+    continuation = Continuation(model, agreed, context.plan.method, context.state.descriptions, context.commits)
+    with failing_the_run(context):
+        continued = continuation.state()
+        continuation.record(context.journal, context.clock)
+        return continued, continuation.put_earlier_models()
+
+
+def prepare_sums(context: Context, model: State) -> State:
+    """Return version 0 with the scale and the width of its masked sums, and record the size of the run."""
+    plan = context.plan
+    descriptions = context.state.descriptions
+    key_holder = context.runtime.key_holder
+    model = replace(model, server=model.server | running_sum.first_tensors(plan, descriptions))
+    model, warning = sum_width.choose(plan, model, descriptions, key_holder)
+    if warning:
+        context.warn(warning)
+    with failing_the_run(context):  # the key holder may not take updates of this size
+        if text := checked_estimate(plan, model, descriptions, key_holder):
+            context.note(text)
+    return model
