@@ -1,0 +1,189 @@
+"""What a seed draws. All times are seconds."""
+
+from dataclasses import dataclass, replace
+from functools import cache
+from math import inf
+from random import Random
+
+from quorate.orchestrator.engine.core.rules import Rules
+from quorate.orchestrator.engine.modes import Setup, early_start, same_members
+from quorate.orchestrator.experiment.plan import Plan, load_plan
+from quorate.schemas.experiment import Experiment
+from quorate.schemas.messages import Description, Split
+from tests.support.states import NoSimulation
+
+RUN = "r"
+CLASSES = ("cat", "dog")
+KINDS = ("no modes", "plain", "masked", "same members", "demanded members", "early start", "privacy")
+MASKED = ("masked", "same members", "demanded members")
+HABITS = ("slow", "slow", "away", "dead", "late", "refusing", "pending", "twice", "failing", "faulty")
+LONG_PAUSE_S = 200
+"""Longer than any site stays away that returns."""
+
+
+@dataclass(frozen=True)
+class Habits:
+    """How a site behaves."""
+
+    task_s: tuple[int, ...] = (1,)  # each training task takes one of these
+    encode_s: int = 1
+    away: tuple[float, float] = (inf, inf)  # from when until when it has no worker
+    pending: tuple[float, float] = (inf, inf)  # from when until when its owner has not approved the run
+    refuses_from: float = inf
+    repeats: float = 0.0  # the share of its answers that arrive twice
+    fails: float = 0.0  # the share of its attempts that fail
+    faulty: float = 0.0  # the share of its updates that the loop rejects
+
+    @property
+    def is_dependable(self):
+        """Whether it always returns, and then does its tasks well and in time."""
+        is_dead_for_good = self.away[0] < self.away[1] == inf
+        is_slow = max(self.task_s) > 1
+        return not (is_dead_for_good or is_slow or self.refuses_from < inf or self.fails or self.faulty)
+
+
+@dataclass(frozen=True)
+class Scenario:
+    """A run and its troubles.
+
+    has_start: otherwise version 0 and its scores are there already, which saves time.
+    encodes: the start has a stage for that. crashes: how often the loop does at most.
+    """
+
+    kind: str
+    plan: Plan
+    descriptions: dict[str, Description]
+    habits: dict[str, Habits]
+    has_start: bool
+    encodes: bool
+    crashes: int
+
+    @property
+    def must_finish(self):
+        """Whether the run has no excuse to fail."""
+        is_patient = self.plan.experiment.pause_s == LONG_PAUSE_S
+        return is_patient and all(habits.is_dependable for habits in self.habits.values())
+
+    def rules(self, descriptions=()):
+        """The rules of the run, once it has begun with these sites."""
+        plan = self.plan.among(descriptions)
+        setup = Setup(plan, blobs=None, is_starting=False)
+        privacy = plan.experiment.privacy
+        return Rules(
+            RUN,
+            plan.experiment,
+            plan.straggler_policy,
+            plan.selector,
+            NoSimulation(),
+            modes=() if self.kind == "no modes" else (*early_start.modes(setup), *same_members.modes(setup)),
+            least=plan.least,
+            max_updates=privacy.participations if privacy else None,
+            is_incremental=plan.method.traits.incremental,
+            keeps_latest=plan.experiment.rounds.keep_latest,
+        )
+
+    def __str__(self):
+        experiment = self.plan.experiment.model_dump(exclude_unset=True)
+        sites = (f"{list(self.descriptions[site].clients)}: {habits}" for site, habits in self.habits.items())
+        return "\n".join([f"{self.kind}: {experiment}", *sites])
+
+
+def draw(random: Random, scale: int) -> Scenario:
+    """scale: multiplies the versions, the troubles and the crashes."""
+    kind = random.choice(KINDS)
+    sites = "abcde"[: random.choice((3, 3, 3, 3, 3, 4, 4, 5))]
+    descriptions = {site: _description(site, has_two_owners=random.random() < 0.1) for site in sites}
+    has_start = kind == "early start" or random.random() < 0.2
+    encodes = kind == "early start" or (has_start and random.random() < 0.2)
+    habits = _habits(random, sites, scale, latest=scale * (6 if has_start else 3))
+    special = random.choice(sites)
+    if kind == "demanded members":
+        descriptions[special] = descriptions[special].model_copy(update={"same_members": True})
+    if kind == "early start":
+        habits[special] = replace(habits[special], encode_s=random.choice((15, 20, 60)))
+    experiment = _experiment(random, kind, descriptions, scale)
+    plan = replace(_plugins(experiment.method.name), experiment=experiment)
+    return Scenario(
+        kind, plan, descriptions, habits, has_start, encodes, crashes=scale * random.choice((0, 1, 1, 1, 3))
+    )
+
+
+@cache
+def _plugins(method):
+    return load_plan(Experiment.model_validate({"name": RUN, "sites": ["a"], "method": {"name": method}}))
+
+
+@cache
+def _description(site, *, has_two_owners):
+    owners = (f"{site}.1", f"{site}.2") if has_two_owners else (site,)
+    clients = dict.fromkeys(owners, Split(train=5, test=1))
+    return Description(site=site, clients=clients, classes=CLASSES, fingerprint="clip")
+
+
+def _experiment(random, kind, descriptions, scale):
+    is_incremental = kind == "same members" or (kind == "plain" and random.random() < 0.3)
+    owners = sum(len(description.clients) for description in descriptions.values())
+    values = {
+        "name": RUN,
+        "seed": random.randrange(100),
+        "sites": list(descriptions),
+        "method": {"name": "logistic" if is_incremental else "fedavg"},
+        "rounds": {"versions": scale * random.choice((2, 2, 2, 3)), **_rounds(random, kind, owners, is_incremental)},
+        "start_s": random.choice((20, 100, 600)),
+        "pause_s": random.choice((0, 40, LONG_PAUSE_S, LONG_PAUSE_S)),
+        "secure_aggregation": kind in MASKED,
+    }
+    if kind == "privacy":
+        values["privacy"] = {"epsilon": 1, "participations": random.randint(1, 3)}
+    if kind == "early start" or random.random() < 0.7:
+        values["defaults"] = "0.38"
+    return Experiment.model_validate(values)
+
+
+def _rounds(random, kind, owners, is_incremental):
+    is_protected = kind in (*MASKED, "privacy")
+    starts_early = kind == "early start"
+    needs_all = "members" in kind or starts_early
+    in_flight = owners if needs_all else random.choice((owners, owners, owners - 1))
+    floor = random.randint(2 if is_protected else 1, max(2, in_flight - 1))
+    refills = not (is_protected or is_incremental or starts_early) and random.random() < 0.3
+    min_updates = random.randint(1 if starts_early else 0, 2) if starts_early or random.random() < 0.7 else 0
+    return {
+        "in_flight": in_flight,
+        "floor": floor,
+        "quorum": random.randint(floor, max(floor, in_flight - 2) if starts_early else in_flight),
+        "deadline_s": random.choice((10, 20)),
+        "grace_factor": random.choice((0, 0, 1)),
+        "max_staleness": random.randint(1 if starts_early else 0, 2),
+        "min_updates": min_updates,
+        "refill": "at_arrival" if refills else "at_close",
+        "retries": random.randint(0, 2),
+        "clients_per_task": random.randint(1, 2),
+        "keep_latest": not (is_protected or is_incremental or refills) and random.random() < 0.4,
+        "tolerance": 0.1 if min_updates and random.random() < 0.3 else None,
+        "restart": starts_early,
+    }
+
+
+def _habits(random, sites, scale, latest):
+    """latest: when a trouble begins at the latest, so that the run is not over by then."""
+    habits = dict.fromkeys(sites, Habits())
+    for name in random.choices(HABITS, k=random.randint(1, 3 * scale)):
+        site = random.choice(sites)
+        habits[site] = replace(habits[site], **_habit(random, name, begin=random.randint(1, latest)))
+    return habits
+
+
+def _habit(random, name, begin):
+    length = random.choice((5, 12, 30, 100))
+    return {
+        "slow": {"task_s": (1, 4, length, length)},
+        "away": {"away": (begin, begin + length)},
+        "dead": {"away": (begin, inf)},
+        "late": {"away": (0, length)},
+        "refusing": {"refuses_from": begin},
+        "pending": {"pending": (begin, begin + length)},
+        "twice": {"repeats": 0.7},
+        "failing": {"fails": 0.5},
+        "faulty": {"faulty": 0.4},
+    }[name]
