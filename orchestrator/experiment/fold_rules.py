@@ -14,7 +14,7 @@ from quorate.schemas.messages import Description, Split
 from quorate.schemas.splits import EarlierRun
 
 MASKS_NEED_FOLDS = "masks hide the sums of a fold only if all owners add to them"
-PLAIN_SPLIT = "all owners keep the split 60/20/20"
+PLAIN_SPLIT = "all owners keep the plain split, without folds"
 WITHOUT_ALL_LABELS = "a new run with use_all_labels: false can take it"
 
 MOST_MASKED_CLASSES = 12

@@ -23,7 +23,7 @@ from quorate.reports import _sections, retrieval
 from quorate.reports._tables import COLUMNS, WITHIN_OWNERS
 from quorate.reports.next_steps import has_untrained_shared
 from quorate.reports.screen import HEIGHT, Step, screen
-from quorate.schemas.events import WaitingEvent, exposures_in
+from quorate.schemas.events import COARSE_NUMBERS, WaitingEvent, exposures_in
 from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
 from quorate.schemas.from_events.timeline import RunTimeline
@@ -49,7 +49,7 @@ def lines(report: Report, steps: Sequence[Step], width: int, facts: Sequence[str
         head += ["", *retrieval.short_table(report.retrieval.main, COLUMNS[_scored_with(report, method)])]
     joining = [*_questions(report, method), *(line for text in _legend(report) for line in wrapped(text, width, "  "))]
     doubts, more = worries(report), f"quorate report {report.run} --verbose"
-    kept = min(len(report.exposures), _MOST_EXPOSURES) + 1
+    kept = min(len(report.exposures), _MOST_EXPOSURES) + len(_about_last_bits(report)) + 1
     whole = screen([head, joining], doubts, steps, width, more, kept=kept)
     if len(whole) > HEIGHT and (report.retrieval or any(_over_all_images(report))):  # they replace the second step
         return screen([head, joining], doubts, steps[:1], width, more, kept=kept)
@@ -187,10 +187,17 @@ def worries(report: Report) -> list[str]:
         for section in _sections.sections(report)
     }
     keys = ("exposed", "early", "review", "missing", "trust", "untested", "private")
-    first = [*(sentence for key in keys for sentence in said.pop(key, [])), *report.warnings]
+    last_bits = _about_last_bits(report)
+    first = [*last_bits, *(sentence for key in keys for sentence in said.pop(key, []))]
+    first += (warning for warning in report.warnings if warning not in last_bits)
     if skipped := sum(report.skipped.values()):
         first.append(f"left out {counted(skipped, 'file')} that cannot be read as images")
     return [*first, *(sentence for sentences in said.values() for sentence in sentences)]
+
+
+def _about_last_bits(report: Report) -> list[str]:
+    """The warnings that older workers have weakened the masks. Like exposures, they never give way."""
+    return [warning for warning in report.warnings if COARSE_NUMBERS in warning]
 
 
 def protection(report: Report, promised: str) -> list[str]:

@@ -1,10 +1,12 @@
 """A masked run has folds only if each class has three sites in every fold of every sum."""
 
 import shutil
+from math import inf
 from pathlib import Path
 
 import pytest
 import torch
+from structlog.testing import capture_logs
 
 import quorate
 from quorate.orchestrator.storage.commits import Commits
@@ -56,7 +58,7 @@ def simulated(root, **changes):
 
 
 def why_no_folds(warnings):
-    (reason,) = (warning for warning in warnings if "keep the split" in warning)
+    (reason,) = (warning for warning in warnings if "keep the plain split" in warning)
     return reason
 
 
@@ -138,12 +140,47 @@ def test_an_older_site_has_none(monkeypatch):
     assert "east must be upgraded" in why_no_folds(at_sites(images()).report.warnings)
 
 
-def test_an_older_loop_is_not_told(monkeypatch):
+def send_as_0_38(monkeypatch):
     handle = Worker.handle
     monkeypatch.setattr(Worker, "handle", lambda worker, text: handle(worker, text, "0.38.0"))
+
+
+def test_an_older_loop_is_not_told(monkeypatch):
+    send_as_0_38(monkeypatch)
     at_sites(images(east=1))
-    told = first_description("east")
-    assert "filled_folds" not in told and not told["gaps"]["one_fold"]
+    assert all("filled_folds" not in first_description(site) for site in SITES)
+    assert not first_description("east")["gaps"]["one_fold"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_masked", [True, False])
+def test_a_site_with_a_rare_class_offers_an_older_loop_no_masked_folds(monkeypatch, is_masked):
+    send_as_0_38(monkeypatch)
+    with capture_logs() as logs:
+        report = at_sites(images(east=1), secure_aggregation=is_masked).report
+    offering = {site for site in SITES if "cross_validated" in first_description(site)["clients"][site]}
+    reasons = [line["reason"] for line in logs if "plain split" in line["event"]]
+    assert report.status == "finished" and set(SITES) - offering == ({"east"} if is_masked else set())
+    assert ["green" in reason for reason in reasons] == [True] * is_masked
+
+
+@pytest.mark.slow
+def test_a_begun_run_of_an_older_loop_keeps_its_folds_and_the_ledger_warns(monkeypatch):
+    federation = Federation(Path.cwd(), images(FOUR, west=1))
+    experiment = federated({"versions": 3, "in_flight": 4}, **FOLDED, sites=FOUR)
+    federation.stop_at(experiment, 1)
+    send_as_0_38(monkeypatch)
+    first_task = next(task for site, task in federation.done if site == "west")
+    federation.queues["west"].insert(0, (first_task, inf))
+    report = federation.run(experiment).report
+    assert report.status == "finished" and set(report.cross_validated) == set(FOUR)
+    warned = [(site, record.exposure) for site in FOUR for record in Ledger(Path(site)).records(print)]
+    assert [site for site, exposure in warned if "green" in exposure and "per fold" in exposure] == ["west"]
+
+
+@pytest.mark.slow
+def test_the_reason_for_no_folds_names_no_shares_because_a_site_may_have_its_own_split():
+    assert "60/20/20" not in why_no_folds(at_sites(images(east=1)).report.warnings)
 
 
 @pytest.mark.slow
@@ -196,8 +233,8 @@ def test_a_late_site_cannot_take_the_place_of_one_that_hides_a_class(green, poli
 def test_check_says_beforehand_what_a_simulation_does(green):
     asked = simulated(images(east=green))
     report = quorate.run(asked, verbose=False).details
-    said = [warning for warning in quorate.check(asked).warnings if "keep the split" in warning]
-    assert said == [warning for warning in report.warnings if "keep the split" in warning]
+    said = [warning for warning in quorate.check(asked).warnings if "keep the plain split" in warning]
+    assert said == [warning for warning in report.warnings if "keep the plain split" in warning]
     assert bool(said) != bool(report.cross_validated) == (green == FOLDS)
 
 

@@ -148,7 +148,8 @@ def test_auto_is_settled_by_the_images_of_the_sites_which_never_see_it(most, tes
     monkeypatch.setattr(fold_rules, "MOST_CROSS_VALIDATED", most)
     federation = Federation(tmp_path)
     first = federation.run(**AUTO)
-    assert ("all owners keep the split 60/20/20: 60 images gain little from folds" in notes(first)) == (most < 60)
+    said = "all owners keep the plain split, without folds: 60 images gain little from folds"
+    assert (said in notes(first)) == (most < 60)
     monkeypatch.setattr(fold_rules, "MOST_CROSS_VALIDATED", 119 - most)  # a run that goes on keeps its choice
     outcome = federation.run(**AUTO | {"rounds": ROUNDS | {"versions": 3}})
     assert outcome.report.version == 3 and not any("split" in warning for warning in outcome.report.warnings)

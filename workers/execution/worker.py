@@ -63,6 +63,7 @@ from quorate.workers.execution.head_start import HeadStart
 from quorate.workers.execution.heartbeat import StallDetector, beating, report
 from quorate.workers.execution.needed_features import needs_of
 from quorate.workers.execution.private_state import PrivateBlobs, PrivateFiles, PrivateStore
+from quorate.workers.execution.rare_classes import fold_exposure, keeps_plain_split
 from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.site import Site
 from quorate.workers.execution.site_capacity import check_capacity
@@ -371,7 +372,13 @@ class Worker:
                 training_device.check(setting.experiment)
         if self._gate and task.clients:
             self._gate.admit_owners(self._present(task), [s.client for s in task.clients if task.kind == "train"])
+            if task.kind == "train":
+                self._warn_of_folds(self._gate, task, setting)
         return setting, method
+
+    def _warn_of_folds(self, gate: Gate, task: Task, setting: Setting) -> None:
+        if exposure := fold_exposure(setting.experiment, self._resources.owners_in(task), self._sender):
+            gate.record_exposures(task.run, [exposure])
 
     def _present(self, task: Task) -> Iterator[Owner]:
         """The owners of a task, without the images that were deleted since the run began."""
@@ -398,6 +405,9 @@ class Worker:
             load("quorate.learning.methods", experiment.method, allowed=self._resources.allowed)
         activity.report("listing files")
         owners, record, changes = self._resources.begin(setting, task.run)
+        if self.site and keeps_plain_split(self.site, task.run, setting, owners, sender):
+            plain = setting.model_copy(update={"experiment": experiment.with_all_labels(False)})
+            owners, record, changes = self._resources.begin(plain, task.run)
         activity.report("loading the backbone")
         if self.site and releases.LONG_LISTINGS.is_known_to(sender):  # such a run has waited while the listing advanced
             self._blobs.start_task(task.deadline_s, task.deadline_key)

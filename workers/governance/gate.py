@@ -71,14 +71,18 @@ class Gate:
             self._facts = {"run": task.run, "task_id": task.task_id, "kind": task.kind, "version": task.base}
 
     def hear(self, task: Task) -> None:
+        """Record the exposures of which the task gives notice."""
+        self.record_exposures(task.run, task.notice.exposures if task.notice else ())
+
+    def record_exposures(self, run: str, exposures: Iterable[str]) -> None:
         """Record and log each way in which the run's sums single this site out, once."""
-        said = [(task.run, exposure) for exposure in task.notice.exposures] if task.notice else []
+        said = [(run, exposure) for exposure in exposures]
         if self._told.issuperset(said):
             return
         try:
             self._record_exposures(said)
         except LedgerError:
-            for run, exposure in filterfalse(self._told.__contains__, said):  # a notice may not come again
+            for _, exposure in filterfalse(self._told.__contains__, said):  # a notice may not come again
                 log.error("the ledger lacks that the masked sums single this site out", run=run, reason=exposure)
             raise
 

@@ -76,6 +76,16 @@ def filled_folds(owners: Owners) -> dict[str, tuple[str, ...]]:
     return {name: _filling_classes(owner) for name, owner in owners.clients.items()}
 
 
+def unfilled_classes(owners: Owners) -> list[str]:
+    """Return the classes that are in some folds, although no client has them in all of its folds."""
+    clients = [owner for owner in owners.clients.values() if owner.images.objective != "captions"]
+    in_folds: set[str] = set()
+    for owner in clients:
+        for fold in owner.parts.folds:
+            in_folds.update(compress(owner.images.classes, _class_counts(owner.images, fold) > 0))
+    return sorted(in_folds.difference(*map(_filling_classes, clients)))
+
+
 def _filling_classes(owner: Owner) -> tuple[str, ...]:
     if not owner.parts.folds or owner.images.objective == "captions":
         return ()
