@@ -65,7 +65,7 @@ FOLD_DOUBT = VISITOR_COUNTS = Since("0.33")
 TIME_LEFT = SITE_RELEASE = Since("0.36")
 POOL_RELEASE = Since("0.37")
 RECALLS = Since("0.38")
-FILLED_FOLDS = Since("0.39")
+FILLED_FOLDS = Since("0.39")  # and a site with a rare class keeps its plain split
 
 # What a stored run has done. The report of an older one stays as it was.
 CONSTANTS_ONCE = Since("0.31")

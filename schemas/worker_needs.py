@@ -142,7 +142,7 @@ NEEDS = (
         Since("0.10"),
         lambda s: s.experiment.use_all_labels,
         without=_turning_off("experiment.use_all_labels"),
-        loss="all owners keep the split 60/20/20",
+        loss="all owners keep the plain split, without folds",
     ),
     Need("evaluate.error_rate", Since("0.9"), lambda s: s.experiment.evaluate.error_rate),
     Need("model.inner_blocks", Since("0.8"), lambda s: s.experiment.model.inner_blocks),

@@ -251,7 +251,8 @@ def test_with_a_site_of_an_earlier_release_all_keep_their_split(tmp_path, monkey
     monkeypatch.setattr(Federation, "send", first_one_last)
     outcome = Federation(tmp_path).run(evaluate={"alone": False}, **AT_SITES)
     assert outcome.report.status == "finished" and images_tested(outcome) == {"north": 6, "south": 6}
-    assert outcome.report.warnings == ("all owners keep the split 60/20/20: south must be upgraded for use_all_labels",)
+    loss = "all owners keep the plain split, without folds"
+    assert outcome.report.warnings == (f"{loss}: south must be upgraded for use_all_labels",)
 
 
 def test_a_site_that_does_not_know_tuning_images_takes_part_and_keeps_its_folds(tmp_path, monkeypatch):

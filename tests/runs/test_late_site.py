@@ -6,7 +6,9 @@ from pathlib import Path
 import pytest
 
 from quorate.orchestrator.storage.run_folder import Outcome
+from quorate.schemas.messages import TaskFailure
 from quorate.schemas.run_records import Event
+from tests.support import hospitals
 from tests.support.embedded import Fuse, Killed
 from tests.support.late_site import LIES, Broker, go
 from tests.support.small_runs import events
@@ -87,3 +89,17 @@ def test_a_description_that_does_not_fit_is_a_recorded_refusal(images: Path, tmp
     assert (outcome.report.status, outcome.report.version) == ("finished", 6)
     assert set(outcome.report.ledger) == {"early.flat-0"}
     assert not events(outcome.events, "joined")
+
+
+@pytest.mark.slow
+def test_a_resumed_run_takes_a_late_sites_first_answer_and_not_the_failure_of_its_repeat(tmp_path):
+    sites = hospitals.Federation(tmp_path, hospitals.painted(tmp_path / "images"))
+    sites.troubles = [hospitals.Trouble("south", "describe")]
+    made = hospitals.federated({"quorum": 2, "floor": 2}, start_s=30)
+    sites.stop_at(made, 1)
+    invitation, _ = sites.queues["south"][-1]
+    sites.queues["south"] = [(invitation, float("inf"))]
+    sites.come_back()
+    repeat = TaskFailure(run="r", task_id=invitation.task_id, attempt=1, code="client", message="out of memory")
+    sites.runtime().stream.append("r", "failure", repeat.model_dump_json())
+    assert [event.event for event in sites.run(made).events if event.event in ("joined", "refused")] == ["joined"]

@@ -100,3 +100,10 @@ def test_a_plain_run_gives_the_same_model_without_any_mode(trouble, ticking, mon
     monkeypatch.setattr(modes, "__path__", [])
     assert "south" not in owners_by_version(with_modes)[1]
     assert run("without").report.adapter_sha256 == with_modes.report.adapter_sha256
+
+
+def test_a_masked_run_fails_rather_than_sum_without_its_mode(images, tmp_path, monkeypatch):
+    monkeypatch.setattr(modes, "__path__", [])
+    outcome = four(tmp_path, images).run(joint(method="logistic", secure_aggregation=True, rounds=ROUNDS))
+    assert outcome.report.status == "failed" and "same_members.py" in outcome.report.reason
+    assert owners_by_version(outcome) == []

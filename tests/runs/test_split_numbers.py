@@ -111,7 +111,7 @@ def test_a_site_that_refuses_split_numbers_sends_no_update(sites, monkeypatch, m
     make_older(monkeypatch, "south")
     sites.settings = {"north": STRICT}
     (refused,) = events(sites.run(masked(method)).events, "refused")
-    assert refused.facts["site"] == "north" and "0.38" in refused.facts["reason"]
+    assert refused.facts["site"] == "north" and "0.39" in refused.facts["reason"]
     assert "update" not in {record.what for record in ledger(sites, "north")}
 
 
@@ -139,7 +139,7 @@ def test_a_late_older_site_is_refused_only_while_the_sums_have_64_bits(sites, mo
 
     outcome = sites.run(masked(NARROW, versions=3), watch=watch)
     reasons = [e.facts["reason"] for e in events(outcome.events, "refused")]
-    assert ["0.38" in reason for reason in reasons] == ([] if version else [True])
+    assert ["0.39" in reason for reason in reasons] == ([] if version else [True])
     assert ("update" in {record.what for record in ledger(sites, "south")}) == bool(version)
     assert not split_versions(outcome)
     assert {task.protection.bits for task in sites.sent if task.kind == "describe"} == {32}

@@ -25,18 +25,19 @@ class CheckedDescriptions:
 
 
 def objection(
-    found: Description, others: Iterable[Description], *, fingerprint: str | None, classes: Collection[str] | None
+    description: Description, others: Iterable[Description], *, fingerprint: str | None, classes: Collection[str] | None
 ) -> str:
     """Why a description does not fit the others, or nothing. fingerprint, classes: of the run, if it has them."""
-    names, site = (*found.clients, *found.held_out), found.site
+    names = (*description.clients, *description.held_out)
+    site = description.site
     taken = {name for d in others for name in (*d.clients, *d.held_out)}
-    if fingerprint is not None and found.fingerprint != fingerprint:
+    if fingerprint is not None and description.fingerprint != fingerprint:
         return "its backbone is not that of the run"
-    if classes is not None and (unknown := unknown_class(found.classes, classes)):
+    if classes is not None and (unknown := unknown_class(description.classes, classes)):
         return unknown
-    if clash := alike(found.classes):
+    if clash := alike(description.classes):
         return "its classes {!r} and {!r} differ in {} only".format(*clash, difference(*clash))
-    if twice := sorted(taken & set(names)) or sorted(found.clients.keys() & found.held_out.keys()):
+    if twice := sorted(taken & set(names)) or sorted(description.clients.keys() & description.held_out.keys()):
         return f"the run already has an owner named {twice[0]}"
     if foreign := [name for name in names if site and name != site and not name.startswith(f"{site}.")]:
         return f"its owner {foreign[0]} is not named after the site"
@@ -46,10 +47,10 @@ def objection(
 def classes_of(descriptions: Iterable[Description]) -> tuple[str, ...]:
     """All classes, sorted. Of equivalent spellings, such as `Boat` and `boat`, the one that most sites use."""
     count = Counter(name for d in descriptions for name in d.classes)
-    found: dict[str, str] = {}
+    spellings: dict[str, str] = {}
     for name in sorted(count, key=lambda name: (-count[name], name)):
-        found.setdefault(reading(name), name)
-    return tuple(sorted(found.values()))
+        spellings.setdefault(reading(name), name)
+    return tuple(sorted(spellings.values()))
 
 
 def check_descriptions(
@@ -59,16 +60,16 @@ def check_descriptions(
 
     The backbone of the run is the one that most sites hold. If two are equally frequent, none is refused here.
     """
-    found = CheckedDescriptions()
+    checked = CheckedDescriptions()
     fingerprint = _most_common(d.fingerprint for d in answers.values() if isinstance(d, Description))
     for site, answer in answers.items():
         if isinstance(answer, str):
-            found.refused[site] = answer[:500]
-        elif reason := objection(answer, found.fitting, fingerprint=fingerprint, classes=classes):
-            found.refused[site] = reason[:500]
+            checked.refused[site] = answer[:500]
+        elif reason := objection(answer, checked.fitting, fingerprint=fingerprint, classes=classes):
+            checked.refused[site] = reason[:500]
         else:
-            found.fitting.append(answer)
-    return found
+            checked.fitting.append(answer)
+    return checked
 
 
 def _most_common(prints: Iterable[str]) -> str | None:

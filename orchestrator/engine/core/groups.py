@@ -32,12 +32,12 @@ class Roster:
     ) -> "Roster":
         """The clients as described and assigned. Unassigned ones are in `all`, or in the first group by name."""
         clients = {client: (d.site, split.train) for d in descriptions for client, split in d.clients.items()}
-        found = cls({client: home(client, assignment, groups) for client in clients})
+        roster = cls({client: home(client, assignment, groups) for client in clients})
         for client, (site, images) in sorted(clients.items()):
             if images:
-                found.sites[client] = site
-                found.members.setdefault(found.home[client], []).append(client)
-        return found
+                roster.sites[client] = site
+                roster.members.setdefault(roster.home[client], []).append(client)
+        return roster
 
 
 def lag(rounds: Mapping[str, Round], group: str, base: int) -> int | None:

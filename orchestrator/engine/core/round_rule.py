@@ -111,7 +111,8 @@ def decide(spec: Rounds, progress: Progress, now: float) -> Verdict:
     """
     if progress.awaited_until is not None:
         return Wait(min(progress.awaited_until, progress.next_expiry))
-    reached, all_answered = quorum_at(spec, progress), progress.in_flight <= progress.offline
+    reached = quorum_at(spec, progress)
+    all_answered = progress.in_flight <= progress.offline
     deadline = deadline_at(spec, progress)
     grace_end = inf if reached is None else grace_end_at(spec, progress, reached)
     if reached is not None and (all_answered or spec.refill == "at_arrival" or now >= grace_end):

@@ -242,14 +242,18 @@ def sites_without_worker(state: RunState) -> set[str]:
 
 
 def statuses(state: RunState, now: float) -> dict[str | None, Status]:
-    """Return the status of each site. One that owes the stage no answer is ready."""
+    """Return the status of each site. One that owes the stage no answer is ready, unless it has refused."""
     start = start_of(state)
     end = start.end
     if all(task.started_at is None for task in state.open.values()):
         end = min(end, start.began + start.outlook.idle_s)
     owing = {task.site for task in state.open.values()}
-    ready = {site: replace(state.status(site), name="ready", until=-inf) for site in state.sites.keys() - owing}
+    ready = {site: _ready(state, site, now) for site in state.sites.keys() - owing}
     return ready | {site: _status(state, site, end, now) for site in owing}
+
+
+def _ready(state: RunState, site: str | None, now: float) -> Status:
+    return site_status.with_name(state.status(site), -inf, now, is_off=False, is_ready=True, has_begun=True)
 
 
 def _status(state: RunState, site: str | None, end: float, now: float) -> Status:

@@ -45,11 +45,14 @@ def _changed(validation: Validation, version: int, change: Callable[[Candidate],
 
 def judge(validation: Validation, awaited: Collection[int]) -> Validation:
     """With the pending versions compared with the best one, up to the first whose evaluation is still awaited."""
-    pending, best, since_best = list(validation.pending), validation.best, validation.since_best
+    pending = list(validation.pending)
+    best = validation.best
+    since_best = validation.since_best
     while pending and pending[0].version not in awaited:
         candidate = pending.pop(0)
         if candidate.sites and (best is None or _is_better(candidate, best)):
-            best, since_best = candidate, 0
+            best = candidate
+            since_best = 0
         elif candidate.sites:
             since_best += 1
     return Validation(pending=tuple(pending), last=validation.last, best=best, since_best=since_best)

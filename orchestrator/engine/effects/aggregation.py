@@ -35,7 +35,8 @@ class Aggregation:
     @one_thread()
     def merge(self, counted: list[Accepted]) -> State:
         """The next model from the counted updates, which are added in the order given. Raises AggregationError."""
-        protected, version = self.protected, self.state.version + 1
+        protected = self.protected
+        version = self.state.version + 1
         with self._keeping_lease(counted):
             merged = protected.merge(counted, self.admission.tensors) if protected else self._fold(counted)
         if not all(is_finite(t) for tensors in merged.tensors.values() for t in tensors.values()):
@@ -73,7 +74,8 @@ class Aggregation:
 
         counted: sorted by client and base. None are replaced where all updates of a client are added.
         """
-        newest, only_newest = {a.client: a for a in counted}, self.plan.aggregator.per_owner or self.spec.keep_latest
+        newest = {a.client: a for a in counted}
+        only_newest = self.plan.aggregator.per_owner or self.spec.keep_latest
         return [a for a in counted if only_newest and newest[a.client] != a]
 
     def _prepare(self, fold: Fold, accepted: Accepted, lag: int) -> None:
@@ -88,7 +90,8 @@ class Aggregation:
 
         The latter also holds with `keep_latest`, and for the tensors that are means by the method's traits.
         """
-        delta, means = self.admission.tensors(accepted), self.plan.method.traits.means
+        delta = self.admission.tensors(accepted)
+        means = self.plan.method.traits.means
         if self.state.rules.begins_with_moments and not self.state.is_first_round:  # a stand-in may be a first update
             delta = {k: t for k, t in delta.items() if not k.startswith(ONCE)}
         mixed = [k for k in delta if self.spec.apply == "mix" or self.spec.keep_latest or k.startswith(means)]

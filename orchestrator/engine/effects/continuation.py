@@ -38,7 +38,8 @@ class Continuation:
         """Store the earlier model for the comparison. Returns it by `<input>/<group>`."""
         if self._differs:
             return {}
-        stored, suits_all = {}, self._differences.keeps_meaning()
+        stored = {}
+        suits_all = self._differences.keeps_meaning()
         for group, model in starting_model.unchanged_models(
             self.initial, self._adapter, self.agreed.experiment
         ).items():
@@ -51,13 +52,16 @@ class Continuation:
 
     def _metadata(self, group: str) -> dict[str, str]:
         facts = self._adapter.facts
-        own = facts.group or (group if group in by_group(self._adapter) else ALL)
-        needed = EarlierFacts.model_validate(facts.model_dump(include=set(EarlierFacts.model_fields)) | {"group": own})
+        earlier_group = facts.group or (group if group in by_group(self._adapter) else ALL)
+        needed = EarlierFacts.model_validate(
+            facts.model_dump(include=set(EarlierFacts.model_fields)) | {"group": earlier_group}
+        )
         return {AS_TRAINED: needed.model_dump_json(), EARLIER_MODEL: self._places.model_dump_json()}
 
     def record(self, journal: Journal, clock: Clock) -> None:
         """Record where the run starts, what has become of the classes, and the warnings."""
-        earlier, experiment = self._adapter.facts, self.agreed.experiment
+        earlier = self._adapter.facts
+        experiment = self.agreed.experiment
         facts = earlier.model_dump(mode="json", include={"run", "version", "sha256"})
         if self._differs:
             facts["differs"] = self._differs
@@ -76,7 +80,9 @@ class Continuation:
             journal.record("warned", clock.now(), 0, reason=reason)
 
     def _warnings(self) -> Iterator[str]:
-        adapter, experiment, method = self._adapter, self.agreed.experiment, self.method
+        adapter = self._adapter
+        experiment = self.agreed.experiment
+        method = self.method
         yield from self._differences.warnings()
         yield from self._differences.renamed_texts(self._changes)
         yield from starting_model.lost_gate(self.initial, adapter, method)
@@ -89,7 +95,8 @@ class Continuation:
 
     @cached_property
     def _stored(self) -> State | None:
-        facts, experiment = self._adapter.facts, self.agreed.experiment
+        facts = self._adapter.facts
+        experiment = self.agreed.experiment
         return _earlier_classes.stored_state(facts, experiment, self.method, self.commits.blobs)
 
     @cached_property

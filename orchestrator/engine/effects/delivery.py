@@ -43,7 +43,8 @@ class Delivery:
 
     def hear(self, manifest: Manifest) -> None:
         """Keep the scores of an early manifest, or forget them if this is the answer."""
-        state, task = self.state, self.state.open.get(manifest.task_id)
+        state = self.state
+        task = self.state.open.get(manifest.task_id)
         if manifest.run != self.commits.run:
             return
         if not manifest.early:
@@ -100,7 +101,8 @@ class Delivery:
         return event.model_copy(update={"facts": facts | {EARLY: 1.0} if "accuracy" in facts else facts})
 
     def _announcement(self, events: list[Event], now: float) -> Event:
-        version, owners = self.state.version, sites_joined_later((), self.state.commit)
+        version = self.state.version
+        owners = sites_joined_later((), self.state.commit)
         measure, evaluations = measured(Evaluations([*owners, *events]), version)
         scores = evaluations.at(version).clients.values()
         facts = {"measure": measure, "mean": mean(scores), "worst": min(scores, default=None)}

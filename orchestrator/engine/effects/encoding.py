@@ -25,7 +25,8 @@ IMAGES_PER_TASK = 64
 MOST_PUBLIC = 100_000
 """Public images that the pool's allowance provides for. Only its workers can count them."""
 
-SOON_S, SOON_SHARE = 10.0, 1 / 5
+SOON_S = 10.0
+SOON_SHARE = 1 / 5
 """How long a ready quorum waits for the others: so many seconds, or this share of the time that it took itself."""
 
 
@@ -72,12 +73,12 @@ class Batches:
         """Take these answers, and end the batches without an awaited task."""
         self._answers |= answers
         for site in self.ended(awaited):
-            own = [self._answers.pop(name, None) for name in self.asked.pop(site)]
-            encoded = sum(answer.encodes for answer in own if isinstance(answer, Manifest))
+            batch = [self._answers.pop(name, None) for name in self.asked.pop(site)]
+            encoded = sum(answer.encodes for answer in batch if isinstance(answer, Manifest))
             self.allowance[site] -= encoded
             if not encoded or self.allowance[site] <= 0:
                 del self.allowance[site]
-                self.silent.update([site] if None in own else [])
+                self.silent.update([site] if None in batch else [])
 
     @property
     def unready(self) -> frozenset[str | None]:

@@ -24,15 +24,16 @@ def adapters(method: Method, clients: Iterable[str]) -> dict[str, dict[str, str]
     return {"adapters": named} if named else {}
 
 
-def site_warnings(plan: Plan, found: Description) -> Iterator[str]:
+def site_warnings(plan: Plan, description: Description) -> Iterator[str]:
     """What the description of a site, or of the pool, means for test images and for the privacy budget."""
-    yield from split_warnings(found.split_changes, found.site)
-    budget, clients = plan.privacy_budget, sum(split.train > 0 for split in found.clients.values())
-    if budget and found.site and clients > 1:
+    yield from split_warnings(description.split_changes, description.site)
+    budget = plan.privacy_budget
+    clients = sum(split.train > 0 for split in description.clients.values())
+    if budget and description.site and clients > 1:
         whole = group_epsilon(budget.spent(budget.participations, budget.spec.clip), clients)
         yield (
-            f"epsilon {budget.spec.epsilon:g} holds for each owner, but site {found.site} takes part as {clients} "
-            f"owners: for all its images together epsilon is up to {whole:g}"
+            f"epsilon {budget.spec.epsilon:g} holds for each owner, but site {description.site} takes part as "
+            f"{clients} owners: for all its images together epsilon is up to {whole:g}"
         )
 
 
@@ -51,7 +52,7 @@ def described_facts(
 ) -> dict[str, Any]:
     """What the event `described` says. missing: the tasks of the sites that have not answered."""
     clients = {c: s.model_dump() for d in descriptions for c, s in d.clients.items()}
-    classes = {found.site: found.classes for found in descriptions if found.site}
+    classes = {description.site: description.classes for description in descriptions if description.site}
     return {
         "clients": clients,
         "held_out": sorted({h for d in descriptions for h in d.held_out}),
@@ -71,15 +72,15 @@ def described_facts(
 
 def first_warnings(plan: Plan, descriptions: Collection[Description]) -> Iterator[str]:
     """What the descriptions at the start of a run give reason to warn of."""
-    for found in descriptions:
-        yield from site_warnings(plan, found)
-    classes = {found.site: found.classes for found in descriptions if found.site}
+    for description in descriptions:
+        yield from site_warnings(plan, description)
+    classes = {description.site: description.classes for description in descriptions if description.site}
     are_labels = plan.experiment.objective == "multi_label"
     yield from lone_class_warnings(classes, plan.experiment.model.classes, are_labels=are_labels)
     yield from vote_rules.warnings(plan, vote_rules.of_descriptions(descriptions))
     yield from vote_rules.codec_warnings(plan)
     yield from owner_count_warnings(plan, len(vote_rules.of_descriptions(descriptions)))
-    older = [found.site or "the pool" for found in descriptions if not found.flags]
+    older = [description.site or "the pool" for description in descriptions if not description.flags]
     if older and plan.has_outline and not plan.experiment.privacy:
         yield f"this model cannot flag unfamiliar images: a new run needs Quorate 0.9 or later at {', '.join(older)}"
 
@@ -91,8 +92,8 @@ def late_site_warnings(plan: Plan, descriptions: Sequence[Description]) -> Itera
     yield from vote_rules.warnings(plan, vote_rules.of_descriptions(descriptions), before)
 
 
-def site_facts(site: str, found: Description) -> dict[str, Any]:
+def site_facts(site: str, description: Description) -> dict[str, Any]:
     """What the event `joined` says of a site."""
-    clients = {client: split.model_dump() for client, split in found.clients.items()}
-    facts = {"site": site, "held_out": sorted(found.held_out), "domains": found.domains, "clients": clients}
-    return facts | _tests([found])
+    clients = {client: split.model_dump() for client, split in description.clients.items()}
+    facts = {"site": site, "held_out": sorted(description.held_out), "domains": description.domains, "clients": clients}
+    return facts | _tests([description])

@@ -25,7 +25,8 @@ def send_to_absent_sites(
     has_result = experiment.sites and final.status == "finished" and not experiment.evaluate.all_images
     if isinstance(runtime.bus, LocalBus) or not (has_result and (last := commits.last())):
         return
-    publisher, models = Publisher(final.run, experiment, runtime.blobs, runtime.bus), last.models[last.version]
+    publisher = Publisher(final.run, experiment, runtime.blobs, runtime.bus)
+    models = last.models[last.version]
     groups = {site: _group_of_visitor(site, last) for site in _absent_sites(experiment, commits, last)}
     for site, group in (groups | (_unscored_sites(commits, last) if again else {})).items():
         task = OpenTask(
@@ -48,18 +49,18 @@ def _group_of_visitor(site: str, last: Commit) -> str:
 def _unscored_sites(commits: Commits, last: Commit) -> dict[str, str]:
     """The group of each site that has joined, but not scored the last version. A delivery has only one model."""
     scored = {e.client for e in commits.journal() if (e.event, e.version) == ("evaluated", last.version)}
-    found = {}
+    group_by_site = {}
     for d in last.descriptions:
         groups = {home(client, last.assignment, last.models[last.version]) for client in d.clients}
         is_unscored = scored.isdisjoint(d.clients | d.held_out) and d.site not in last.refused
         if d.site and is_unscored and releases.SECOND_DELIVERY.is_known_to(d.release) and len(groups) <= 1:
-            found[d.site] = groups.pop() if groups else _group_of_visitor(d.site, last)
-    return found
+            group_by_site[d.site] = groups.pop() if groups else _group_of_visitor(d.site, last)
+    return group_by_site
 
 
 def _absent_sites(experiment: Experiment, commits: Commits, last: Commit) -> list[str]:
     """Those that have neither joined nor refused, nor were refused."""
-    absent = set(experiment.sites or ()) - {found.site for found in last.descriptions}
+    absent = set(experiment.sites or ()) - {description.site for description in last.descriptions}
     refused = set(last.refused)
     for event in commits.journal() if absent else ():  # it also knows what came after the last commit
         if event.event == "joined":

@@ -21,7 +21,7 @@ def checked_estimate(plan: Plan, state: State, descriptions: Iterable[Descriptio
         raise problem
     if not (plan.experiment.sites and (works_on_features(plan.method) or plan.method.traits.probes)):
         return ""
-    machines = [list((found.clients | found.held_out).values()) for found in descriptions]
+    machines = [list((site.clients | site.held_out).values()) for site in descriptions]
     try:
         return estimate(plan, shapes, tower_at_sites(plan, state), machines).line(plan)
     except Exception:  # a plugin's codec may not take the made-up update, and must run without an estimate

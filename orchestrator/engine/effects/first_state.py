@@ -18,7 +18,9 @@ def read_first_state(blobs: BlobStore, run: str, blob: BlobRef, most_bytes: int)
         if blob.size > most_bytes:
             raise BlobCorrupt(f"{blob.size} bytes are too many")
         data = blobs.get(blob)
-        tensors, assignment, warnings = unpack(data), read_assignment(data), read_warnings(data)
+        tensors = unpack(data)
+        assignment = read_assignment(data)
+        warnings = read_warnings(data)
     except (CodecError, BlobMissing, BlobCorrupt) as e:
         raise RunFailed(f"run {run}: version 0 is unreadable: {e}") from None
     if invalid := sorted(k for k, t in tensors.items() if t.dtype != torch.float32 or not is_finite(t)):

@@ -46,7 +46,10 @@ class LivenessMonitor:
     """
 
     def __init__(self, run: str, state: StateStore, bus: Bus, simulator: Simulator) -> None:
-        self.run, self.state, self.bus, self.simulator = run, state, bus, simulator
+        self.run = run
+        self.store = state
+        self.bus = bus
+        self.simulator = simulator
         self.reset()
 
     def reset(self) -> None:
@@ -98,7 +101,7 @@ class LivenessMonitor:
         self.last_attempts = {id: task for id, task in self.last_attempts.items() if task.task_id not in expired}
         attempts = {attempt_id(task.task_id, task.attempt): task for task in tasks}
         beats = self._beats(attempts.values())
-        heard = self.state.beating(self.run, beats) if beats else ()
+        heard = self.store.beating(self.run, beats) if beats else ()
         self.earliest = dict(attempt for beat, attempt in beats.items() if beat in heard)
         alive = {id for id, task in attempts.items() if task.task_id in self.earliest}
         started = [task for id, task in attempts.items() if id in alive and task.started_at is None]
@@ -122,8 +125,8 @@ class LivenessMonitor:
     def _activities(self, tasks: Iterable[OpenTask]) -> dict[str, Activity]:
         """What the heartbeats of these tasks say, by the id of the task."""
         beats = self._beats(tasks)
-        notes = self.state.notes(self.run, beats) if beats else {}
-        return {beats[beat][0]: found for beat, note in notes.items() if (found := Activity.in_heartbeat(note))}
+        notes = self.store.notes(self.run, beats) if beats else {}
+        return {beats[beat][0]: activity for beat, note in notes.items() if (activity := Activity.in_heartbeat(note))}
 
     def _without_worker(self, attempts: Attempts, alive: set[str], now: float) -> list[OpenTask]:
         """Started tasks whose worker is dead."""

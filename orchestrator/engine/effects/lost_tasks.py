@@ -28,7 +28,7 @@ def report_outdated(runtime: Runtime, run: str, state: RunState, task: OpenTask)
     if task.group not in state.rounds or state.lag(task) <= state.spec.max_staleness:
         report(runtime, run, task, "its owners have moved to another variant")
     else:
-        report(runtime, run, task, NOT_BEGUN if task.started_at is None else "too stale")
+        report(runtime, run, task, NOT_BEGUN if task.started_at is None else Cause.TOO_STALE.words())
 
 
 def report_missing(runtime: Runtime, run: str, task: OpenTask, cause: Cause) -> None:

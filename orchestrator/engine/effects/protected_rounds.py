@@ -35,6 +35,7 @@ from quorate.orchestrator.engine.effects.running_sum import (
     RunningSum,
 )
 from quorate.orchestrator.engine.effects.update_checks import admit
+from quorate.orchestrator.experiment.straggler_policy import Reason
 from quorate.orchestrator.privacy import key_holder_client, packing_rule
 from quorate.orchestrator.privacy.masked_sum import WIDTH, MaskedCodec, Sent, width_of
 from quorate.orchestrator.privacy.mechanism import Mechanism
@@ -42,7 +43,7 @@ from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import LARGEST, Commits, put_once
 from quorate.orchestrator.storage.lease import Lease
 from quorate.schemas.base import canonical
-from quorate.schemas.errors import AggregationError, MaskRefused
+from quorate.schemas.errors import AggregationError, MaskRefused, RunFailed
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import ClientResult, Rejected
 from quorate.schemas.privacy import Packing, Protection
@@ -80,20 +81,29 @@ class ProtectedRounds:
         self.state = context.state
         self.revealed: Collection[str] = ()
         runtime = context.runtime
-        self.budget, masked = plan.privacy_budget, plan.experiment.secure_aggregation
+        self.budget = plan.privacy_budget
+        masked = plan.experiment.secure_aggregation
         self.mechanism = Mechanism(plan.sealed_experiment, self.budget, lease.run, runtime.key_holder)
         self.only_replays = bool(masked) and runtime.state.flagged(lease.run, "cancel")
         if masked:
             require_key_holder(runtime, lease)
         self.codec: Codec = MaskedCodec() if masked else plan.codec
         self.dtype = torch.int32 if masked else torch.float32
-        self.blobs, self.skipped = runtime.blobs, 0
+        self.blobs = runtime.blobs
+        self.skipped = 0
         self.has_warned_of_rounding = False
         self.has_split_numbers = False
         self.running_sum: RunningSum | None = None
         if masked and masked.running_sum:
             read_model = Commits(lease.run, self.blobs).get_model
             self.running_sum = RunningSum(context, read_model, masked.max_value / fixed_point.LEVELS)
+
+    def require_same_members(self) -> None:
+        """Raise RunFailed if the sums need the same members, and no mode sees to that. They would expose an owner."""
+        reasons = (mode.demand(self.state).reason for mode in self.state.rules.modes)
+        if self.plan.straggler_policy.has_same_members and Reason.JOINT_START not in reasons:
+            message = f"run {self.lease.run}: {Reason.JOINT_START.value}, but engine/modes/same_members.py is missing"
+            raise RunFailed(message, hint="install Quorate again")
 
     def protection(self, clients: Collection[str] = ()) -> Protection:
         """What a training task tells these clients now."""
@@ -109,7 +119,8 @@ class ProtectedRounds:
         """What the client has sent, or why it does not count. Raises BlobError, StoreError."""
         if rejected := self._rejection(result, task):
             return rejected
-        client, packing = result.client, self._packing
+        client = result.client
+        packing = self._packing
         if packing and len(self.state.accepted_clients()) >= packing.owners:  # a site was added during round 1
             return Rejected(reason="counted", detail=f"the sum has room for {packing.owners} owners")
         scale = self._wide_scale or packing
@@ -130,7 +141,9 @@ class ProtectedRounds:
 
     def merge(self, counted: list[Accepted], read: Callable[[Accepted], Tensors]) -> State:
         """The next model; the same one, with a warning, if the masks cannot be removed. Raises StoreError."""
-        state, before, group = self.state, self.context.model, counted[0].group
+        state = self.state
+        before = self.context.model
+        group = counted[0].group
         form = update_form(self.plan.method, before.tensors[group], is_first=state.is_first_round)
         before = replace(before, server={name: t for name, t in before.server.items() if not name.startswith(SUM)})
         self.mechanism.received = 0
@@ -145,8 +158,8 @@ class ProtectedRounds:
             self._skip(e.message)
             return before
         self.skipped = 0
-        own = {name: t for name, t in before.server.items() if name != WIDTH}
-        merged = self.plan.method.merge(replace(before, server=own), {group: step}, state.spec.server_lr)
+        of_method = {name: t for name, t in before.server.items() if name != WIDTH}
+        merged = self.plan.method.merge(replace(before, server=of_method), {group: step}, state.spec.server_lr)
         merged = replace(merged, server=merged.server | changed)
         if sum_width.is_needed(self.plan, merged):
             return sum_width.with_width(merged, width_of(before.server))
@@ -182,7 +195,8 @@ class ProtectedRounds:
 
     @property
     def _wide_scale(self) -> WideScale | None:
-        masks, traits = self.plan.experiment.secure_aggregation, self.plan.method.traits
+        masks = self.plan.experiment.secure_aggregation
+        traits = self.plan.method.traits
         if masks is None or width_of(self.context.model.server) == 32:
             return None
         unit = self.running_sum.unit if self.running_sum else None
@@ -207,7 +221,8 @@ class ProtectedRounds:
         self, counted: list[Accepted], read: Callable[[Accepted], Tensors], form: Tensors
     ) -> tuple[Tensors, Tensors]:
         """What the method merges, and the server tensors that change. Raises MaskRefused."""
-        updates, server = ((a.client, a.task_id, read(a)) for a in counted), self.context.model.server
+        updates = ((a.client, a.task_id, read(a)) for a in counted)
+        server = self.context.model.server
         if self.plan.experiment.privacy:
             mean, changed = self.mechanism.step(updates, len(counted), form, server)
             return mean if self.mechanism.is_per_unit else self._discounted(mean, counted), changed
@@ -240,14 +255,16 @@ class ProtectedRounds:
 
         Steps shrink as a run converges. So a later step is only checked if a running sum rounds it coarsely.
         """
-        state, masks = self.state, self.plan.experiment.secure_aggregation
+        state = self.state
+        masks = self.plan.experiment.secure_aggregation
         if masks is None or self.budget or self.has_warned_of_rounding or self._sums_constants:
             return
         coarseness = self.running_sum.coarseness if self.running_sum else 1.0
         if state.version != state.first_version + self._has_constants_once and coarseness <= COARSE:
             return
         step = {name: t for name, t in mean.items() if not name.startswith(ONCE)}
-        unit, length = coarseness * masks.max_value / fixed_point.LEVELS, sum(t.numel() for t in step.values())
+        unit = coarseness * masks.max_value / fixed_point.LEVELS
+        length = sum(t.numel() for t in step.values())
         if unit * sqrt(length / (12 * count)) > MAX_ROUNDING * norm(step):  # a uniform error has variance unit^2 / 12
             reason = (
                 f"masked updates are rounded to multiples of {unit:.1g}, which distorts updates as small as these "
@@ -262,7 +279,8 @@ class ProtectedRounds:
         That takes a crash and the loss of the stream. The clients of the first sum then pay for it with their budget.
         Without noise, the same clients may send their constants again, because that gives the same sum.
         """
-        state, members = self.state, {a.client: a.update.sha256 if self.budget else "" for a in counted}
+        state = self.state
+        members = {a.client: a.update.sha256 if self.budget else "" for a in counted}
         key = keys.sum_members(self.lease.run, state.version + 1)
         put_once(self.blobs, key, canonical(members))
         self.context.garbage.mark([key])
@@ -273,7 +291,8 @@ class ProtectedRounds:
 
     def _skip(self, why: str) -> None:
         """Warn of a version without a step. Raises AggregationError if the run cannot go on without it."""
-        state, self.skipped = self.state, self.skipped + 1
+        state = self.state
+        self.skipped = self.skipped + 1
         if self.running_sum:
             self.running_sum.give_up()
         if self.plan.method.traits.incremental or self._sums_constants:

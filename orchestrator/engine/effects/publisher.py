@@ -149,7 +149,8 @@ class Publisher:
         )  # fmt: skip
 
     def _slot(self, task: OpenTask, client: str, ttl: float) -> ClientSlot:
-        state, private = None, task.private.get(client)
+        state = None
+        private = task.private.get(client)
         if private is not None:
             state = Ref(blob=private) if private.key.startswith(OWN) else readable(self.blobs, private, ttl)
         return ClientSlot(client=client, private=state, outputs=self._uploads(task, client, ttl))

@@ -160,7 +160,8 @@ class Refinement:
         stored = put_once(self.blobs, keys.merged_model(self.state.commit.run, digest(data)), data)
         inputs = {MODEL: stored, **self._updates(counted)}
         if self.plan.method.traits.ensembles:
-            group, latest = counted[0].group, self.state.latest.values()
+            group = counted[0].group
+            latest = self.state.latest.values()
             for other in sorted({a.group for a in latest} - {group}):
                 inputs |= self._updates([a for a in latest if a.group == other], f"others/{other}/")
         return inputs
@@ -175,7 +176,7 @@ class Refinement:
         if output.size > largest(model):
             return Rejected(reason="too large", detail=f"{output.size} bytes, at most {largest(model)}")
         try:
-            found = unpack(self.blobs.get(output))
+            refined = unpack(self.blobs.get(output))
         except (BlobMissing, BlobCorrupt, CodecError) as e:
             return Rejected(reason="unreadable", detail=e.message)
-        return form_mismatch(found, model) or found
+        return form_mismatch(refined, model) or refined

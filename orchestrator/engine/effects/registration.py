@@ -95,8 +95,8 @@ def sites_joined_later(known: Collection[str], last: Commit) -> list[Event]:
 
     known: clients and held-out clients of version 0. last: the last commit.
     """
-    found = [d for d in last.descriptions if set(known).isdisjoint(names := {*d.clients, *d.held_out}) and names]
-    facts = [site_facts(d.site or "pool", d) for d in found]
+    later = [d for d in last.descriptions if set(known).isdisjoint(names := {*d.clients, *d.held_out}) and names]
+    facts = [site_facts(d.site or "pool", d) for d in later]
     return [Event(event="joined", at=last.at, wall=time.time(), version=last.version, facts=f) for f in facts]
 
 
@@ -113,9 +113,9 @@ def read_description(blobs: BlobStore, task: OpenTask, blob: BlobRef) -> Descrip
     if blob.size > (LARGEST if task.site else LARGEST_OF_POOL):
         return f"an unreadable description: {blob.size} bytes are too many"
     try:
-        found = Description.model_validate_json(blobs.get(blob))
+        description = Description.model_validate_json(blobs.get(blob))
     except ValidationError as e:
         return f"an unreadable description: {e.errors()[0]['msg']}"
     except (BlobMissing, BlobCorrupt) as e:
         return f"an unreadable description: {e}"
-    return found if found.site == task.site else f"it described itself as {found.site or 'the pool'}"
+    return description if description.site == task.site else f"it described itself as {description.site or 'the pool'}"

@@ -63,6 +63,8 @@ class RoundEffects(Effects):
         """Load a commit. Raises BlobError."""
         context = self.context
         yield from self.versions.load(commit, invites_again=invites_again)
+        if self.protected:
+            self.protected.require_same_members()
         context.simulator.start_at(commit.began, {client for site in commit.descriptions for client in site.clients})
         self.publisher.find_documents()
         context.clock.catch_up(commit.at)

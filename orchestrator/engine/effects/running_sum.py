@@ -27,7 +27,9 @@ from quorate.schemas.errors import MaskRefused
 from quorate.schemas.messages import BlobRef, ClientResult, Description, Rejected
 from quorate.schemas.run_records import Accepted, OpenTask
 
-SUM, UNIT, UNIT_SINCE = "running_sum/", "weight_unit", "weight_unit_since"
+SUM = "running_sum/"
+UNIT = "weight_unit"
+UNIT_SINCE = "weight_unit_since"
 """Server tensors: the prefix of the sum, the unit, and the first version with that unit, if it has changed."""
 
 COARSE = 4
@@ -110,9 +112,11 @@ class RunningSum:
         An owner that has lost its previous share cannot replace it. Both shares then count in this one version.
         Raises MaskRefused if the stamps are wrong.
         """
-        state, replacing = self.state, {update.client for update in counted if update.replaces}
+        state = self.state
+        replacing = {update.client for update in counted if update.replaces}
         staying = [share for client, share in sorted(state.latest.items()) if client not in replacing]
-        shares, total = [*counted, *staying], added(below(SUM, self.context.model.server), changes)
+        shares = [*counted, *staying]
+        total = added(below(SUM, self.context.model.server), changes)
         stamps = round(float(total[STAMP]) / self.step)
         if stamps != sum(stamp(share.base) for share in shares):
             raise MaskRefused("one of the masked updates does not fit the running sum")
@@ -139,8 +143,10 @@ class RunningSum:
         return {UNIT: unit, UNIT_SINCE: torch.tensor(self.state.version + 1.0)}
 
     def _towards_mean(self, total: Tensors, shares: list[Accepted]) -> Tensors:
-        state, group = self.state, shares[0].group
-        weight, current = sum(share.weight for share in shares), self.context.model.tensors[group]
+        state = self.state
+        group = shares[0].group
+        weight = sum(share.weight for share in shares)
+        current = self.context.model.tensors[group]
         step = {name: t * (self.unit / weight) for name, t in total.items() if name != STAMP}
         earlier = {share.base for share in shares} - {state.version} if state.spec.keep_latest else set()
         for base in sorted(earlier):
@@ -151,7 +157,8 @@ class RunningSum:
 
     def _should_restart(self, counted: list[Accepted], staying: list[Accepted]) -> bool:
         """Whether to drop all shares after this version. That of an absent owner stays while a slow owner works."""
-        state, others = self.state, {share.client for share in staying}
+        state = self.state
+        others = {share.client for share in staying}
         takes_turns = state.rules.policy.takes_turns(len(owners.willing_clients(state)))
         if takes_turns or not state.spec.keep_latest or not others.isdisjoint(update.client for update in counted):
             return True

@@ -16,11 +16,11 @@ def why_foreign(entry: Entry, answer: object, state: RunState, descriptions: Ite
     if not isinstance(entry, SignedEntry) or not isinstance(answer, Manifest | TaskFailure):
         return ""
     if task := state.find(answer):
-        is_own = task.site == entry.site
+        may_answer = task.site == entry.site
     else:
-        own = {client for d in descriptions if d.site == entry.site for client in (*d.clients, *d.held_out)}
-        is_own = isinstance(answer, Manifest) and all(result.client in own for result in answer.results)
-    return "" if is_own else f"{entry.site or 'the pool'} has no open task {answer.task_id}"
+        of_signer = {client for d in descriptions if d.site == entry.site for client in (*d.clients, *d.held_out)}
+        may_answer = isinstance(answer, Manifest) and all(result.client in of_signer for result in answer.results)
+    return "" if may_answer else f"{entry.site or 'the pool'} has no open task {answer.task_id}"
 
 
 def with_own_weights(entry: Entry, manifest: Manifest, descriptions: Iterable[Description]) -> Manifest:

@@ -28,12 +28,12 @@ class Stacks:
 
     def admit(self, blob: BlobRef, client: str, task: OpenTask, form: Tensors) -> Tensors | Rejected:
         """A client's update, or why it does not count. Raises BlobError if the store does not answer."""
-        found = self.checked.get(blob)
-        if found is None:
-            found = self.checked[blob] = self._check(blob, len(task.clients), form)
-        if isinstance(found, Rejected):
-            return found
-        return found[client] if client in found else Rejected(reason="no update", detail="not in its task's blob")
+        updates = self.checked.get(blob)
+        if updates is None:
+            updates = self.checked[blob] = self._check(blob, len(task.clients), form)
+        if isinstance(updates, Rejected):
+            return updates
+        return updates[client] if client in updates else Rejected(reason="no update", detail="not in its task's blob")
 
     def tensors(self, accepted: Accepted) -> Tensors:
         """An accepted update, from memory or read again."""

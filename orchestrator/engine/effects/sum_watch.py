@@ -49,7 +49,8 @@ class SumWatch:
         records = sum_members.read_all(self.commits.blobs)
         self._record = next((record for record in records if record.began == began), new)
         self._others = [record for record in records if record.began != began]
-        self.found, self.journalled = self._find(self._record), ()
+        self.found = self._find(self._record)
+        self.journalled = ()
 
     def note(self, members: Collection[str], at: float) -> None:
         """Record the sum that is about to be unmasked; without masks, the updates that have arrived.
@@ -81,7 +82,8 @@ class SumWatch:
         """Return the notices for the exposed sites that get no task of this run, unless it has returned them before."""
         if self.found == self.posted:
             return {}
-        self.posted, present = self.found, {found.site for found in self.state.descriptions}
+        self.posted = self.found
+        present = {found.site for found in self.state.descriptions}
         return {site: notice for site, notice in notices(self.found).items() if site not in present}
 
     def _store(self, record: RunSums, members: Collection[str]) -> None:
@@ -91,7 +93,8 @@ class SumWatch:
             self._check_demands(members, sum_members.demanding_sites([record]))
         sum_members.write(self.commits.blobs, record)
         self._read_others()
-        self._record, self.found = record, self._find(record)
+        self._record = record
+        self.found = self._find(record)
 
     def _read_others(self) -> None:
         self._others = [
@@ -119,7 +122,8 @@ class SumWatch:
         return record.with_sum(owners.keys() & set(members), is_first=self.state.is_first_round)
 
     def _members(self, site: Description) -> Iterator[tuple[str, Member]]:
-        plan, untrained = self.plan, site.gaps.without_training if site.gaps else ()
+        plan = self.plan
+        untrained = site.gaps.without_training if site.gaps else ()
         by_images = plan.method.traits.incremental or (plan.uses_weights and not plan.method.weights_owners_equally)
         classes = tuple(name for name in site.classes if name not in untrained)
         for owner, split in site.clients.items():
@@ -138,7 +142,8 @@ class SumWatch:
         return exposures.find(record, self._others, spans_features=self.plan.straggler_policy.has_same_members)
 
     def _tell_journal(self, at: float) -> None:
-        state, self.journalled = self.state, self.found
+        state = self.state
+        self.journalled = self.found
         found = [exposure.model_dump(mode="json") for exposure in self.found]
         self.journal.record("exposed", at, state.version, exposures=found)
         reached = {site.site for site in state.descriptions if releases.NOTICES.is_known_to(site.release)}

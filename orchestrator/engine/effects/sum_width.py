@@ -38,7 +38,7 @@ def choose(plan: Plan, first: State, descriptions: Collection[Description], key_
     """Return version 0 with its width, and a warning if its sums will show single owners. Raises StoreError."""
     if not (plan.versions and is_needed(plan, first)):
         return first, ""
-    older = [found.site or "the pool" for found in descriptions if _training_at_older(found)]
+    older = [description.site or "the pool" for description in descriptions if _training_at_older(description)]
     if not key_holder_client.connect(key_holder).adds_64_bits():
         older.append("the key holder")
     if not older:
@@ -46,7 +46,8 @@ def choose(plan: Plan, first: State, descriptions: Collection[Description], key_
     split = with_width(first, 32)
     if too_large_to_unmask(plan, Shapes.of(plan.method, split), key_holder):  # packing is smaller, but shows more
         split = replace(split, server=split.server | packing_rule.for_first_round(plan.experiment, descriptions))
-    return split, _warning(plan, f"upgrade {', '.join(older)} to Quorate {WIDE_SUMS.release}, and start a new run")
+    to_upgrade = ", ".join(dict.fromkeys([*_rounding_sites(descriptions), *older]))
+    return split, _warning(plan, f"upgrade {to_upgrade} to Quorate {FULL_PRECISION.release}, and start a new run")
 
 
 def coarse_warning(descriptions: Iterable[Description]) -> str:
@@ -54,7 +55,7 @@ def coarse_warning(descriptions: Iterable[Description]) -> str:
 
     One newer member hides their zeros, but neither their rounding errors nor the numbers in which it has only zeros.
     """
-    older = ", ".join(site.site or "the pool" for site in descriptions if _training_at_older(site, FULL_PRECISION))
+    older = ", ".join(_rounding_sites(descriptions))
     if not older:
         return ""
     cure = f"upgrade {older} to Quorate {FULL_PRECISION.release}, and start a new run"
@@ -76,12 +77,16 @@ def against_late_site(context: Context, late: Description) -> str:
     """Return why a site is too old for the sums that it would now enter; else empty."""
     if not (_enters_wide_sums(context) and _training_at_older(late)):
         return ""
-    return f"its worker is too old for this run's masked sums of 64 bits: upgrade it to Quorate {WIDE_SUMS.release}"
+    return f"its worker is too old for masked sums of 64 bits: upgrade it to Quorate {FULL_PRECISION.release}"
 
 
 def late_site_warning(context: Context, late: Description) -> str:
     """Return the warning for a site that has just joined, and will add rounded numbers; else empty."""
     return coarse_warning([late]) if _enters_wide_sums(context) else ""
+
+
+def _rounding_sites(descriptions: Iterable[Description]) -> list[str]:
+    return [site.site or "the pool" for site in descriptions if _training_at_older(site, FULL_PRECISION)]
 
 
 def _enters_wide_sums(context: Context) -> bool:
@@ -90,9 +95,9 @@ def _enters_wide_sums(context: Context) -> bool:
     return may_train and width_of(context.model.server) == 64
 
 
-def _training_at_older(found: Description, feature: Since = WIDE_SUMS) -> list[str]:
-    is_older = not feature.is_known_to(found.release)
-    return [name for name, split in found.clients.items() if split.train and is_older]
+def _training_at_older(description: Description, feature: Since = WIDE_SUMS) -> list[str]:
+    is_older = not feature.is_known_to(description.release)
+    return [name for name, split in description.clients.items() if split.train and is_older]
 
 
 def _warning(plan: Plan, cure: str) -> str:

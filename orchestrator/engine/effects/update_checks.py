@@ -21,7 +21,8 @@ from quorate.schemas.zero_shot_share import ACCURACIES
 
 REASONS = {BlobMissing: "absent", BlobCorrupt: "corrupt", CodecError: "unreadable"}
 
-MIN_WEIGHT, MAX_WEIGHT = 1e-12, 1e12
+MIN_WEIGHT = 1e-12
+MAX_WEIGHT = 1e12
 """Weights are numbers of images or the like. Two of 1e308 would make the mean of all updates nan."""
 
 ROUNDING = 1 + 1e-6
@@ -60,7 +61,8 @@ def admit(
 
 def mismatch_with_task(result: ClientResult, task: OpenTask, run: str) -> Rejected | None:
     """Why a result does not match its task and the grants in it, or None."""
-    blob, private = result.update, result.private
+    blob = result.update
+    private = result.private
     if result.client not in task.clients:
         return Rejected(reason="other client", detail=f"{result.client} was not asked")
     if blob is None or not keys.is_upload(blob, run, "updates", task, result.client):

@@ -127,8 +127,8 @@ class Versions:
         state = self.state
         if not all(releases.LACKING_SITES.is_known_to(site.release) for site in state.descriptions):
             return ()
-        excluded = (state.roster.sites[client] for client in owners.demand(state).excluded)
-        waiting = {site for site in excluded if site and not state.status(site).has_refused}
+        late = state.restart.sites if state.restart and not state.first_version else ()
+        waiting = {site for site in late if not state.status(site).has_refused}
         return tuple(sorted(state.sites_asked_to("describe") | waiting))
 
     def _put_setting(self, **changes: object) -> BlobRef:

@@ -6,10 +6,11 @@ from typing import Any
 
 from quorate.infra.timer_queue import TimerQueue
 from quorate.orchestrator.engine.core import site_status, start
-from quorate.orchestrator.engine.core.facts import JournalEntry, entry
+from quorate.orchestrator.engine.core.facts import JournalEntry, Setback, entry
 from quorate.orchestrator.engine.core.site import Site, Status
 from quorate.orchestrator.engine.core.state import Pause, Phase, RunState
 from quorate.schemas.decisions import DecisionHeader
+from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import Held, OpenTask
 
 LONGEST_REASON = 500
@@ -41,6 +42,12 @@ def hold(state: RunState, held: Held) -> None:
     state.held[held.manifest.task_id] = held
     if state.spec.waits_for_slow_sites:
         change_task(state, held.manifest.task_id)  # its time limit has changed
+
+
+def await_decision(state: RunState, task_id: str, news: Setback | Manifest | TaskFailure) -> None:
+    """Keep news of a task for `decide`. A replay may bring more before that, and then the first answer counts."""
+    if not isinstance(state.undecided.get(task_id), Manifest | TaskFailure):
+        state.undecided[task_id] = news
 
 
 def remove_task(state: RunState, task_id: str) -> OpenTask | None:

@@ -17,7 +17,7 @@ def hold(state: RunState, arrived: facts.Arrived) -> Iterator[JournalEntry]:
     """Ignore a manifest, drop it (a simulated dropout), or hold it until it is due. A late site's needs a decision."""
     manifest = arrived.manifest
     if state.awaits_description(manifest.task_id):
-        state.undecided[manifest.task_id] = manifest
+        records.await_decision(state, manifest.task_id, manifest)
         return
     is_duplicate = manifest.task_id in state.held or manifest.task_id in state.finished
     queries = sum(max(0, int(result.metrics.get("queries", 0))) for result in manifest.results)
@@ -37,7 +37,7 @@ def hold(state: RunState, arrived: facts.Arrived) -> Iterator[JournalEntry]:
 def _note_answer(state: RunState, task: OpenTask, manifest: Manifest, at: float) -> None:
     state.undecided.pop(task.task_id, None)
     if task.kind == "encode" and _may_encode_more(state, task, manifest):
-        state.undecided[task.task_id] = manifest
+        records.await_decision(state, task.task_id, manifest)
     if state.spec.task_s:
         records.change_signs(state, task.site, answered_at=at)
     if task.started_at is None:
@@ -54,7 +54,7 @@ def fail(state: RunState, failed: facts.Failed) -> Iterator[JournalEntry]:
     """Give up a task that its worker cannot do. A late site's answer needs a decision."""
     task = failed.task
     if task.kind == "describe":
-        state.undecided[task.task_id] = failed.failure
+        records.await_decision(state, task.task_id, failed.failure)
     elif task.kind == "merge":
         records.remove_task(state, task.task_id)
         state.closing[task.group] = state.closing[task.group].model_copy(update={"reason": failed.failure.message})

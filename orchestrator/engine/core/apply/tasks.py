@@ -154,7 +154,7 @@ def withdraw(state: RunState, withdrawn: facts.Withdrawn) -> None:
 
 def note_setback(state: RunState, setback: facts.Setback) -> None:
     """Keep a setback until `decide` has said what becomes of its task."""
-    state.undecided[setback.task_id] = setback
+    records.await_decision(state, setback.task_id, setback)
     if setback.cause is Cause.WORKER_GONE:
         records.change_signs(state, state.open[setback.task_id].site, is_suspect=True)
     has_failed = setback.cause not in (Cause.WORKER_GONE, Cause.LOST_ON_THE_WAY, Cause.KEYS_RENEWED)

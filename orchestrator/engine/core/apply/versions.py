@@ -10,7 +10,7 @@ from quorate.orchestrator.engine.core.apply.records import time_of
 from quorate.orchestrator.engine.core.facts import JournalEntry, entry
 from quorate.orchestrator.engine.core.round_rule import quorum_at
 from quorate.orchestrator.engine.core.state import RunState
-from quorate.schemas.causes import Stop, classify
+from quorate.schemas.causes import Cause, Stop, classify
 from quorate.schemas.decisions import Closed, Retried, Stopped
 from quorate.schemas.messages import Rejected
 from quorate.schemas.run_records import Accepted, Restart, Validation
@@ -230,12 +230,11 @@ def expire_outdated(state: RunState, outdated: facts.Outdated) -> Iterator[Journ
     """Give up the training tasks whose answer would no longer be admitted."""
     for task in state.tasks_that("train"):
         if state.lag(task) > state.spec.max_staleness:
-            yield from records.expire_task(
-                state, task, "too stale" if task.group in state.rounds else "moved", outdated.at
-            )
+            cause = Cause.TOO_STALE if task.group in state.rounds else Cause.MOVED
+            yield from records.expire_task(state, task, cause.words(), outdated.at)
     for task in state.tasks_that("train"):
         if all(state.has_moved(task, client) for client in task.clients):
-            yield from records.expire_task(state, task, "moved", outdated.at)
+            yield from records.expire_task(state, task, Cause.MOVED.words(), outdated.at)
 
 
 def start_anew(state: RunState, anew: facts.StartedAnew) -> None:
