@@ -24,7 +24,10 @@ REMOVING = (
     "owner first"
 )
 
-Case = Literal["constants", "projection", "first_update", "missed", "steady", "images", "weight", "classes", "unmasked"]
+Case = Literal[
+    "constants", "projection", "first_update", "missed", "steady", "images", "weight", "classes", "unmasked",
+    "weighting", "labels", "unconfirmed_classes",
+]  # fmt: skip
 
 _SENTENCES: dict[Case, str] = {
     "constants": "comparing this run with {runs} singles out {who}, so the coordinator can work out {their} constants "
@@ -40,6 +43,13 @@ _SENTENCES: dict[Case, str] = {
     "classes": "fewer than three sites in {where} have {classes}, which can reveal the number and the mean feature "
     "of such images at {who}; the features of a lone image can be read exactly",
     "unmasked": "{who} sent unmasked updates in {runs}, so the coordinator can already know {their} constants",
+    "weighting": "this run weights the sites differently from {runs}, which singles out {who}, so the coordinator can "
+    "work out {their} constants, such as the mean feature",
+    "labels": "not every owner records {labels}, so comparing the sums of the labels singles out {who}, and the "
+    "coordinator can estimate {their} mean feature",
+    "unconfirmed_classes": "some sites do not say which classes they train on (per_class: false or a min_count), so "
+    "{who} may be among fewer than three in {where} that train on {classes}; if so, the features of a lone image can "
+    "be read exactly",
 }
 
 _BEFORE_NOISE: dict[Case, str] = {
@@ -52,6 +62,8 @@ _BEFORE_NOISE: dict[Case, str] = {
     "classes": "fewer than three sites in {where} have {classes}, so the sum of the clipped updates can reveal such "
     "images at {who}, even a lone image",
     "unmasked": "{who} sent unmasked updates in {runs}, so the coordinator has already seen {their} clipped updates",
+    "labels": "not every owner records {labels}, so comparing the sums of the labels singles out {who}, and can "
+    "reveal a part of {their} clipped updates",
 }
 """The sentences that differ for a private run, whose sums hold no constants."""
 
@@ -83,7 +95,8 @@ class Exposure(Frozen):
 
     def told_to(self, site: str) -> str:
         """Return the sentence for one of the sites. It names no other site, whose data are none of its business."""
-        is_one_of_two = self.case in ("constants", "first_update", "steady") and len(self.sites) > 1
+        is_of_group = self.case in ("constants", "first_update", "steady", "weighting", "labels")
+        is_one_of_two = is_of_group and len(self.sites) > 1
         return self._sentence((site, "one other site") if is_one_of_two else (site,))[:LONGEST_SENTENCE]
 
     @property
@@ -100,6 +113,7 @@ class Exposure(Frozen):
             runs=runs,
             where=f"the difference between this run and {runs}" if self.runs else "a masked sum",
             classes=f"the {'classes' if self.classes[1:] else 'class'} {classes}",
+            labels=f"the {'labels' if self.classes[1:] else 'label'} {classes}",
         )
 
 

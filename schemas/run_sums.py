@@ -13,7 +13,9 @@ from quorate.schemas.exposure import Digests
 class Member(Frozen):
     """An owner that trains. images: all that it has. weight: in a sum. Both are 0 if they are unknown.
 
+    unrecorded: the labels that the run learns, but whose sums lack this owner, because it does not record them.
     The rest is of its whole site. classes: those with training images; None if they are unknown.
+    may_lack_classes: the site has not said which of `classes` it has only outside its training images.
     same_members: as in its policy; None if only a journal tells of the run.
     """
 
@@ -21,6 +23,8 @@ class Member(Frozen):
     images: int = 0
     weight: float = 0.0
     classes: tuple[str, ...] | None = None
+    may_lack_classes: bool = Field(default=False, exclude_if=operator.not_)
+    unrecorded: tuple[str, ...] = Field(default=(), exclude_if=operator.not_)
     digests: Digests | None = None
     same_members: bool | None = Field(default=None, exclude_if=lambda demands: demands is None)
 
@@ -68,6 +72,11 @@ class RunSums(Frozen):
     def sites(self) -> frozenset[str]:
         """The sites that were in any sum."""
         return self.sites_of(owner for members in self.sums for owner in members)
+
+    @property
+    def is_weighted_by_images(self) -> bool:
+        """Whether the owners count by their training images, and not all alike."""
+        return any(member.weight > 1 for member in self.owners.values())
 
     def at(self, site: str) -> list[Member]:
         """Return the owners of a site."""

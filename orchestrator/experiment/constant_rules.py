@@ -25,6 +25,11 @@ def sums_constants(plan: Plan) -> bool:
     return lacks_inner_blocks or not (earlier.standardised or has_narrow_preset(earlier.method.params))
 
 
+def weights_by_images(plan: Plan) -> bool:
+    """Whether an owner counts in a sum by its training images, and not as one."""
+    return plan.method.traits.incremental or (plan.uses_weights and not plan.method.weights_owners_equally)
+
+
 def check_owners(plan: Plan, owners: int) -> None:
     """Raise ConfigError if constants are repeated, and a round could do without one of so many owners."""
     repeats = plan.has_masked_constants and not plan.constants_once

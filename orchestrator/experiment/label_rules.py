@@ -46,6 +46,19 @@ def left_out(experiment: Experiment, sites: Collection[Description], classes: Se
     return found
 
 
+def unrecorded(experiment: Experiment, sites: Collection[Description]) -> dict[str, tuple[str, ...]]:
+    """Return the labels that a masked run learns without an owner, for each owner that says which it records."""
+    recorded = {owner: labels for site in sites for owner, labels in (site.recorded or {}).items()}
+    if not (recorded and experiment.secure_aggregation):
+        return {}
+    spelled = {reading(name): name for site in sites for name in site.classes}
+    learned = spelled.keys() - exposed_labels(sites, experiment.rounds.floor)
+    return {
+        owner: tuple(spelled[label] for label in sorted(learned.difference(map(reading, labels))))
+        for owner, labels in recorded.items()
+    }
+
+
 def warnings(agreed: Setting) -> Iterable[str]:
     """Name the labels that a run leaves out."""
     labels, experiment = agreed.left_out_labels, agreed.experiment

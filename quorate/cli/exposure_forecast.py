@@ -10,17 +10,18 @@ from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced, announced_terms
 from quorate.infra.sites.status import site_statuses
 from quorate.infra.terminal.formatting import listed
-from quorate.orchestrator.experiment.constant_rules import sums_constants
+from quorate.orchestrator.experiment.constant_rules import sums_constants, weights_by_images
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy import exposures
 from quorate.orchestrator.storage import sum_members
 from quorate.schemas.errors import BlobError, SettingsError
+from quorate.schemas.names import unknown_names
 from quorate.schemas.run_sums import Member, RunSums
 
 
 @dataclass(frozen=True)
 class Forecast:
-    """What the coordinator knows beforehand. Only the run itself learns how many images the sites have.
+    """What the coordinator knows beforehand. What a site has not announced is taken from its latest run.
 
     records: None if the store cannot be read. classes, demanding: as the sites have announced them.
     """
@@ -65,12 +66,31 @@ class Forecast:
                     yield f"if the run begins without {listed(sorted(self.offline))}, {exposure}"
 
     def _with_sum_of(self, sites: set[str], run: str) -> RunSums:
-        """The record after one more sum. A new site counts as one owner."""
+        """The record after one more sum. Unless an earlier run had all of its sites, a new site counts as one owner."""
         new = RunSums.before_sums("new", self.plan.experiment.model_dump(), has_constants=sums_constants(self.plan))
         record = next((record for record in self.records or () if record.run == run), new)
         if record.sums and (self.demanding or self.plan.straggler_policy.has_same_members):
             return record
         classes = {site: tuple(names) for site, names in self.classes.items()}
         newcomers = {site: Member(site=site, classes=classes.get(site)) for site in sites - record.sites}
+        earlier = [other for other in self.records or () if sites <= other.sites]
+        if earlier and not record.sums:
+            owners = earlier[-1].owners
+            newcomers = {owner: self._expected(member) for owner, member in owners.items() if member.site in sites}
         members = {*newcomers, *(owner for members in record.sums for owner in members)}
         return record.model_copy(update={"owners": record.owners | newcomers}).with_sum(members)
+
+    def _expected(self, earlier: Member) -> Member:
+        """An owner of an earlier run in this one. Only the run can tell which images it trains on."""
+        experiment, classes = self.plan.experiment, self.classes.get(earlier.site)
+        images = earlier.weight if earlier.weight > 1 else earlier.images
+        is_silent = classes is None and earlier.may_lack_classes and not experiment.privacy
+        silent_classes = earlier.classes if is_silent else None
+        unrecorded = earlier.unrecorded if experiment.objective == "multi_label" else ()
+        return Member(
+            site=earlier.site,
+            weight=images if weights_by_images(self.plan) else 1,
+            classes=tuple(classes) if classes else silent_classes,
+            may_lack_classes=is_silent,
+            unrecorded=tuple(unknown_names(unrecorded, classes or ())),
+        )

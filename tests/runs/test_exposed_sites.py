@@ -279,3 +279,60 @@ def test_a_class_counts_only_where_it_is_trained_on(sites):
     for site in THREE:
         split_by_table(sites, site, lambda file: file.parent.name == "green")
     assert cases(sites.run(logistic())) == [("classes", "south")]
+
+
+def demand_same_members(sites, site):
+    sites.settings = sites.settings | {site: {"policy": {"same_members": True}}}
+
+
+@slow
+@pytest.mark.parametrize("demands", [False, True])
+@pytest.mark.parametrize("weights", [("images", "uniform"), ("uniform", "images")])
+def test_another_weighting_singles_out_the_site_of_another_size(sites, weights, demands):
+    shutil.rmtree(sites.images / "south")
+    paint(sites.images, domains=("south",), per_class=10)
+    methods = [NARROW | {"params": NARROW["params"] | {"weight": weight}} for weight in weights]
+    first, second = (masked(method=method, rounds={"versions": 1}) for method in methods)
+    assert not cases(sites.run(first, name="first"))
+    assert not list(Forecast.read(plan(first)).warnings())
+    assert not cases(sites.run(first, name="again"))
+    (foreseen,) = Forecast.read(plan(second)).warnings()
+    if demands:
+        demand_same_members(sites, "south")
+        assert foreseen in sites.run(second).report.reason
+    else:
+        assert cases(sites.run(second)) == [("weighting", "south")]
+        assert told(sites) == {"south": [foreseen]}
+
+
+@slow
+@pytest.mark.parametrize("demands", [False, True])
+def test_a_class_that_silent_sites_only_test_may_be_rare(sites, demands):
+    for site in THREE:
+        paint(sites.root / "given", domains=("train", "test"), per_class=5)
+        if site != "north":
+            shutil.rmtree(sites.root / "given/train/green")
+        shutil.rmtree(sites.images / site)
+        (sites.root / "given").rename(sites.images / site)
+    sites.settings = {site: {"policy": {"per_class": False}} for site in ("east", "west")}
+    if demands:
+        demand_same_members(sites, "north")
+    outcome = sites.run(logistic(sites=THREE))
+    assert outcome.report.status == "finished", "a run that may well be sound is not refused"
+    assert ("unconfirmed_classes", "north") in cases(outcome)
+    (said,) = told(sites)["north"]
+    assert "green" in said and "may be" in said
+    forecast = replace(Forecast.read(plan(logistic(sites=THREE))), classes={"north": ("green",)})
+    assert any("north may be" in said for said in forecast.warnings())
+
+
+@slow
+def test_folds_after_a_private_run_with_an_older_site_change_no_images(sites, monkeypatch):
+    digests = description._digests
+    with monkeypatch.context() as older:
+        older.setattr(description, "_digests", lambda *of: None if of[1].name == "west" else digests(*of))
+        sites.run(private(sites=THREE), name="first")
+    demand_same_members(sites, "north")
+    outcome = sites.run(logistic(sites=THREE, use_all_labels=True))
+    assert outcome.report.status == "finished" and outcome.report.cross_validated
+    assert not cases(outcome)

@@ -8,12 +8,15 @@ import pytest
 import yaml
 
 import quorate
-from quorate.orchestrator.experiment.loader import read_experiment
+from quorate.cli.exposure_forecast import Forecast
+from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import Manifest, to_loop
 from quorate.use.scoring import at_sites
+from quorate.workers.execution.site import read_site
 from quorate.workers.execution.worker import Worker
+from quorate.workers.governance.ledger import Ledger
 from tests.support.crashes import assert_survives_crashes
 from tests.support.findings import FINDINGS, LOGISTIC, Hospitals, draw, write_table
 from tests.support.site_federation import ledger_of
@@ -121,6 +124,7 @@ def test_masks_leave_out_a_label_that_too_few_sites_record(tmp_path):
     assert [c.name for c in outcome.report.classes] == list(TWO) and outcome.report.scores.auc > 0.99
     assert len(outcome.tensors["all"]["solver.candidates"]) == 2
     assert any("does not learn star" in warning for warning in outcome.report.warnings)
+    assert "labels" not in [exposure.case for exposure in outcome.report.exposures]
 
 
 def test_a_policy_can_allow_such_a_label_and_masks_then_change_nothing(tmp_path):
@@ -128,6 +132,24 @@ def test_a_policy_can_allow_such_a_label_and_masks_then_change_nothing(tmp_path)
     masked, plain = hospitals.run("masked", **MASKS), hospitals.run("plain", use_all_labels=False, **QUICK)
     assert any("star in every fold" in warning for warning in masked.report.warnings)
     assert (masked.tensors["all"]["weight"] - plain.tensors["all"]["weight"]).abs().max() < 1e-3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("demands", [False, True])
+def test_a_label_singles_out_the_only_site_that_does_not_record_it(tmp_path, monkeypatch, demands):
+    monkeypatch.setenv("QUORATE_BLOBS", f"file:{tmp_path / 'blobs'}")
+    columns = dict.fromkeys(("east", "north", "west"), FINDINGS) | {"south": TWO}
+    hospitals = Hospitals(tmp_path, columns, {"south": {"same_members": demands}})
+    report = hospitals.run(**MASKS).report
+    if demands:
+        assert report.status == "failed" and "singles out south" in report.reason
+        return
+    (exposure,) = report.exposures
+    assert (exposure.case, exposure.sites, exposure.classes) == ("labels", ("south",), ("star",))
+    assert str(exposure) in [
+        record.exposure for record in Ledger(read_site(tmp_path / "south/site.yaml").private).records(print)
+    ]
+    assert list(Forecast.read(plan(hospitals.experiment(**MASKS))).warnings()) == [str(exposure)]
 
 
 def test_a_masked_run_without_any_label_fails_before_an_image_is_encoded(tmp_path):

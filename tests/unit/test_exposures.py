@@ -178,3 +178,74 @@ def test_clipped_updates_make_only_a_private_run_a_repeat():
 )
 def test_only_the_noise_of_the_sites_hides_a_sum(privacy, is_exact):
     assert shows_exact_sums({"privacy": privacy}) == is_exact
+
+
+def changed(run, **by_owner):
+    owners = {owner: member.model_copy(update=by_owner.get(owner, {})) for owner, member in run.owners.items()}
+    return run.model_copy(update={"owners": owners})
+
+
+@pytest.mark.parametrize(
+    ("sites", "unrecorded", "expected"),
+    [
+        ("abcd", {"d": "x"}, ["d"]),
+        ("abcde", {"d": "x", "e": "x"}, ["de"]),
+        ("abcdef", dict.fromkeys("def", "x"), []),
+        ("abcdefg", dict.fromkeys("efg", "xy") | {"d": "y"}, ["d"]),
+        ([*"abc", "d1", "d2"], {"d2": "x"}, ["d"]),
+    ],
+)
+def test_the_sums_of_labels_are_compared(sites, unrecorded, expected):
+    run = changed(run_of(sites), **{owner: {"unrecorded": tuple(labels)} for owner, labels in unrecorded.items()})
+    assert cases(run) == [("labels", group) for group in expected]
+    assert len(avoidable(run, [run])) == len(expected)
+
+
+def weighted(*weights):
+    sites = "abcdefg"[: len(weights)]
+    return run_of(sites, weights=dict(zip(sites, weights, strict=True)))
+
+
+@pytest.mark.parametrize(
+    ("earlier", "now", "expected"),
+    [
+        ((120, 120, 90), (1, 1, 1), ["c", "ab"]),
+        ((1, 1, 1, 1), (120, 120, 120, 90), ["d"]),
+        ((1, 1, 1, 1), (120, 121, 119, 90), ["d"]),
+        ((1, 1, 1), (100, 110, 120), ["ab", "ac"]),
+        ((1, 1, 1), (90, 90, 90), []),
+        ((1, 1, 1, 1, 1, 1), (60, 70, 80, 90, 100, 110), []),
+        ((120, 120, 90), (120, 120, 90), []),
+        ((72, 72, 55), (120, 121, 90), []),
+    ],
+)
+def test_other_weights_are_another_equation(earlier, now, expected):
+    assert cases(weighted(*now), weighted(*earlier)) == [("weighting", sites) for sites in expected]
+
+
+def test_a_site_refuses_only_a_new_weighting():
+    by_images, uniform = weighted(120, 120, 90), weighted(1, 1, 1)
+    assert avoidable(uniform, [by_images])
+    assert not avoidable(uniform, [by_images, uniform])
+
+
+@pytest.mark.parametrize(
+    ("sites", "silent", "named"),
+    [
+        ("abcd", "d", []),
+        ("abc", "c", ["ab"]),
+        ("abc", "bc", ["a", "bc"]),
+        ("abc", "abc", ["abc"]),
+    ],
+)
+def test_a_silent_site_hides_no_class(sites, silent, named):
+    run = run_of(sites, classes=dict.fromkeys(sites, ("cat",)))
+    run = changed(run, **{site: {"may_lack_classes": True} for site in silent})
+    assert cases(run) == [("unconfirmed_classes", group) for group in named]
+    assert avoidable(run, []) == []
+
+
+@pytest.mark.parametrize(("resplit", "unknown", "expected"), [("ab", "c", []), ("a", "c", ["a"]), ("a", "bc", ["a"])])
+def test_a_site_without_digests_does_not_count_as_unchanged(resplit, unknown, expected):
+    earlier = changed(private("abc"), **{site: {"digests": None} for site in unknown})
+    assert cases(run_of("abc", resplit=resplit), earlier) == [("images", sites) for sites in expected]

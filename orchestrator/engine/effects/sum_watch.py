@@ -1,11 +1,12 @@
 """Records the members of each sum before it is unmasked, and tells the journal and the sites whom the sums expose."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
 from quorate.orchestrator.engine.core.state import RunState
-from quorate.orchestrator.experiment.constant_rules import sums_constants
+from quorate.orchestrator.experiment import label_rules
+from quorate.orchestrator.experiment.constant_rules import sums_constants, weights_by_images
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy import exposures
 from quorate.orchestrator.storage import sum_members
@@ -23,7 +24,7 @@ from quorate.schemas.run_sums import Member, RunSums
 class SumWatch:
     """The sums of one run. Its methods raise BlobError.
 
-    found: the exposures so far. journalled: those that the journal has got since the loop loaded a commit.
+    exposed: the exposures so far. journalled: those that the journal has got since the loop loaded a commit.
     posted: those of the last `take_news`.
     """
 
@@ -31,7 +32,7 @@ class SumWatch:
     commits: Commits
     state: RunState
     journal: Journal
-    found: tuple[Exposure, ...] = ()
+    exposed: tuple[Exposure, ...] = ()
     journalled: tuple[Exposure, ...] = ()
     posted: tuple[Exposure, ...] = ()
 
@@ -49,7 +50,7 @@ class SumWatch:
         records = sum_members.read_all(self.commits.blobs)
         self._record = next((record for record in records if record.began == began), new)
         self._others = [record for record in records if record.began != began]
-        self.found = self._find(self._record)
+        self.exposed = self._find(self._record)
         self.journalled = ()
 
     def note(self, members: Collection[str], at: float) -> None:
@@ -62,17 +63,17 @@ class SumWatch:
         record = self._with_sum(members if self.plan.experiment.secure_aggregation else self._senders())
         if (record.sums, record.first) != (self._record.sums, self._record.first):
             self._store(record, members)
-        if self.found != self.journalled:
+        if self.exposed != self.journalled:
             self._tell_journal(at)
 
     def notice(self, task: OpenTask) -> Notice | None:
         """Return what a task tells its site; None if there is nothing to say, or its worker is too old."""
-        if not (task.site and (self.found or self.plan.members)):
+        if not (task.site and (self.exposed or self.plan.members)):
             return None
         site = next((d for d in self.state.descriptions if d.site == task.site), None)
         if site is None or not releases.NOTICES.is_known_to(site.release):
             return None
-        said = told_to(task.site, self.found)
+        said = told_to(task.site, self.exposed)
         if site.same_members:
             foreseen = self._foreseen(task.site, self.plan.members)
             return Notice(exposures=said, members=len(self.plan.members), foreseen=foreseen)
@@ -80,11 +81,11 @@ class SumWatch:
 
     def take_news(self) -> dict[str, Notice]:
         """Return the notices for the exposed sites that get no task of this run, unless it has returned them before."""
-        if self.found == self.posted:
+        if self.exposed == self.posted:
             return {}
-        self.posted = self.found
-        present = {found.site for found in self.state.descriptions}
-        return {site: notice for site, notice in notices(self.found).items() if site not in present}
+        self.posted = self.exposed
+        present = {description.site for description in self.state.descriptions}
+        return {site: notice for site, notice in notices(self.exposed).items() if site not in present}
 
     def _store(self, record: RunSums, members: Collection[str]) -> None:
         """The other records are read again afterwards, so that two simultaneous runs cannot miss each other."""
@@ -94,7 +95,7 @@ class SumWatch:
         sum_members.write(self.commits.blobs, record)
         self._read_others()
         self._record = record
-        self.found = self._find(record)
+        self.exposed = self._find(record)
 
     def _read_others(self) -> None:
         self._others = [
@@ -117,14 +118,18 @@ class SumWatch:
         return [client for client, e in self.state.ledger.entries.items() if e.accepted or e.late or e.rejected]
 
     def _with_sum(self, members: Collection[str]) -> RunSums:
-        owners = {owner: member for found in self.state.descriptions for owner, member in self._members(found)}
+        sites = self.state.descriptions
+        unrecorded = label_rules.unrecorded(self.plan.experiment, sites)
+        owners = {owner: member for site in sites for owner, member in self._members(site, unrecorded)}
         record = self._record.model_copy(update={"owners": self._record.owners | owners})
         return record.with_sum(owners.keys() & set(members), is_first=self.state.is_first_round)
 
-    def _members(self, site: Description) -> Iterator[tuple[str, Member]]:
+    def _members(self, site: Description, unrecorded: Mapping[str, tuple[str, ...]]) -> Iterator[tuple[str, Member]]:
         plan = self.plan
         untrained = site.gaps.without_training if site.gaps else ()
-        by_images = plan.method.traits.incremental or (plan.uses_weights and not plan.method.weights_owners_equally)
+        by_images = weights_by_images(plan)
+        trains_on_all = not site.held_out and all(split.train == split.images for split in site.clients.values())
+        may_lack_classes = not (site.gaps or trains_on_all or plan.experiment.privacy)  # a private run asks nobody
         classes = tuple(name for name in site.classes if name not in untrained)
         for owner, split in site.clients.items():
             if site.site and split.train:
@@ -133,6 +138,8 @@ class SumWatch:
                     images=split.images,
                     weight=split.train if by_images else 1,
                     classes=() if plan.experiment.objective == "captions" else classes,
+                    may_lack_classes=may_lack_classes,
+                    unrecorded=unrecorded.get(owner, ()),
                     digests=site.digests,
                     same_members=site.same_members,
                 )
@@ -143,11 +150,11 @@ class SumWatch:
 
     def _tell_journal(self, at: float) -> None:
         state = self.state
-        self.journalled = self.found
-        found = [exposure.model_dump(mode="json") for exposure in self.found]
-        self.journal.record("exposed", at, state.version, exposures=found)
+        self.journalled = self.exposed
+        dumped = [exposure.model_dump(mode="json") for exposure in self.exposed]
+        self.journal.record("exposed", at, state.version, exposures=dumped)
         reached = {site.site for site in state.descriptions if releases.NOTICES.is_known_to(site.release)}
-        for site in sorted(notices(self.found).keys() - reached):
+        for site in sorted(notices(self.exposed).keys() - reached):
             reason = (
                 f"{site} learns that it is singled out only if it connects with release 0.38 or later: tell its owner"
             )
