@@ -42,7 +42,8 @@ def _is_copy(path: Path, data: bytes) -> bool:
 
 def _move_as_same_file(new: str, old: str | Path) -> None:
     """A worker may read the file as another user."""
-    wanted, made = os.stat(old), os.stat(new)
+    wanted = os.stat(old)
+    made = os.stat(new)
     if (wanted.st_uid, wanted.st_gid) != (made.st_uid, made.st_gid):
         os.chown(new, wanted.st_uid, wanted.st_gid)
     shutil.copymode(old, new)

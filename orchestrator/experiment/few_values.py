@@ -20,7 +20,8 @@ ENOUGH_STEPS = 3
 
 def step_warnings(plan: Plan, images: Mapping[str, int]) -> Iterator[str]:
     """Name the owners with too few steps of Adam, if a sum can consist of them. images: of each owner that trains."""
-    experiment, method = plan.experiment, plan.method.unwrapped
+    experiment = plan.experiment
+    method = plan.method.unwrapped
     if not (plan.versions and experiment.has_running_sum) or plan.method.weights_owners_equally:
         return
     exposed = [owner for owner in sorted(images) if 0 < method.adam_steps(experiment, images[owner]) < ENOUGH_STEPS]

@@ -26,13 +26,15 @@ MOST_NAMED = 6
 
 def against_sites(experiment: Experiment, sites: Collection[Description], *, has_same_members: bool) -> str:
     """Return why a run that begins with these sites must do without folds; empty if it need not."""
-    owners, floor = _owners(sites), experiment.rounds.floor
+    owners = _owners(sites)
+    floor = experiment.rounds.floor
     is_doomed = len(owners) < floor and experiment.rounds.versions
     if is_doomed or not has_masked_folds(experiment):
         return ""
     if reason := against_count(experiment, len({site.site or owner for owner, site in owners.items()})):
         return reason
-    needed, noun = _needed_by_class(experiment, sites), _noun(experiment)
+    needed = _needed_by_class(experiment, sites)
+    noun = _noun(experiment)
     if rare := [name for name, count in needed.items() if count == inf]:
         lack = f"fewer than three {noun} have {_in_every_fold(experiment, rare)}"
         return f"{lack}, so {FOLDS_ISOLATE}{_silence(sites)}"
@@ -67,7 +69,8 @@ def about_first_sum(experiment: Experiment, fewest: int) -> str:
 
 def against_late_site(agreed: Setting, sites: Collection[Description], late: Description, least: int) -> str:
     """Return why a site cannot join a run whose sums have at least so many owners; empty if it can."""
-    experiment, left_out = agreed.experiment, agreed.left_out_labels
+    experiment = agreed.experiment
+    left_out = agreed.left_out_labels
     meets_rule = all(count <= least for count in _needed_by_class(experiment, sites, left_out).values())
     if not (has_masked_folds(experiment) and meets_rule):
         return ""

@@ -204,7 +204,8 @@ def _weighting(run: RunSums) -> Counter[str] | None:
 
 
 def _is_reweighted(run: RunSums, other: RunSums) -> bool:
-    ours, theirs = _weighting(run), _weighting(other)
+    ours = _weighting(run)
+    theirs = _weighting(other)
     if ours is None or theirs is None:
         return ours != theirs and bool(run.sites & other.sites)
     return any(ours[site] != theirs[site] for site in run.sites & other.sites)

@@ -109,7 +109,8 @@ def _of_events(run: str, events: Sequence[Event]) -> RunSums:
 
 def _owners_in(events: Sequence[Event], experiment: Mapping[str, Any]) -> Iterator[tuple[str, Member]]:
     """Those that train. An owner is named after its site, and its weight is usually its number of images."""
-    sites, counts_alike = experiment["sites"], _counted_alike(experiment)
+    sites = experiment["sites"]
+    counts_alike = _counted_alike(experiment)
     for event, facts in of_type(events, Owners):
         for owner, counts in facts.clients.items():
             fitting = (site for site in sites if f"{owner}.".startswith(f"{site}."))
@@ -122,7 +123,8 @@ def _owners_in(events: Sequence[Event], experiment: Mapping[str, Any]) -> Iterat
 
 def _counted_alike(experiment: Mapping[str, Any]) -> bool:
     """For the methods of releases up to 0.37, and for private runs."""
-    method, masks = experiment["method"], experiment.get("secure_aggregation")
+    method = experiment["method"]
+    masks = experiment.get("secure_aggregation")
     params = method.get("params", {})
     is_uniform = params.get("weight") == "uniform" or (params.get("preset") == "paper" and not params.get("weight"))
     lacks_weights = masks and not masks.get("running_sum") and not profile_of(method["name"]).sends_sums

@@ -67,9 +67,11 @@ def _replace(target: Path, data: bytes) -> None:
 
 def _print_losses(target: Path, copy: Path) -> None:
     """Name keys and no values, because these can be secrets."""
-    name, where = path_text(target), f"the old file is now {path_text(copy)}"
+    name = path_text(target)
+    where = f"the old file is now {path_text(copy)}"
     try:
-        old, new = read_mapping(copy), read_mapping(target)
+        old = read_mapping(copy)
+        new = read_mapping(target)
     except ConfigError as e:
         gone = ", ".join(sorted(_likely_keys(copy) - _likely_keys(target)))
         loss = f"{name} no longer has {gone}, so copy back what you need" if gone else f"compare it with {name}"

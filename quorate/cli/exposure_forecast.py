@@ -82,7 +82,8 @@ class Forecast:
 
     def _expected(self, earlier: Member) -> Member:
         """An owner of an earlier run in this one. Only the run can tell which images it trains on."""
-        experiment, classes = self.plan.experiment, self.classes.get(earlier.site)
+        experiment = self.plan.experiment
+        classes = self.classes.get(earlier.site)
         images = earlier.weight if earlier.weight > 1 else earlier.images
         is_silent = classes is None and earlier.may_lack_classes and not experiment.privacy
         silent_classes = earlier.classes if is_silent else None

@@ -68,7 +68,8 @@ def checked_sites(experiment: Experiment) -> Findings:
 def _about_older_numbers(experiment: Experiment, statuses: Collection[SiteStatus]) -> str:
     """Return a warning if the masked sums will show single owners because of older releases; else nothing."""
     document = experiment.model_dump(mode="json")
-    splitting, rounding = [], []
+    splitting = []
+    rounding = []
     for status in statuses:
         run_of_its_release = StartedEvent(experiment=document, code_version=status.version)
         if run_of_its_release.has_split_numbers:

@@ -39,7 +39,8 @@ class Demands(Frozen):
     @classmethod
     def of(cls, site: SiteData, folder: Path) -> Self:
         """Return those of the site whose file is in this folder. Raises OSError."""
-        private, folder = resolve(site.private), resolve(folder)
+        private = resolve(site.private)
+        folder = resolve(folder)
         ledger = Ledger(private).path
         enrolment = site.key_holder
         return cls(

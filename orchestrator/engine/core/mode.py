@@ -72,19 +72,26 @@ class Mode:
     def outlook(self, state: RunState, absent: Collection[str], outlook: Outlook) -> Outlook:
         """Return how the start waits for the absent sites to describe or encode their data.
 
-        When that wait is over, the run goes on without them. To fail instead, answer the fact `Described` in `after`.
+        To pause for them, return `replace(outlook, needs_absent=True)`. That suffices for most rules. A site whose task
+        has failed in every attempt is no longer absent, so it gets no pause. When the wait is over, the run goes on
+        without them. To end it instead, use `after`.
         """
         return outlook
 
     def may_begin_without(self, state: RunState, encoding: Collection[str | None]) -> bool | None:
         """Whether the rounds may begin while these sites still encode their images; None if the mode does not mind.
 
-        They begin only if one mode allows it, and none forbids it.
+        The start leaves them behind only if one mode allows it, and none forbids it. Otherwise it waits as long as they
+        advance. After that the rounds begin anyway, and only `demand` keeps them from closing without these sites.
         """
         return None
 
     # --- at any time
 
     def after(self, state: RunState, action: Action) -> Actions:
-        """Return what follows from a fact or a decision. This runs in a replay too, so return no decision."""
+        """Return what follows from a fact or a decision. This runs in a replay too, so return no decision.
+
+        For example, `state.joined_sites()` has the sites of the start once the fact is `Described`. If one is missing,
+        `[Fail(RunFailed(...))]` ends the run.
+        """
         return ()

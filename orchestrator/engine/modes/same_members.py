@@ -1,8 +1,9 @@
 """Every masked sum has the same members (docs/masked-rounds.md).
 
-Some methods sum constants in round 1. A later first update would be the only one in its sum with these tensors. And a
-later sum without one member spans the others' features, and so isolates that member's constants. So version 1 waits for
-all owners as long as it has retries, and each later version needs exactly those of version 1.
+Some methods sum *constants* in round 1, such as the mean feature of each owner. An owner that came later would be the
+only one in its sum with constants. If an owner were missing later, that sum would show in which directions the others'
+features lie, and the rest of the constants would be the missing owner's. So version 1 waits for all owners as long as
+it has retries, and each later version needs exactly those of version 1.
 
 With any method, a site can demand the same with `policy.same_members`. Version 1 then needs all owners too.
 """

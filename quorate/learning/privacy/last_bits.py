@@ -24,7 +24,8 @@ from quorate.learning.privacy import masks
 
 Numbers = NDArray[np.float64]
 
-FLOAT32, BFLOAT16 = 2.0**-23, 2.0**-7
+FLOAT32 = 2.0**-23
+BFLOAT16 = 2.0**-7
 """The distance from 1 to the next number. No number moves by more than the second, as a share of its size."""
 
 EXPONENT = 0x7FF << 52
@@ -94,7 +95,9 @@ def _has_too_many_zeros(sample: Numbers, step: float) -> bool:
 
 def _has_large_float32(tensor: torch.Tensor, step: float) -> bool:
     """Whether the numbers that float32 would round to more than a step fit into it. They may be few among many."""
-    large, fitting, expected = 0, 0, 0.0
+    large = 0
+    fitting = 0
+    expected = 0.0
     for chunk in torch.split(tensor.detach().reshape(-1), CHUNK):
         numbers = chunk.double().numpy()
         numbers = numbers[(np.abs(numbers) >= 2 ** floor(log2(2 * step)) / FLOAT32) & (numbers != np.rint(numbers))]
