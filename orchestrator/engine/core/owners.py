@@ -165,7 +165,8 @@ def progress(state: RunState, group: str = ALL) -> Progress:
     accepted = [update for update in state.accepted.values() if update.group == group]
     tasks = [task for task in state.tasks_that("train") if task.group == group]
     lags = {base: state.lag(task) for base, task in {task.base: task for task in tasks}.items()}
-    in_flight = [task for task in tasks if lags[task.base] <= state.spec.max_staleness]
+    max_staleness = state.spec.max_staleness
+    in_flight = [task for task in tasks if lags[task.base] <= max_staleness]
     offline = state.offline_sites()
     overdue = (task for task in in_flight if lags[task.base] and task.site not in offline)
     return Progress(

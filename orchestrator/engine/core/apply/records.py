@@ -104,14 +104,14 @@ def derive_statuses(state: RunState, now: float) -> None:
     if state.start:
         for owing, status in start.statuses(state, now).items():
             set_status(state, owing, status)
-    elif state.phase is not Phase.REPLAY:
+    elif state.rules.sites and state.phase is not Phase.REPLAY:
         _note_who_has_shown_up(state, now)
         for site, status in site_status.in_rounds(state, now).items():
             set_status(state, site, status)
 
 
 def _note_who_has_shown_up(state: RunState, now: float) -> None:
-    for task in state.tasks_that("describe") if state.rules.sites else ():
+    for task in state.tasks_that("describe"):
         is_there = not state.signs(task.site).seems_offline or task.attempt > 1
         if task.site and is_there and now < site_status.joins_by(state, task.site):
             change_signs(state, task.site, has_shown_up=True)
