@@ -2,7 +2,7 @@
 
 import operator
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, Self, cast
 
 from pydantic import Field, StringConstraints
 
@@ -24,12 +24,14 @@ REMOVING = (
     "owner first"
 )
 
-Case = Literal[
-    "constants", "projection", "first_update", "missed", "steady", "images", "weight", "classes", "unmasked",
-    "weighting", "labels", "unconfirmed_classes",
-]  # fmt: skip
+Case = Literal["constants", "projection", "first_update", "missed", "steady", "images", "weight", "classes", "unmasked"]
+Cause = Literal["weighting", "labels", "unconfirmed_classes"]
+Kind = Case | Cause
 
-_SENTENCES: dict[Case, str] = {
+CASE_OF_CAUSE: dict[Cause, Case] = {"weighting": "constants", "labels": "constants", "unconfirmed_classes": "classes"}
+"""Programs rely on the list of cases. So a newer kind of exposure has the nearest of them, and a cause."""
+
+_SENTENCES: dict[Kind, str] = {
     "constants": "comparing this run with {runs} singles out {who}, so the coordinator can work out {their} constants "
     "exactly, such as the mean feature or the class counts",
     "projection": "{who} missed some masked sums, so the coordinator can work out {their} constants, such as "
@@ -37,8 +39,8 @@ _SENTENCES: dict[Case, str] = {
     "first_update": "comparing this run with {runs} singles out {who}, so the coordinator can estimate {their} updates",
     "missed": "{who} missed some masked sums, so the coordinator can estimate {their} updates and mean feature",
     "steady": "only {who} took part in every masked sum, so the coordinator can estimate {their} updates",
-    "images": "the images of {who} have changed since {runs}, so the difference of the sums shows the "
-    "images that were added, removed or relabelled",
+    "images": "the images of {who} have changed since {runs} or are split differently, so the difference of the sums "
+    "shows the images that were added, removed, relabelled or moved",
     "weight": "{who} has most of the weight in {where}, which thus reveals much of its update",
     "classes": "fewer than three sites in {where} have {classes}, which can reveal the number and the mean feature "
     "of such images at {who}; the features of a lone image can be read exactly",
@@ -47,18 +49,17 @@ _SENTENCES: dict[Case, str] = {
     "work out {their} constants, such as the mean feature",
     "labels": "not every owner records {labels}, so comparing the sums of the labels singles out {who}, and the "
     "coordinator can estimate {their} mean feature",
-    "unconfirmed_classes": "some sites do not say which classes they train on (per_class: false or a min_count), so "
-    "{who} may be among fewer than three in {where} that train on {classes}; if so, the features of a lone image can "
-    "be read exactly",
+    "unconfirmed_classes": "the run cannot check that three sites train on {classes}, because per_class: false or a "
+    "min_count hides that; if fewer do, {where} can show a lone image of {who}",
 }
 
-_BEFORE_NOISE: dict[Case, str] = {
+_BEFORE_NOISE: dict[Kind, str] = {
     "first_update": "comparing this run with {runs} singles out {who}, so the coordinator can estimate {their} clipped "
     "updates, sometimes exactly",
     "missed": "{who} missed some masked sums, so the coordinator can estimate {their} clipped updates",
     "steady": "only {who} took part in every masked sum, so the coordinator can estimate {their} clipped updates",
-    "images": "the images of {who} have changed since {runs}, so the difference of the sums can show how that has "
-    "changed {their} clipped updates",
+    "images": "the images of {who} have changed since {runs} or are split differently, so the difference of the sums "
+    "can show how that has changed {their} clipped updates",
     "classes": "fewer than three sites in {where} have {classes}, so the sum of the clipped updates can reveal such "
     "images at {who}, even a lone image",
     "unmasked": "{who} sent unmasked updates in {runs}, so the coordinator has already seen {their} clipped updates",
@@ -89,20 +90,34 @@ class Exposure(Frozen):
     before_noise: bool = Field(
         default=False, exclude_if=operator.not_, description="it takes a private run whose coordinator adds the noise"
     )
+    cause: Cause | None = Field(default=None, exclude_if=operator.not_, description="a special form of the case")
+
+    @classmethod
+    def of(cls, kind: Kind, sites: tuple[str, ...], runs: tuple[str, ...] = ()) -> Self:
+        """Return an exposure of any kind."""
+        for cause, case in CASE_OF_CAUSE.items():
+            if kind == cause:
+                return cls(case=case, cause=cause, sites=sites, runs=runs)
+        return cls(case=cast(Case, kind), sites=sites, runs=runs)
+
+    @property
+    def kind(self) -> Kind:
+        """The cause, or else the case."""
+        return self.cause or self.case
 
     def __str__(self) -> str:
         return self._sentence(self.sites)
 
     def told_to(self, site: str) -> str:
         """Return the sentence for one of the sites. It names no other site, whose data are none of its business."""
-        is_of_group = self.case in ("constants", "first_update", "steady", "weighting", "labels")
+        is_of_group = self.kind in ("constants", "first_update", "steady", "weighting", "labels")
         is_one_of_two = is_of_group and len(self.sites) > 1
         return self._sentence((site, "one other site") if is_one_of_two else (site,))[:LONGEST_SENTENCE]
 
     @property
     def _template(self) -> str:
-        usual = _SENTENCES[self.case]
-        return f"{_BEFORE_NOISE.get(self.case, usual)}; {WITHOUT_NOISE}" if self.before_noise else usual
+        usual = _SENTENCES[self.kind]
+        return f"{_BEFORE_NOISE.get(self.kind, usual)}; {WITHOUT_NOISE}" if self.before_noise else usual
 
     def _sentence(self, sites: Sequence[str]) -> str:
         runs = f"{'runs' if self.runs[1:] else 'run'} {joined(self.runs, MOST_NAMED)}"

@@ -28,8 +28,6 @@ def step_warnings(plan: Plan, images: Mapping[str, int]) -> Iterator[str]:
     if len(exposed) < min(experiment.rounds.floor, len(images)) or len({images[owner] for owner in exposed}) < 2:
         return
     cure = f"set method.params.epochs: {ENOUGH_STEPS}"
-    if "weight" in type(method.params).model_fields:
-        cure += ", or method.params.weight: uniform in all runs of these sites"
     yield (
         f"the masked sums can show the updates of {listed(exposed, MOST_NAMED)}: these owners take only one or two "
         f"steps of Adam in a round, and their different weights tell the steps apart ({cure})"

@@ -12,7 +12,7 @@ from typing import Literal
 
 import numpy as np
 
-from quorate.schemas.exposure import FEW, Case, Exposure
+from quorate.schemas.exposure import FEW, Exposure, Kind
 from quorate.schemas.names import reading
 from quorate.schemas.run_sums import Member, RunSums
 
@@ -37,13 +37,13 @@ def find(run: RunSums, others: Sequence[RunSums], *, spans_features: bool = Fals
     plain = () if run.is_private else _find(run, without_privacy, spans_features=spans_features)
     said = {fact for exposure in plain for fact in _facts(exposure)}
     news = (one for one in _find(run, others, spans_features=spans_features) if not said.issuperset(_facts(one)))
-    return (*plain, *(one if one.case == "unmasked" else _before_noise(one) for one in news))
+    return (*plain, *(one if one.kind == "unmasked" else _before_noise(one) for one in news))
 
 
-def _facts(exposure: Exposure) -> set[tuple[Case, str, tuple[str, ...]]]:
+def _facts(exposure: Exposure) -> set[tuple[Kind, str, tuple[str, ...]]]:
     """What it says of each site. To give constants away is one way of singling a site out."""
-    case: Case = "first_update" if exposure.case == "constants" else exposure.case
-    return {(case, site, exposure.classes) for site in exposure.sites}
+    kind: Kind = "first_update" if exposure.kind == "constants" else exposure.kind
+    return {(kind, site, exposure.classes) for site in exposure.sites}
 
 
 def _before_noise(exposure: Exposure) -> Exposure:
@@ -61,9 +61,9 @@ def _find(run: RunSums, others: Sequence[RunSums], *, spans_features: bool) -> t
         found += _gravest(_changed_images(run, others))
         found += _gravest(_by_labels(run))
         found += _lopsided([[run.owners[owner] for owner in members] for members in run.sums], ())
-    said = {(one.case, site, one.classes) for one in found for site in one.sites}
+    said = {(one.kind, site, one.classes) for one in found for site in one.sites}
     parts = [_latest_members(group, [*others, run]) for group in groups if len(group) > FEW]
-    found += (e for e in _lopsided(parts, compared) if any((e.case, site, e.classes) not in said for site in e.sites))
+    found += (e for e in _lopsided(parts, compared) if any((e.kind, site, e.classes) not in said for site in e.sites))
     return (*found, *_unmasked_before(run, others)) if run.is_masked else tuple(found)
 
 
@@ -72,24 +72,24 @@ def avoidable(run: RunSums, others: Sequence[RunSums]) -> list[Exposure]:
     repeated = [other for other in others if _is_like(run, other) and other.has_constants >= run.has_constants]
 
     def is_avoidable(found: Exposure) -> bool:
-        if found.case == "images":
+        if found.kind == "images":
             return len(found.sites) <= FEW
-        if found.case == "unconfirmed_classes":  # the run may well be sound, so it only warns
+        if found.kind == "unconfirmed_classes":  # the run may well be sound, so it only warns
             return False
-        if found.case == "weighting":
+        if found.kind == "weighting":
             return not any(_weighting(other) == _weighting(run) for other in repeated)
         is_repeat = any(found.before_noise or not other.is_private for other in repeated)
-        return found.case != "unmasked" and not (found.runs and is_repeat)
+        return found.kind != "unmasked" and not (found.runs and is_repeat)
 
     return list(filter(is_avoidable, find(run, others)))
 
 
-def _within_run(run: RunSums, case: Case) -> Iterator[Exposure]:
+def _within_run(run: RunSums, kind: Kind) -> Iterator[Exposure]:
     """The sites that have missed a sum, and the others if they are few."""
     everybody = {owner for members in run.sums for owner in members}
     missing = run.sites_of(everybody - everybody.intersection(*run.sums))
     if missing:
-        yield _exposure(case, missing)
+        yield _exposure(kind, missing)
     if 0 < len(steady := run.sites - missing) <= FEW:
         yield _exposure("steady", steady)
 
@@ -97,7 +97,7 @@ def _within_run(run: RunSums, case: Case) -> Iterator[Exposure]:
 def _gravest(found: Iterable[Exposure]) -> Iterator[Exposure]:
     """Leave out each exposure whose sites are all named by exact or smaller ones."""
     named = set[str]()
-    for exposure in sorted(found, key=lambda one: (one.case != "constants", len(one.sites))):
+    for exposure in sorted(found, key=lambda one: (one.kind != "constants", len(one.sites))):
         if not named.issuperset(exposure.sites):
             named.update(exposure.sites)
             yield exposure
@@ -106,10 +106,10 @@ def _gravest(found: Iterable[Exposure]) -> Iterator[Exposure]:
 def _by_one_run(run: RunSums, others: Sequence[RunSums]) -> Iterator[Exposure]:
     """Newcomers and sites that have left. Even without constants, an owner's first updates are alike in two runs."""
     for other in reversed([other for other in others if other.is_masked and run.is_masked]):
-        case: Case = "constants" if _is_exact(run) and _is_exact(other) else "first_update"
+        kind: Kind = "constants" if _is_exact(run) and _is_exact(other) else "first_update"
         for ours, theirs in product(_first_sums([run]), _first_sums([other])):
             if ours & theirs and 0 < len(ours ^ theirs) <= FEW:
-                yield _exposure(case, ours ^ theirs, [other])
+                yield _exposure(kind, ours ^ theirs, [other])
 
 
 def _by_several_runs(run: RunSums, others: Sequence[RunSums], groups: Iterable[Sites]) -> Iterator[Exposure]:
@@ -284,13 +284,13 @@ def _lopsided(sums: Sequence[Sequence[Member]], runs: Sequence[RunSums]) -> Iter
     yield from _of_classes("unconfirmed_classes", {pair for pair in unconfirmed if pair[0] in silent}, runs)
 
 
-def _of_classes(case: Case, pairs: Iterable[tuple[str, str]], runs: Sequence[RunSums]) -> Iterator[Exposure]:
+def _of_classes(kind: Kind, pairs: Iterable[tuple[str, str]], runs: Sequence[RunSums]) -> Iterator[Exposure]:
     """One exposure for all sites with the same classes. pairs: of a site and its class."""
     alike = defaultdict[tuple[str, ...], list[str]](list)
     for site, of_site in groupby(sorted(pairs), key=itemgetter(0)):
         alike[tuple(name for _, name in of_site)].append(site)
     for names, sites in alike.items():
-        yield _exposure(case, sites, runs).model_copy(update={"classes": names})
+        yield _exposure(kind, sites, runs).model_copy(update={"classes": names})
 
 
 def _heavy_site(members: Iterable[Member]) -> list[str]:
@@ -324,5 +324,5 @@ def _unmasked_before(run: RunSums, others: Sequence[RunSums]) -> Iterator[Exposu
             yield _before_noise(exposure) if other.is_private else exposure
 
 
-def _exposure(case: Case, sites: Iterable[str], runs: Iterable[RunSums] = ()) -> Exposure:
-    return Exposure(case=case, sites=tuple(sorted(sites)), runs=tuple(dict.fromkeys(other.run for other in runs)))
+def _exposure(kind: Kind, sites: Iterable[str], runs: Iterable[RunSums] = ()) -> Exposure:
+    return Exposure.of(kind, tuple(sorted(sites)), tuple(dict.fromkeys(other.run for other in runs)))

@@ -88,6 +88,9 @@ class Forecast:
         is_silent = classes is None and earlier.may_lack_classes and not experiment.privacy
         silent_classes = earlier.classes if is_silent else None
         unrecorded = earlier.unrecorded if experiment.objective == "multi_label" else ()
+        if self.classes.keys() >= set(experiment.sites or ()):
+            dropped = set(unknown_names(unrecorded, [name for names in self.classes.values() for name in names]))
+            unrecorded = tuple(label for label in unrecorded if label not in dropped)
         return Member(
             site=earlier.site,
             weight=images if weights_by_images(self.plan) else 1,

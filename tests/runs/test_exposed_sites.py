@@ -52,7 +52,7 @@ def private(privacy=None, **changes):
 
 
 def cases(outcome):
-    return [(found.case, *found.sites) for found in outcome.report.exposures]
+    return [(found.kind, *found.sites) for found in outcome.report.exposures]
 
 
 def told(sites):
@@ -321,9 +321,9 @@ def test_a_class_that_silent_sites_only_test_may_be_rare(sites, demands):
     assert outcome.report.status == "finished", "a run that may well be sound is not refused"
     assert ("unconfirmed_classes", "north") in cases(outcome)
     (said,) = told(sites)["north"]
-    assert "green" in said and "may be" in said
+    assert "green" in said and "cannot check" in said
     forecast = replace(Forecast.read(plan(logistic(sites=THREE))), classes={"north": ("green",)})
-    assert any("north may be" in said for said in forecast.warnings())
+    assert any("cannot check" in said and "north" in said for said in forecast.warnings())
 
 
 @slow

@@ -71,7 +71,7 @@ def test_a_warning_names_the_owners_whose_few_steps_of_adam_can_fill_a_weighted_
     assert len(warnings) == warns
     for warning in warnings:
         assert all(name in warning for name in SMALL) and "large" not in warning and "epochs: 3" in warning
-        assert ("weight: uniform" in warning) == (changes["method"]["name"] != "lora")
+        assert "uniform" not in warning, "another weighting than in earlier runs would single sites out"
     assert not list(vote_rules.warnings(plan, voters(sizes | {"late": 500}), voters(sizes)))
 
 

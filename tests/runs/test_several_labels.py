@@ -124,7 +124,7 @@ def test_masks_leave_out_a_label_that_too_few_sites_record(tmp_path):
     assert [c.name for c in outcome.report.classes] == list(TWO) and outcome.report.scores.auc > 0.99
     assert len(outcome.tensors["all"]["solver.candidates"]) == 2
     assert any("does not learn star" in warning for warning in outcome.report.warnings)
-    assert "labels" not in [exposure.case for exposure in outcome.report.exposures]
+    assert "labels" not in [exposure.kind for exposure in outcome.report.exposures]
 
 
 def test_a_policy_can_allow_such_a_label_and_masks_then_change_nothing(tmp_path):
@@ -145,7 +145,8 @@ def test_a_label_singles_out_the_only_site_that_does_not_record_it(tmp_path, mon
         assert report.status == "failed" and "singles out south" in report.reason
         return
     (exposure,) = report.exposures
-    assert (exposure.case, exposure.sites, exposure.classes) == ("labels", ("south",), ("star",))
+    assert (exposure.kind, exposure.sites, exposure.classes) == ("labels", ("south",), ("star",))
+    assert exposure.case == "constants", "programs know only the released cases"
     assert str(exposure) in [
         record.exposure for record in Ledger(read_site(tmp_path / "south/site.yaml").private).records(print)
     ]

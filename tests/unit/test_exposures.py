@@ -29,7 +29,7 @@ def run_of(*sums, is_masked=True, has_constants=True, **of_members):
 
 
 def cases(run, *others):
-    return [(one.case, "".join(one.sites)) for one in find(run, others)]
+    return [(one.kind, "".join(one.sites)) for one in find(run, others)]
 
 
 @pytest.mark.parametrize(
