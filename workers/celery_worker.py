@@ -382,7 +382,10 @@ def serve(*, pool: bool, site: str | None, data: Path | None, **options: Any) ->
     """Run `main`. A site first logs its policy, and warns if it demands less than at its last start."""
     if pool or site is None or data is None:
         return main(pool=pool, site=site, data=data, **options)
+    from quorate.workers.execution.site import read_site  # noqa: PLC0415
+
     settings = read()
+    read_site(data)  # a mistake in the file is one line, with no policy before it
     logs.setup(settings.log, json=settings.log_json)
     return SiteStart(site, data, as_log=True).work(partial(main, **options))
 
