@@ -133,7 +133,7 @@ def _lacking_budget(policy: Policy, left: float, needed: float) -> Refused:
 def of_split_numbers(policy: Policy) -> Iterator[Refused]:
     """The rule for a task whose masked numbers would leave in parts."""
     if policy.same_members or not policy.split_numbers:
-        hint = f"upgrade all parties to Quorate {releases.WIDE_SUMS.release}, and start a new run"
+        hint = f"upgrade all parties to Quorate {releases.FULL_PRECISION.release}, and start a new run"
         yield Refused(f"this site's policy does not allow a run that {SPLIT_NUMBERS}", hint=hint)
 
 
