@@ -10,7 +10,7 @@ from typing import Self
 
 import yaml
 
-from quorate.infra.formats.yaml_files import layout, parse, read_text
+from quorate.infra.formats.yaml_files import layout, parse, read_with_encoding
 from quorate.schemas.errors import ConfigError
 
 _COMMENT = re.compile(r"#[^\r\n]*")
@@ -30,7 +30,7 @@ class YamlText:
     @classmethod
     def read(cls, path: Path) -> Self:
         """Raises ConfigError."""
-        return cls(str(path), *read_text(path))
+        return cls(str(path), *read_with_encoding(path))
 
     def encoded(self) -> bytes:
         """Return the bytes of the file."""

@@ -47,7 +47,7 @@ class Document:
             self.name, self.values = "experiment", dict(source)
             return
         self.name = str(source)
-        values, self._file = parse(read_text(source)[0], self.name)
+        values, self._file = parse(read_with_encoding(source)[0], self.name)
         if not isinstance(values, dict):
             raise ConfigError(f"{source} has no settings", hint="a mapping such as `name: demo` is needed")
         self.values = values
@@ -168,7 +168,7 @@ def _loading(kind: "type[_Loader]", text: str, where: str) -> "Iterator[_Loader]
         raise ConfigError(f"{where} is not YAML: {_describe(e)}", hint=hint) from None
 
 
-def read_text(path: Path) -> tuple[str, str]:
+def read_with_encoding(path: Path) -> tuple[str, str]:
     """The text of a YAML file with its own line ends, and its encoding. Raises ConfigError."""
     try:
         with _open(path) as f:
