@@ -12,6 +12,7 @@ from quorate.infra.object_store import blobs
 from quorate.learning.codecs.raw import Raw
 from quorate.learning.pipeline import Label
 from quorate.learning.update_stack import Row, open_stack, write_stack
+from quorate.orchestrator.engine.core.decide import training
 from quorate.orchestrator.engine.effects import stacks
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.run import execute
@@ -55,7 +56,7 @@ def test_a_task_uploads_one_blob_and_gives_the_same_bytes_as_one_for_each(tmp_pa
     stacked = run(made, tmp_path, name="stacked")
     assert [Path(key).stem for key in uploads] == [keys.STACK] * 2
     assert not list((tmp_path / "blobs/runs/stacked/updates").rglob("*.safetensors"))
-    monkeypatch.setattr(stacks, "LARGEST_ROUND", 0)
+    monkeypatch.setattr(training, "LARGEST_STACKED_ROUND", 0)
     single = run(made, tmp_path, name="single")
     assert len(uploads) == 2 + 8
     assert stacked.report.adapter_sha256 == single.report.adapter_sha256
