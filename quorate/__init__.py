@@ -27,8 +27,9 @@ __all__ += [
 
 if TYPE_CHECKING:
     from quorate.api.comparison import Comparison
-    from quorate.api.functions import adapt, check, compare, evaluate, init, load, run, train
+    from quorate.api.functions import adapt, check, compare, evaluate, load, run
     from quorate.api.result import Result
+    from quorate.api.training import init, train
     from quorate.orchestrator.launching.progress import Progress
     from quorate.schemas.errors import (
         AggregationError,
@@ -48,7 +49,13 @@ if TYPE_CHECKING:
     )
     from quorate.schemas.scores._scored import Evaluation
 else:
-    _CLASSES = {"Comparison": "api.comparison", "Progress": "orchestrator.launching.progress", "Result": "api.result"}
+    _MODULES = {
+        "train": "api.training",
+        "init": "api.training",
+        "Comparison": "api.comparison",
+        "Progress": "orchestrator.launching.progress",
+        "Result": "api.result",
+    }
 
     def __getattr__(name: str) -> Any:  # so that `import quorate` is quick
         if name not in __all__:
@@ -57,7 +64,7 @@ else:
             return error
         if name == "Evaluation":
             return importlib.import_module("quorate.schemas.scores._scored").Evaluation
-        module = _CLASSES.get(name, "api.functions")
+        module = _MODULES.get(name, "api.functions")
         return getattr(importlib.import_module(f"quorate.{module}"), name)
 
     def __dir__() -> list[str]:

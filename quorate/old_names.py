@@ -159,6 +159,7 @@ RENAMED = {
     "quorate.orchestrator.export._card_lineage": {"section": "earlier_runs"},
     "quorate.use.export._card_ranking": {"scores": "auc_scores", "personal": "personal_auc"},
     "quorate.orchestrator.export._card_ranking": {"scores": "auc_scores", "personal": "personal_auc"},
+    "quorate.api.functions": _now_in("api.training", "train init"),
     "quorate.api.untested_warnings": {
         "of_experiment": "untested_in_experiment", "of_site": "untested_at_site",
     },

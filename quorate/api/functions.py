@@ -1,6 +1,5 @@
-"""The functions of `import quorate`. Imports torch only when it is needed."""
+"""The functions of `import quorate` that run experiments and use models. Imports torch only when it is needed."""
 
-import os
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
@@ -9,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.api.comparison import Comparison
 from quorate.api.findings import Findings
-from quorate.api.hints import for_datasets, for_python, python_hints
+from quorate.api.hints import for_python, python_hints
 from quorate.api.result import Result
 from quorate.api.starting_message import print_starting
 from quorate.infra import logs, settings
@@ -17,20 +16,19 @@ from quorate.infra.disk.file_status import resolve
 from quorate.infra.formats.yaml_files import Document
 from quorate.infra.settings import require_extra
 from quorate.infra.terminal.formatting import plain, print_warning
+from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.storage.journal import read_journal, read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.reports import comparison
-from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS, Switches
+from quorate.schemas.earlier_defaults import Switches
 from quorate.schemas.errors import AggregationError, Cancelled, ConfigError, QuorumError, RunFailed
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.short_names import shortened
 from quorate.use.result_lookup import find_result
 
 if TYPE_CHECKING:
-    from quorate.discovery.reading import Choices
-    from quorate.discovery.show.new_experiment import Proposal, Training
     from quorate.orchestrator.launching.progress import Progress
     from quorate.schemas.scores._scored import Evaluation
     from quorate.use.open_model import Check, Opened
@@ -41,112 +39,6 @@ Source = str | Path | Mapping[str, Any] | Experiment
 FEDCLIP_PARAMS = {"preset", "optimiser", "lr", "weight_decay", "loss", "batch", "epochs", "weight"}
 
 USE_TRAIN = "for datasets in Python, call quorate.train({'north': dataset, 'south': other})"
-
-
-@python_hints()
-def train(
-    owners: Mapping[str, Any],
-    *,
-    classes: Sequence[str] | Mapping[Any, str] | None = None,
-    method: str | Mapping[str, Any] | None = None,
-    backbone: str | None = None,
-    epsilon: float | None = None,
-    public: str | Path | None = None,
-    name: str | None = None,
-    callback: "Callable[[Progress], object] | None" = None,
-    verbose: int = True,
-    **changes: Any,
-) -> Result:
-    """Train on a dataset for each owner, with the current defaults, and return the result.
-
-    owners: by name, a dataset of torch or Hugging Face, or any iterable; or a dict of these by split. An item is
-    `(image, label)`, or a dict with `image`, `label` or `caption`, and optionally `group` and `split`. An image is as
-    in `Result.predict`, but floats must be from 0 to 1. A label is a name, an integer, or a list of these.
-    classes: the names of integer labels, unless the dataset has them. A dict renames classes: `{"n01": "tench"}`.
-    method, backbone, epsilon, public: as in `init`. name, callback, verbose, changes: as in `run`.
-
-    The images are copied to `python/` in QUORATE_CACHE, and stay there. Raises what `init` and `run` raise.
-    """
-    logs.set_up_library()
-    from quorate.api.dataset_copy import copy_datasets, refuse_other_copy  # noqa: PLC0415
-    from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
-
-    if isinstance(method, Mapping):
-        changes, method = {**changes, "method": method}, method.get("name")
-    if isinstance(classes, set) or not isinstance(classes := _plain(classes), list | dict | None):
-        raise ConfigError("classes is neither a list nor a dict", hint="pass names, as in classes=['cat', 'dog']")
-    training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
-    table, choices = copy_datasets(owners, classes, settings.read().cache)
-    if name is not None:
-        refuse_other_copy(str(name), table, settings.read())
-    proposal = _propose(table, None, choices, training, fields=False, verbose=bool(verbose), edit=for_datasets)
-    experiment = experiment_dict.as_dict(proposal) | {"name": "python"}
-    return run(experiment, name=name, callback=callback, verbose=verbose, **changes)
-
-
-@python_hints()
-def init(
-    images: str | Path,
-    *,
-    layout: str | Sequence[str] = (),
-    exclude: str | Sequence[str] = (),
-    columns: Mapping[str, str | int | None] | None = None,
-    root: str | Path | None = None,
-    encoding: str | None = None,
-    rename: Mapping[str, str] | None = None,
-    roles: Mapping[str, str | Sequence[str] | None] | None = None,
-    unknown: str | Mapping[str, str] | None = None,
-    method: str | None = None,
-    backbone: str | None = None,
-    epsilon: float | None = None,
-    public: str | Path | None = None,
-    defaults: str = "0.4",
-    html: str | Path | None = None,
-    fields: bool = False,
-    verbose: bool = True,
-) -> dict[str, Any]:
-    """An experiment for a folder of images or a table of labels, as a dict for `run`.
-
-    layout, exclude, columns, root, encoding: as in the data sets `folder` and `csv`, if they should not be guessed.
-    rename: other names for classes, such as `{"cats": "cat"}`. html: a file for the page with the pictures.
-    roles: the [fields](../data.md#choose-the-roles) of `class`, `owner`, `group`, `split`, as in `{"group": "name:1"}`.
-    unknown: what [unknown labels](../data.md#unknown-labels) mean: "absent", or `{"uncertain": "present"}`.
-    method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
-    public: a folder of unlabelled images of no owner, for "fedmd", "feddf" and "perada".
-    defaults: "0.38" gives what `quorate init` writes, and "0.4" spells the settings out. epsilon: a privacy budget,
-    which implies "0.38". verbose: print what was found on stderr. fields: list them too. Raises DataError, ConfigError.
-    """
-    logs.set_up_library()
-    from quorate.discovery.reading import Choices  # noqa: PLC0415
-    from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
-
-    choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
-    training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
-    proposal = _propose(images, html, choices, training, fields=fields, verbose=verbose)
-    defaults = str(defaults) if epsilon is None else NEWEST_DEFAULTS
-    return experiment_dict.as_dict(proposal, defaults, names_method=bool(method))
-
-
-def _propose(
-    images: str | Path,
-    html: str | Path | None,
-    choices: "Choices",
-    training: "Training",
-    *,
-    fields: bool,
-    verbose: bool,
-    edit: Callable[[Iterable[str]], Iterable[str]] = iter,
-) -> "Proposal":
-    from quorate.api.confirmation_page import propose_with_page  # noqa: PLC0415
-
-    if not isinstance(images, str | os.PathLike):
-        raise ConfigError(f"init takes the path of a folder or a table, not {type(images).__name__}", hint=USE_TRAIN)
-    source, page = Path(os.path.expanduser(images)).absolute(), Path(html).expanduser() if html else None
-    of_public = training.read_public()
-    proposal = propose_with_page(source, choices, page, training)
-    if verbose:
-        print(*edit([*proposal.lines(fields=fields), *of_public, *proposal.privacy]), sep="\n", file=sys.stderr)
-    return proposal
 
 
 @python_hints()
@@ -397,8 +289,8 @@ def resolved(experiment: Source, name: str | None, changes: Mapping[str, Any]) -
         raise ConfigError("this dict has none of the keys of an experiment", hint=USE_TRAIN)
     else:
         values = _set_keys(experiment) if isinstance(experiment, Experiment) else experiment
-        document = Document({"name": name or "run", **_plain(values)}, "the argument")
-    document.change(_plain(changes))
+        document = Document({"name": name or "run", **as_yaml_value(values)}, "the argument")
+    document.change(as_yaml_value(changes))
     has_method_defaults = Switches(str(document.values.get("defaults"))).has_method_defaults
     if path is None and "method" not in document.changed() and not has_method_defaults:
         _keep_fedclip(document)
@@ -440,14 +332,17 @@ def _path(experiment: Source) -> Path | None:
     return shipped(str(experiment)) or Path(experiment).expanduser()
 
 
-def _plain(value: Any) -> Any:
+def as_yaml_value(value: Any) -> Any:
     """A value as YAML would give it: paths are text, arrays and other collections are lists, a result is its file."""
     if isinstance(value, Mapping):
-        return {str(key): _plain(inner) for key, inner in value.items()}
+        return {str(key): as_yaml_value(inner) for key, inner in value.items()}
     if hasattr(value, "tolist"):  # arrays and numbers of numpy, pandas and torch
-        return _plain(value.tolist())
+        return as_yaml_value(value.tolist())
     if isinstance(value, Collection | Iterator) and not isinstance(value, str | bytes):
-        return [_plain(inner) for inner in value]
+        return [as_yaml_value(inner) for inner in value]
     if isinstance(value, Path | Result):
         return str(value.adapter_file if isinstance(value, Result) else value)
     return value
+
+
+keep_released_names(__name__)

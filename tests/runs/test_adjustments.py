@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.api import functions
+from quorate.api import functions, training
 from quorate.orchestrator.service.spool import Service, Spool
 from quorate.schemas.errors import ConfigError
 from tests.support.command_line import file, images, quorate
@@ -110,7 +110,7 @@ def test_a_run_keeps_its_counts_when_the_data_get_another_owner(file, images, ro
 
 @pytest.mark.slow
 def test_a_new_file_and_an_older_one_with_the_same_settings_are_one_experiment(images):
-    older, newer = (functions.init(images, backbone="tiny", defaults=release) for release in ("0.4", "0.29"))
+    older, newer = (training.init(images, backbone="tiny", defaults=release) for release in ("0.4", "0.29"))
     functions.run(older, name="a", rounds={"versions": 1}, verbose=False)
     functions.run(newer, name="b", seed=1, rounds={"versions": 1}, verbose=False)
     assert len(functions.compare(["a", "b"]).groups) == 1

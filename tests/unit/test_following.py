@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.api.functions import init, read
+from quorate.api.functions import read
+from quorate.api.training import init
 from quorate.infra import plugins
 from quorate.learning.method import Traits
 from quorate.orchestrator import run as runs

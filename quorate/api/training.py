@@ -1,0 +1,125 @@
+"""`train` and `init`, which make an experiment of a user's data. Imports torch only when it is needed."""
+
+import os
+import sys
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from quorate.api.functions import USE_TRAIN, as_yaml_value, run
+from quorate.api.hints import for_datasets, python_hints
+from quorate.api.result import Result
+from quorate.infra import logs, settings
+from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
+from quorate.schemas.errors import ConfigError
+
+if TYPE_CHECKING:
+    from quorate.discovery.reading import Choices
+    from quorate.discovery.show.new_experiment import Proposal, Training
+    from quorate.orchestrator.launching.progress import Progress
+
+
+@python_hints()
+def train(
+    owners: Mapping[str, Any],
+    *,
+    classes: Sequence[str] | Mapping[Any, str] | None = None,
+    method: str | Mapping[str, Any] | None = None,
+    backbone: str | None = None,
+    epsilon: float | None = None,
+    public: str | Path | None = None,
+    name: str | None = None,
+    callback: "Callable[[Progress], object] | None" = None,
+    verbose: int = True,
+    **changes: Any,
+) -> Result:
+    """Train on a dataset for each owner, with the current defaults, and return the result.
+
+    owners: by name, a dataset of torch or Hugging Face, or any iterable; or a dict of these by split. An item is
+    `(image, label)`, or a dict with `image`, `label` or `caption`, and optionally `group` and `split`. An image is as
+    in `Result.predict`, but floats must be from 0 to 1. A label is a name, an integer, or a list of these.
+    classes: the names of integer labels, unless the dataset has them. A dict renames classes: `{"n01": "tench"}`.
+    method, backbone, epsilon, public: as in `init`. name, callback, verbose, changes: as in `run`.
+
+    The images are copied to `python/` in QUORATE_CACHE, and stay there. Raises what `init` and `run` raise.
+    """
+    logs.set_up_library()
+    from quorate.api.dataset_copy import copy_datasets, refuse_other_copy  # noqa: PLC0415
+    from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
+
+    if isinstance(method, Mapping):
+        changes, method = {**changes, "method": method}, method.get("name")
+    if isinstance(classes, set) or not isinstance(classes := as_yaml_value(classes), list | dict | None):
+        raise ConfigError("classes is neither a list nor a dict", hint="pass names, as in classes=['cat', 'dog']")
+    training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
+    table, choices = copy_datasets(owners, classes, settings.read().cache)
+    if name is not None:
+        refuse_other_copy(str(name), table, settings.read())
+    proposal = _propose(table, None, choices, training, fields=False, verbose=bool(verbose), edit=for_datasets)
+    experiment = experiment_dict.as_dict(proposal) | {"name": "python"}
+    return run(experiment, name=name, callback=callback, verbose=verbose, **changes)
+
+
+@python_hints()
+def init(
+    images: str | Path,
+    *,
+    layout: str | Sequence[str] = (),
+    exclude: str | Sequence[str] = (),
+    columns: Mapping[str, str | int | None] | None = None,
+    root: str | Path | None = None,
+    encoding: str | None = None,
+    rename: Mapping[str, str] | None = None,
+    roles: Mapping[str, str | Sequence[str] | None] | None = None,
+    unknown: str | Mapping[str, str] | None = None,
+    method: str | None = None,
+    backbone: str | None = None,
+    epsilon: float | None = None,
+    public: str | Path | None = None,
+    defaults: str = "0.4",
+    html: str | Path | None = None,
+    fields: bool = False,
+    verbose: bool = True,
+) -> dict[str, Any]:
+    """An experiment for a folder of images or a table of labels, as a dict for `run`.
+
+    layout, exclude, columns, root, encoding: as in the data sets `folder` and `csv`, if they should not be guessed.
+    rename: other names for classes, such as `{"cats": "cat"}`. html: a file for the page with the pictures.
+    roles: the [fields](../data.md#choose-the-roles) of `class`, `owner`, `group`, `split`, as in `{"group": "name:1"}`.
+    unknown: what [unknown labels](../data.md#unknown-labels) mean: "absent", or `{"uncertain": "present"}`.
+    method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
+    public: a folder of unlabelled images of no owner, for "fedmd", "feddf" and "perada".
+    defaults: "0.38" gives what `quorate init` writes, and "0.4" spells the settings out. epsilon: a privacy budget,
+    which implies "0.38". verbose: print what was found on stderr. fields: list them too. Raises DataError, ConfigError.
+    """
+    logs.set_up_library()
+    from quorate.discovery.reading import Choices  # noqa: PLC0415
+    from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
+
+    choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
+    training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
+    proposal = _propose(images, html, choices, training, fields=fields, verbose=verbose)
+    defaults = str(defaults) if epsilon is None else NEWEST_DEFAULTS
+    return experiment_dict.as_dict(proposal, defaults, names_method=bool(method))
+
+
+def _propose(
+    images: str | Path,
+    html: str | Path | None,
+    choices: "Choices",
+    training: "Training",
+    *,
+    fields: bool,
+    verbose: bool,
+    edit: Callable[[Iterable[str]], Iterable[str]] = iter,
+) -> "Proposal":
+    from quorate.api.confirmation_page import propose_with_page  # noqa: PLC0415
+
+    if not isinstance(images, str | os.PathLike):
+        raise ConfigError(f"init takes the path of a folder or a table, not {type(images).__name__}", hint=USE_TRAIN)
+    source, page = Path(os.path.expanduser(images)).absolute(), Path(html).expanduser() if html else None
+    of_public = training.read_public()
+    proposal = propose_with_page(source, choices, page, training)
+    if verbose:
+        print(*edit([*proposal.lines(fields=fields), *of_public, *proposal.privacy]), sep="\n", file=sys.stderr)
+    return proposal
