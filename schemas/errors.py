@@ -6,19 +6,32 @@ A worker's invalid input is not an error: it is recorded as `quorate.schemas.mes
 from collections.abc import Iterable
 from typing import Self
 
+from quorate.schemas.advice import Advice, joined
+
 
 class QuorateError(Exception):
-    """The base class of all errors that Quorate raises on purpose."""
+    """The base class of all errors that Quorate raises on purpose.
+
+    The message and the hint are strings. If they name a flag or a command, they are `Advice`, which holds its values.
+    """
 
     exit_code = 1
 
     def __init__(self, message: str, *, hint: str = "") -> None:
-        # A file name may contain bytes that are not text, and the message must fit into JSON and on a terminal.
-        self.message, self.hint = (text.encode(errors="backslashreplace").decode() for text in (message, hint))
+        self.message = _encodable(message)
+        self.hint = _encodable(hint)
         super().__init__(self.message)
 
     def __str__(self) -> str:
-        return f"{self.message} ({self.hint})" if self.hint else self.message
+        return joined("", (self.message, " (", self.hint, ")")) if self.hint else self.message
+
+
+def _encodable(text: str) -> str:
+    """A file name may contain bytes that are not text, and a message must fit into JSON and on a terminal."""
+    escaped = text.encode(errors="backslashreplace").decode()
+    if escaped == text:
+        return text
+    return Advice(*map(_encodable, text.parts)) if type(text) is Advice else escaped
 
 
 class ConfigError(QuorateError):

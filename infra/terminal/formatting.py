@@ -15,15 +15,18 @@ from rich.console import Console, ConsoleOptions
 from rich.segment import Segment
 from rich.table import Table
 
+from quorate.infra.terminal.host_commands import spelled
+
 MOST_NAMES = 12
 """Names in one line."""
 
 _WORD = r"(?:(?<![\w'])'[^']*'(?!\w)|\S)+"
 """A word, or what the shell takes as one."""
 _ARGUMENT = re.compile(rf"(?:--[\w-]+ +(?!-))?{_WORD}")
-_COMMAND = r"\(?quorate [a-z](?:'[^']*'|.)*?(?:[;,.:)](?= )|(?= or | \()|$)"
+_PROGRAM = r"(?:quorate|(?:[A-Z]+=\S+ )?docker compose) [a-z-]"
+_COMMAND = rf"\(?{_PROGRAM}(?:'[^']*'|.)*?(?:[;,.:)](?= )|(?= or | \()|$)"
 _PIECE = re.compile(rf"\(?`[^`]*`\S*|{_COMMAND}|\(?--[\w-]+ {_WORD}|\S+(?: [±=<] \S+| %\S*)*")
-_LONG_COMMAND = re.compile(r" *quorate [a-z]")
+_LONG_COMMAND = re.compile(rf" *{_PROGRAM}")
 
 
 def percent(value: float | None, unit: str = " %") -> str:
@@ -153,14 +156,14 @@ def print_warning(text: object) -> None:
 def print_note(text: object) -> None:
     """Say on stderr what the user should know, although nothing is wrong. A text that calls itself a warning is one."""
     if str(text).startswith("warning: "):
-        print_warning(str(text).removeprefix("warning: "))
+        print_warning(spelled(text).removeprefix("warning: "))
     else:
         _print_labelled("note", None, text)
 
 
 def _print_labelled(label: str, colour: str | None, text: object) -> None:
     """A terminal gets it wrapped, with the label in colour. A log or a program gets one line."""
-    console, line = stderr(), f"{label}: {one_line(text)}"
+    console, line = stderr(), f"{label}: {one_line(spelled(text))}"
     if sys.stderr is not None and sys.stderr.isatty():
         line = "\n".join(wrapped(line, console.width, "  "))
         if colour and console.color_system and not console.no_color:
@@ -168,9 +171,14 @@ def _print_labelled(label: str, colour: str | None, text: object) -> None:
     click.echo(line, err=True)
 
 
+def echo(text: str, *, err: bool = False) -> None:
+    """Like `click.echo`, for a text that may name a flag or a command."""
+    click.echo(spelled(text), err=err)
+
+
 def print_lines(console: Console, text: str, *, wrap: bool = False) -> None:
     """Print lines as they are: without markup and colours, which a name could switch on. wrap: see `wrapped`."""
-    for line in map(plain, text.split("\n")):
+    for line in map(plain, spelled(text).split("\n")):
         for part in wrapped(line, console.width) if wrap else [line]:
             console.print(part, markup=False, highlight=False, emoji=False, soft_wrap=True)
 

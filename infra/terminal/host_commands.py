@@ -1,4 +1,4 @@
-"""Shows the commands in a text as this host must type them, by the rules in QUORATE_COMMANDS.
+"""Spells commands as this host must type them, by the rules in QUORATE_COMMANDS.
 
 A rule is a line `STARTS: COMMAND`. STARTS are the first words after `quorate`, with commas between the alternatives;
 `*` stands for one word. COMMAND replaces `quorate` and these words, and has `{}` where they go. The first rule that
@@ -7,13 +7,15 @@ fits applies:
     predict, report * --html: docker compose run --rm quorate {}
     *: docker compose exec service quorate {}
 
-Names of the user stay as they are: paths, what is in single quotes, and the texts that the user has given.
+A `Command` is matched by its words. Stored text has no values, so its commands are searched for. Names of the user stay
+as they are: paths, what is in single quotes, and the texts that the user has given.
 """
 
 import re
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 
+from quorate.schemas.advice import TERMINAL, Surface, caller, render
 from quorate.schemas.errors import SettingsError
 
 _WORD = r"[\w.-]*\w"
@@ -21,7 +23,7 @@ _END = r"(?![\w/-]|\.\w)"
 
 
 @dataclass(frozen=True)
-class HostCommands:
+class HostCommands(Surface):
     """rules: the pattern of each, and its command. names: of Quorate's commands; other text stays as it is.
 
     given: texts of the user, such as a folder `my quorate data`.
@@ -42,8 +44,21 @@ class HostCommands:
             rules += [(re.escape(start.strip()).replace(r"\*", _WORD), command) for start in starts.split(",")]
         return cls(tuple(rules), names, tuple(text for text in given if "quorate " in text))
 
+    def command(self, name: str, arguments: tuple[object, ...]) -> str:
+        """The command by the first rule that fits."""
+        usual = super().command(name, arguments)
+        words = usual.removeprefix("quorate ")
+        for start, command in self.rules:
+            if found := re.match(rf"{start}(?!\S)", words):
+                return command.replace("{}", found[0]) + words[found.end() :]
+        return usual
+
+    def stored(self, text: str) -> str:
+        """The text with the host's commands."""
+        return self.shown(text)
+
     def shown(self, text: str, escape: Callable[[str], str] = str) -> str:
-        """The text with the host's commands. escape: makes a command fit into the text, such as HTML."""
+        """A stored text with the host's commands. escape: makes a command fit into the text, such as HTML."""
         if not self.rules or "quorate " not in text:
             return text
         starts = "|".join(f"({start})" for start, _ in self.rules)
@@ -65,3 +80,18 @@ class HostCommands:
 
     def _prefixes(self) -> set[str]:
         return {command.partition("quorate {}")[0] for _, command in self.rules if " quorate {}" in command}
+
+
+_host: Surface = TERMINAL
+
+
+def use_host(surface: Surface) -> None:
+    """From now on, this process prints commands as the surface spells them."""
+    global _host  # noqa: PLW0603  all threads print for the same host
+    _host = surface
+
+
+def spelled(text: object) -> str:
+    """A text or an error as its reader needs it: for the Python function that is running, or else for this host."""
+    surface = _host if caller() is TERMINAL else caller()
+    return render(text if isinstance(text, str) else str(text), surface)
