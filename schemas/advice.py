@@ -11,13 +11,14 @@ import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
+from itertools import chain
 from typing import Any, Self
 
 
 class Advice(str):
     """A string in the terminal's spelling that remembers its parts. Files and messages store only the string.
 
-    `+` and `joined` keep the parts. An f-string does not: it spells them at once for the `caller`.
+    `+`, `advise` and `joined` keep the parts. An f-string does not: it spells them at once for the `caller`.
     """
 
     parts: tuple[Any, ...]
@@ -74,8 +75,9 @@ class Command(Advice):
     """A call of `quorate`, such as `Command("site invite", name)` or `Command("run", Flag("resume", run))`."""
 
     def __new__(cls, name: str, *arguments: object) -> Self:
-        """arguments: flags, and other words, which are quoted for the shell where they need it."""
-        return super().__new__(cls, name, *arguments)
+        """arguments: flags, and other words, which are quoted for the shell where they need it. "" is left out."""
+        words = (word.parts if isinstance(word, Flags) else (word,) for word in arguments if word != "")
+        return super().__new__(cls, name, *chain.from_iterable(words))
 
     def on(self, surface: "Surface") -> str:
         """The command as a surface spells it."""
@@ -154,6 +156,27 @@ def called_from(surface: Surface) -> Iterator[None]:
 def render(text: str, surface: Surface) -> str:
     """The text as a surface shows it."""
     return text.on(surface) if isinstance(text, Advice) else surface.stored(text)
+
+
+def for_caller(text: str) -> str:
+    """The text as the `caller` needs it, for code that goes on to treat it as a plain string."""
+    return render(text, caller())
+
+
+def advise(sentence: str, *values: object) -> Advice:
+    """Put a value into each `{}` of a sentence, as in `advise("use {} or {}", Flag("root"), Flag("layout"))`.
+
+    Pass the user's texts as values too, because they may contain braces. Raises ValueError if the numbers differ.
+    """
+    *before, last = sentence.split("{}")
+    texts = [value if isinstance(value, str) else str(value) for value in values]
+    return Advice(*chain.from_iterable(zip(before, texts, strict=True)), last)
+
+
+def has_flag(text: str) -> bool:
+    """Whether a text names a flag."""
+    parts = text.parts if isinstance(text, Advice) else ()
+    return isinstance(text, Flag) or any(has_flag(part) for part in parts if isinstance(part, str))
 
 
 def joined(separator: str, texts: Iterable[str]) -> str:

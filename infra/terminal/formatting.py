@@ -44,6 +44,8 @@ def plain(text: str) -> str:
 
     The two joiners stay because Persian, Hindi and emoji need them.
     """
+    if text.isprintable():
+        return text  # advice keeps its values
     return "".join(c if c.isprintable() or c in "\u200c\u200d" else " " for c in text)
 
 
@@ -202,7 +204,7 @@ class _Table(Table):
     ) -> None:
         super().__init__(title=title)
         self._head, self._left, self._has_remarks = [*map(plain, head)], left, has_remarks
-        self._body = [[*map(plain, row), *[""] * (len(head) - len(row))] if row else [] for row in rows]
+        self._body = [[*map(plain, map(spelled, row)), *[""] * (len(head) - len(row))] if row else [] for row in rows]
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> Iterator[Segment]:
         for line in self.lines(options.max_width, "-" if options.ascii_only else "─"):
