@@ -13,8 +13,9 @@ import importlib.util
 import os
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal, Self
 from urllib.parse import urlsplit
@@ -40,6 +41,7 @@ _KEY_PARTS = ("s3_access_key", "s3_secret_key", "s3_session_token")
 _NEAR = 0.78
 """A variable that is at least this similar to a setting counts as misspelt. `REDIS_PORT`, which Kubernetes sets for a
 service called `quorate-redis`, has 0.75 with `REDIS_PASSWORD`."""
+_GIVEN: ContextVar[Mapping[str, Any]] = ContextVar("settings")
 Level = Literal["debug", "info", "warning", "error"]
 
 
@@ -279,13 +281,23 @@ def read() -> Settings:
     """The settings of this process. Raises SettingsError that names the variable."""
     _warn_of_misspelt()
     try:
-        return Settings()
+        return Settings(**_GIVEN.get({}))
     except ValidationError as e:
         first = e.errors()[0]
         variable = PREFIX + str(first["loc"][0]).upper() + ": " if first["loc"] else ""
         raise SettingsError(variable + first["msg"].removeprefix("Value error, ")) from None
     except _SourceError as e:
         raise SettingsError(str(e).splitlines()[0]) from None
+
+
+@contextmanager
+def using(variables: Mapping[str, str]) -> Iterator[None]:
+    """In the block, these variables take the place of the environment's, but only for `read` in this thread."""
+    token = _GIVEN.set({name.removeprefix(PREFIX).lower(): value for name, value in variables.items()})
+    try:
+        yield
+    finally:
+        _GIVEN.reset(token)
 
 
 @contextmanager

@@ -80,11 +80,17 @@ def is_public(folder: Path) -> bool:
     return exists(folder / FILE) and bool(json.loads((folder / FILE).read_text(encoding="utf-8")).get("public"))
 
 
-def load_coordinator_settings() -> None:
-    """Take the settings of a public coordinator that runs in the current folder, unless servers are set already."""
+def coordinator_settings() -> dict[str, str]:
+    """The variables of a public coordinator that runs in the current folder; none if servers are set already."""
     is_set = any(os.environ.get(f"QUORATE_{name}{end}") for name in ("BUS", "STATE", "BLOBS") for end in ("", "_FILE"))
     if not is_set and os.access(UP_FOLDER / "env", os.R_OK) and is_public(UP_FOLDER):
-        os.environ.update(read_environment(UP_FOLDER / "env"))
+        return read_environment(UP_FOLDER / "env")
+    return {}
+
+
+def load_coordinator_settings() -> None:
+    """Put the `coordinator_settings` into the environment."""
+    os.environ.update(coordinator_settings())
 
 
 def read_environment(path: Path) -> dict[str, str]:

@@ -18,8 +18,8 @@ _FOLDER = os.path.dirname(__file__)
 if os.path.isfile(os.path.join(_FOLDER, "schemas")):  # a checkout on Windows, where git writes links as text files
     __path__.append(os.path.dirname(_FOLDER))
 
-__all__ = ["train", "run", "init", "check", "load", "evaluate", "adapt", "compare"]  # noqa: RUF022  as in the reference
-__all__ += ["Result", "Progress", "Evaluation", "Comparison", "__version__"]  # noqa: RUF022
+__all__ = ["train", "run", "submit", "init", "check", "load", "evaluate", "adapt", "compare"]  # noqa: RUF022
+__all__ += ["Result", "SubmittedRun", "Progress", "Evaluation", "Comparison", "__version__"]  # noqa: RUF022
 __all__ += [
     "AggregationError", "BlobError", "Cancelled", "CodecError", "ConfigError", "DataError", "LeaseLost", "PluginError",
     "QuorateError", "QuorumError", "RunFailed", "SettingsError", "StoreError", "WorkerFault",
@@ -27,8 +27,9 @@ __all__ += [
 
 if TYPE_CHECKING:
     from quorate.api.comparison import Comparison
-    from quorate.api.functions import adapt, check, compare, evaluate, load, run
+    from quorate.api.functions import adapt, check, compare, evaluate, load, run, submit
     from quorate.api.result import Result
+    from quorate.api.submitted_run import SubmittedRun
     from quorate.api.training import init, train
     from quorate.orchestrator.launching.progress import Progress
     from quorate.schemas.errors import (
@@ -55,6 +56,7 @@ else:
         "Comparison": "api.comparison",
         "Progress": "orchestrator.launching.progress",
         "Result": "api.result",
+        "SubmittedRun": "api.submitted_run",
     }
 
     def __getattr__(name: str) -> Any:  # so that `import quorate` is quick

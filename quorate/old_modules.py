@@ -8,6 +8,7 @@ IN_OTHER_FOLDERS = (
     ("orchestrator", "orchestrator.simulation", "latencies latencies.lognormal latencies.none latencies.trace"),
     ("orchestrator", "orchestrator.simulation", "presences presences.always presences.sessions"),
     ("orchestrator", "orchestrator.storage", "commits journal keys migration"),
+    ("quorate.cli", "api", "exposure_forecast site_checks"),
     ("quorate.infra", "infra.formats", "tables text_encoding workbooks yaml_files"),
     ("quorate.infra", "infra.local", "child_process forked_process free_ports local_flower local_servers"),
     ("quorate.infra.formats", "infra.formats", "_safe_csv"),
@@ -29,6 +30,7 @@ IN_OTHER_FOLDERS = (
         "given_table huggingface icons levels masks search sheets split_lists summary table_rows tables",
     ),
     ("quorate.orchestrator.cli", "orchestrator.api", "findings launcher run_names signals starting_message"),
+    ("quorate.orchestrator.cli", "api", "site_checks"),
     (
         "quorate.orchestrator.discovery",
         "orchestrator.discovery.propose",

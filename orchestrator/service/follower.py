@@ -21,6 +21,14 @@ LOOK_S = 2.0
 """How often a follower finds out who has to act."""
 
 
+def ending_of(spool: Spool, job: Job) -> Ending | None:
+    """How a job has ended; None if it goes on. One that was cancelled has ended also without a service to say so."""
+    ending = job.ending()
+    if ending is None and job.is_cancelled() and spool.service() is None:
+        return Ending(submission="", error=f"run {job.name} was cancelled")
+    return ending
+
+
 class Follower:
     """Follows one job. offset: how many bytes of its events were shown. actions: says who has to act."""
 
@@ -38,7 +46,7 @@ class Follower:
         with ExitStack() as stack:
             display, broadcast = None, Broadcast()
             while True:
-                ending = self._ending()  # first, so that the last events are shown too
+                ending = ending_of(self.spool, self.job)  # first, so that the last events are shown too
                 if progress := self.job.progress():
                     if display is None:
                         display = ProgressDisplay(
@@ -53,12 +61,6 @@ class Follower:
                 self._show_actions(progress)
                 self._show_obstacle(broadcast)
                 time.sleep(POLL_S)
-
-    def _ending(self) -> Ending | None:
-        ending = self.job.ending()
-        if ending is None and self.job.is_cancelled() and self.spool.service() is None:
-            return Ending(submission="", error=f"run {self.job.name} was cancelled")
-        return ending
 
     def _news(self, progress: Progress) -> Iterator[Event]:
         """The events since the last call, and for whom the run waits now."""

@@ -38,7 +38,7 @@ FINAL = (ConfigError, DataError, BlobCorrupt, BlobMissing)
 
 _SLOW_TO_IMPORT = (
     "orchestrator.launching.launcher", "infra.queues.celery_bus", "infra.object_store.s3_blobs",
-    "orchestrator.service.submission", "cli.app", "cli.submit", "cli.exposure_forecast",
+    "orchestrator.service.submission", "cli.app", "cli.submit", "api.exposure_forecast",
 )  # fmt: skip
 
 

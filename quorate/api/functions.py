@@ -2,7 +2,7 @@
 
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -15,20 +15,23 @@ from quorate.infra import logs, settings
 from quorate.infra.disk.file_status import resolve
 from quorate.infra.formats.yaml_files import Document
 from quorate.infra.settings import require_extra
-from quorate.infra.terminal.formatting import plain, print_warning
+from quorate.infra.site_access import coordinator_settings
+from quorate.infra.terminal.formatting import plain, print_note, print_warning
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.shipped import shipped
+from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.journal import read_journal, read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.reports import comparison
 from quorate.schemas.earlier_defaults import Switches
-from quorate.schemas.errors import AggregationError, Cancelled, ConfigError, QuorumError, RunFailed
+from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.short_names import shortened
-from quorate.use.result_lookup import find_result
+from quorate.use.result_lookup import Found, find_result
 
 if TYPE_CHECKING:
+    from quorate.api.submitted_run import SubmittedRun
     from quorate.orchestrator.launching.progress import Progress
     from quorate.schemas.scores._scored import Evaluation
     from quorate.use.open_model import Check, Opened
@@ -61,24 +64,52 @@ def run(
     changes: replace values of the experiment, e.g. `seed=1`, `method="fedavg"` or `rounds={"versions": 5}`. A dict
     changes only the keys that it has, unless it has a `name`.
 
+    In the folder of `quorate up --public`, an experiment with `sites` uses that coordinator's servers, unless the
+    environment names others.
+
     Raises ConfigError, DataError, RunFailed (Cancelled), BlobError, StoreError, LeaseLost.
     """
     logs.set_up_library()
     name = None if name is None else str(name)  # numbers are names, too
     path = _path(experiment)
     print_starting(path, changes, quiet=not verbose)
+    from quorate.api.submitted_run import finished_result  # noqa: PLC0415
     from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
+    from quorate.orchestrator.experiment.loader import resolve_document  # noqa: PLC0415
     from quorate.orchestrator.launching import launcher  # noqa: PLC0415
 
-    with standard_settings():
-        found = resolved(experiment, name, changes)
+    document, base = _document(experiment, name, changes)
+    with standard_settings(), _settings_for(document):
+        found = resolve_document(document, base)
         report, folder = launcher.launch(found, name=name, quiet=not verbose, verbose=verbose == 2, callback=callback)
-    if report.status != "finished":
-        kinds = {kind.code: kind for kind in (QuorumError, AggregationError)}
-        error = Cancelled if report.status == "cancelled" else kinds.get(report.code, RunFailed)
-        reason = shortened(report.reason, read_short_names(folder))
-        raise error(reason or f"run {report.run} was {report.status}", hint=f"see quorate.load({report.run!r})")
-    return Result(folder, plugins=None)
+    return finished_result(report, folder)
+
+
+@python_hints()
+def submit(experiment: Source, *, name: str | None = None, **changes: Any) -> "SubmittedRun":
+    """Hand an experiment to the coordinator's service in this folder, and return a handle to watch or wait for.
+
+    The arguments are those of `run`. It checks and warns as `quorate submit` does. While the run is unfinished, the
+    same call continues it. Raises ConfigError, also if no service runs here, and DataError.
+    """
+    logs.set_up_library()
+    from quorate.api.submitted_run import SubmittedRun  # noqa: PLC0415
+    from quorate.api.submitting import hand_over, running_service  # noqa: PLC0415
+
+    name = None if name is None else str(name)
+    spool = Spool()
+    service = running_service(spool)
+    from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
+
+    with standard_settings(), settings.using(coordinator_settings()):
+        handed = hand_over(spool, service, resolved(experiment, name, changes), name)
+    print_note(f"run {handed.job.name} {handed.outcome}")
+    return SubmittedRun(handed.job.name, handed.warnings)
+
+
+def _settings_for(document: Document) -> AbstractContextManager[None]:
+    """An experiment with sites gets the settings of this folder's coordinator. A simulation stays in this process."""
+    return settings.using(coordinator_settings() if document.values.get("sites") else {})
 
 
 def load(
@@ -111,10 +142,21 @@ def load(
     logs.set_up_library()
     group, client = _either(variant=variant, group=group), _either(owner=owner, client=client)
     path, kept = (None if file is None else Path(file).expanduser() for file in (weights, site))
-    found = find_result(Wanted(str(run), version, best, client, kept, error_rate, group, path, plugins))
+    found = _find(Wanted(str(run), version, best, client, kept, error_rate, group, path, plugins))
     return Result(
         found.file, group=group, client=client, weights=path, plugins=plugins, site=kept, error_rate=error_rate
     )
+
+
+def _find(wanted: Wanted) -> Found:
+    """Look for a model with the environment's settings, and then in the store of this folder's coordinator."""
+    try:
+        return find_result(wanted)
+    except ConfigError:
+        if not (variables := coordinator_settings()):
+            raise
+    with settings.using(variables):
+        return find_result(wanted)
 
 
 def _either(**names: str | None) -> str | None:
@@ -260,11 +302,14 @@ def check(experiment: Source, **changes: Any) -> Findings:
     logs.set_up_library()
     from quorate.api.checks import add_adjustments, check_experiment  # noqa: PLC0415
     from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
+    from quorate.orchestrator.experiment.loader import resolve_document  # noqa: PLC0415
     from quorate.orchestrator.experiment.preflight import checked_plan  # noqa: PLC0415
 
-    environment, findings = settings.read(), Findings(quiet=True)
-    with standard_settings():
-        found = resolved(experiment, None, changes)
+    findings = Findings(quiet=True)
+    document, base = _document(experiment, None, changes)
+    with standard_settings(), _settings_for(document):
+        environment = settings.read()
+        found = resolve_document(document, base)
         check_experiment(checked_plan(found.experiment, environment), environment, findings)
     add_adjustments(found, findings)
     return findings
@@ -279,6 +324,11 @@ def resolved(experiment: Source, name: str | None, changes: Mapping[str, Any]) -
     """The experiment with its changes. name: of one in a dict that has none. Raises ConfigError."""
     from quorate.orchestrator.experiment.loader import resolve_document  # noqa: PLC0415
 
+    return resolve_document(*_document(experiment, name, changes))
+
+
+def _document(experiment: Source, name: str | None, changes: Mapping[str, Any]) -> tuple[Document, Path]:
+    """The values of an experiment with its changes, and the folder at which its paths start."""
     path, folder = _path(experiment), Path.cwd()
     if path is not None:
         document, folder = Document(path, "the argument"), path.absolute().parent
@@ -294,7 +344,7 @@ def resolved(experiment: Source, name: str | None, changes: Mapping[str, Any]) -
     has_method_defaults = Switches(str(document.values.get("defaults"))).has_method_defaults
     if path is None and "method" not in document.changed() and not has_method_defaults:
         _keep_fedclip(document)
-    return resolve_document(document, folder)
+    return document, folder
 
 
 def _has_datasets(values: Mapping[str, Any]) -> bool:

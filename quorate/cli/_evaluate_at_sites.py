@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from quorate.api.result import Result
-from quorate.cli.site_checks import checked_sites
+from quorate.api.site_checks import checked_sites
 from quorate.cli.watch import _follow
 from quorate.infra.terminal import formatting
 from quorate.learning.inference.adapter_file import by_group, of_group

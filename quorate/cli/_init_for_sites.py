@@ -5,8 +5,8 @@ from pathlib import Path
 
 import click
 
+from quorate.api.site_checks import checked_sites
 from quorate.cli._replacing import write_file
-from quorate.cli.site_checks import checked_sites
 from quorate.discovery.show.joint_experiment import WHY_FEDCLIP, joint_experiment
 from quorate.discovery.show.new_experiment import Training, run_name
 from quorate.discovery.show.private_run import PrivateRun

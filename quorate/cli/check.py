@@ -15,9 +15,9 @@ import yaml
 
 from quorate.api.findings import Findings
 from quorate.api.gpu_check.supervisor import check_gpu
+from quorate.api.site_checks import check_sites
 from quorate.api.starting_message import starting
 from quorate.cli.options import EXPERIMENT, SET, _with_weights_beside
-from quorate.cli.site_checks import check_sites
 from quorate.infra import logs, settings
 from quorate.infra.access.signatures import POOL
 from quorate.infra.disk.file_status import resolve
@@ -95,7 +95,7 @@ def _check_experiment(
 ) -> tuple[str, str]:
     """Returns the experiment with all defaults as YAML, and the command that runs it."""
     from quorate.api.checks import add_adjustments, check_experiment  # noqa: PLC0415
-    from quorate.cli.exposure_forecast import Forecast  # noqa: PLC0415
+    from quorate.api.exposure_forecast import Forecast  # noqa: PLC0415
     from quorate.orchestrator.experiment.defaults import with_defaults  # noqa: PLC0415
     from quorate.orchestrator.experiment.loader import resolve_file  # noqa: PLC0415
     from quorate.orchestrator.experiment.preflight import checked_plan  # noqa: PLC0415

@@ -8,10 +8,10 @@ import pytest
 from click.testing import CliRunner
 from structlog.testing import capture_logs
 
+from quorate.api.exposure_forecast import Forecast
 from quorate.cli.cancel import cancel
 from quorate.cli.check import check
 from quorate.cli.delete import delete
-from quorate.cli.exposure_forecast import Forecast
 from quorate.cli.ledger import ledger
 from quorate.cli.report import report
 from quorate.orchestrator.experiment.loader import plan

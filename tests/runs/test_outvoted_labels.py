@@ -6,8 +6,8 @@ import pytest
 import torch
 
 import quorate
+from quorate.api import site_checks
 from quorate.api.findings import Findings
-from quorate.cli import site_checks
 from quorate.infra import settings
 from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.engine.effects.events import late_site_warnings

@@ -4,9 +4,10 @@ import pytest
 import yaml
 
 import quorate
+from quorate.api import site_checks
 from quorate.api.findings import Findings
 from quorate.api.functions import read
-from quorate.cli import _init_for_sites, site_checks
+from quorate.cli import _init_for_sites
 from quorate.discovery.show.joint_experiment import joint_experiment
 from quorate.discovery.show.private_run import PrivateRun
 from quorate.infra import settings

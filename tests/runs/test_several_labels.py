@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 import quorate
-from quorate.cli.exposure_forecast import Forecast
+from quorate.api.exposure_forecast import Forecast
 from quorate.orchestrator.experiment.loader import plan, read_experiment
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.errors import ConfigError

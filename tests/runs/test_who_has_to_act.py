@@ -16,8 +16,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from rich.console import Console
 
 from quorate import __version__
+from quorate.api import site_checks
 from quorate.api.findings import Findings
-from quorate.cli import site_checks
 from quorate.infra.access.key_folder import KeyFolder
 from quorate.infra.disk.disk_space import room_if_full
 from quorate.infra.queues.redis_sent_tasks import RedisSentTasks

@@ -7,7 +7,7 @@ import pytest
 import torch
 
 import quorate
-from quorate.cli import site_checks
+from quorate.api import site_checks
 from quorate.infra.sites.status import SiteStatus
 from quorate.learning.method import Client
 from quorate.learning.methods._moments import mean_and_covariance, symmetric

@@ -7,7 +7,7 @@ import pytest
 
 from quorate.api.checks import _what_leaves
 from quorate.api.findings import Findings
-from quorate.cli.site_checks import _compare_classes
+from quorate.api.site_checks import _compare_classes
 from quorate.infra.sites import _classes
 from quorate.reports.ledger_text import details
 from quorate.schemas._site_classes import lone_class_warnings, overview
