@@ -6,6 +6,7 @@ or `fp16`, it only checks that the programs run. It does not run those in `visit
 
 import io
 import json
+import re
 import sys
 import warnings
 from collections.abc import Iterator
@@ -38,8 +39,8 @@ TEXTS = ("a drawing", "a photograph")
 VECTORS = "vectors.py"
 TUNED = "the tuned tower in open_clip"
 
-COPIED = ("decoding", "encoder", "towers")
-"""The modules that load.py imports from its folder."""
+COPIED = re.compile(r"decoding|encoder|towers|export_[0-9a-f]{16}")
+"""The names under which the card's code and load.py import the modules of their folder."""
 
 
 def check(folder: Path, model: Classifier) -> None:
@@ -122,7 +123,7 @@ def _answer_of_card(code: str, folder: Path, file: Path) -> torch.Tensor:
 @contextmanager
 def _as_a_program(name: str, arguments: list[str]) -> Iterator[None]:
     """Give a program its arguments and hide its output. Afterwards this process is as it was. Raises ConfigError."""
-    before = sys.argv, sys.path[:], sys.dont_write_bytecode
+    before = sys.argv, sys.path[:], sys.meta_path[:], sys.dont_write_bytecode
     hidden, output = _take_copied_modules(), io.TextIOWrapper(io.BytesIO(), encoding="utf-8")
     sys.argv, sys.dont_write_bytecode = arguments, True
     try:
@@ -137,11 +138,11 @@ def _as_a_program(name: str, arguments: list[str]) -> Iterator[None]:
         hint = "try pip install --upgrade torch open_clip_torch"
         raise ConfigError(f"{name} fails, so nothing is exported: {one_line(e)}", hint=hint) from e
     finally:
-        sys.argv, sys.path[:], sys.dont_write_bytecode = before
+        sys.argv, sys.path[:], sys.meta_path[:], sys.dont_write_bytecode = before
         _take_copied_modules()
         sys.modules.update(hidden)
 
 
 def _take_copied_modules() -> dict[str, Any]:
     """Remove the imported modules with the names of an export's, and return them."""
-    return {name: sys.modules.pop(name) for name in list(sys.modules) if name.partition(".")[0] in COPIED}
+    return {name: sys.modules.pop(name) for name in list(sys.modules) if COPIED.fullmatch(name.partition(".")[0])}

@@ -44,18 +44,42 @@ from quorate.use.export.onnx_files import write_onnx
 from quorate.use.open_model import Opened, open_file, site_weights
 from quorate.use.result_lookup import find_result
 
+SIBLINGS = '''
+here = pathlib.Path(__file__).resolve().parent
+
+def sibling(name):
+    """Import a module of this folder, even if your program or another export has that name too."""
+    package = globals().get("__package__")
+    folders = getattr(sys.modules.get(package), "__path__", ())
+    if set(map(os.path.realpath, folders)) != {str(here)}:  # the folder is no package yet
+        package = "export_" + hashlib.sha256(bytes(here)).hexdigest()[:16]
+        spec = importlib.machinery.ModuleSpec(package, None, is_package=True)
+        spec.submodule_search_locations.append(str(here))
+        sys.modules.setdefault(package, importlib.util.module_from_spec(spec))
+    return importlib.import_module(package + "." + name)
+
+class ShortNames:
+    """Lets your program say `import decoding` too, unless it has such a module of its own."""
+    def find_spec(self, name, path=None, target=None):
+        if name in ("decoding", "encoder", "towers"):
+            return importlib.machinery.PathFinder.find_spec(name, [str(here)])
+
+sys.meta_path.append(ShortNames())
+'''
+"""How load.py and vectors.py import the modules beside them. Programs may rely on the short names, because earlier
+exports put their folder on `sys.path`."""
+
 LOAD = '''"""Classifies images with CLIP and this adapter: python load.py IMAGE_OR_FOLDER...{usage}"""
-import json, os, pathlib, sys
+import hashlib, importlib.machinery, importlib.util, json, os, pathlib, sys
 
 if len(sys.argv) == 1:
     sys.exit(__doc__)
 os.environ.setdefault("HF_HUB_DISABLE_TELEMETRY", "1")  # open_clip loads the hub's client
 import open_clip, torch
-
-here = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(here))
-from decoding import decode, find_images
-from encoder import encode
+{siblings}
+decode = sibling("decoding").decode
+find_images = sibling("decoding").find_images
+encode = sibling("encoder").encode
 
 config = json.loads((here / "config.json").read_text(encoding="utf-8"))
 classes, thresholds = config["classes"], config.get("thresholds")
@@ -126,15 +150,13 @@ with torch.no_grad():
 """The part of load.py that reads the texts to choose from, for a model that was trained on captions."""
 
 VECTORS = '''"""Vectors of images and texts. Their dot products are the scores of a search."""
-import json, os, pathlib, sys
+import hashlib, importlib.machinery, importlib.util, json, os, pathlib, sys
 
 os.environ.setdefault("HF_HUB_DISABLE_TELEMETRY", "1")  # open_clip loads the hub's client
 import open_clip, torch
-
-here = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(here))
-from decoding import decode
-from encoder import encode
+{siblings}
+decode = sibling("decoding").decode
+encode = sibling("encoder").encode
 
 config = json.loads((here / "config.json").read_text(encoding="utf-8"))
 clip, preprocess = open_clip.create_model_from_pretrained({backbone}){activation}
@@ -306,7 +328,7 @@ def _write(folder: Path, adapter: Adapter, model: Classifier, arguments: str, mo
 
 
 def _with_towers(program: str) -> str:
-    program = program.replace("from decoding", "import towers\nfrom decoding")
+    program = program.replace("\ndecode = ", '\ntowers = sibling("towers")\ndecode = ')
     return program.replace("open_clip.create_model", "towers.create_model")
 
 
@@ -315,6 +337,7 @@ def _programs(model: Classifier, arguments: str) -> dict[str, str]:
     content, argument = INPUT[model.module.cached]
     activation = TANH if _export.needs_tanh(model.features.backbone) else ""
     parts = {"backbone": arguments, "activation": activation, "input": content, "argument": argument}
+    parts["siblings"] = SIBLINGS
     if model.facts.objective != "captions":
         return {"load.py": LOAD.format(usage="", output="probabilities", texts="", result="adapter(x)", **parts)}
     name = arguments.partition(", pretrained=")[0]
