@@ -1,9 +1,14 @@
 """Import paths of earlier releases keep working, with a warning that names the new one.
 
-`workers.method` and `quorate.workers.method` are now `quorate.learning.method`. A name without `quorate.` is ours only
-where nobody else has a package of that name. `old_paths.pth` lies beside the installed package and loads this module
-when Python starts. So it imports little, and loads the tables in `old_folders`, `old_modules` and `old_names` only for
-a name that no present module has.
+`workers.method` and `quorate.workers.method` are now `quorate.learning.method`. Other projects have names such as
+`workers` too, and come first:
+
+- A package or module of theirs has the name to itself. So has a folder with Python files directly in it.
+- Any other folder keeps all that it holds, and our old modules fill only the gaps (`SharedFolder`).
+- If their folder enters `sys.path` after we have answered for the name, we give way once it is asked for (`_give_way`).
+
+`old_paths.pth` lies beside the installed package and loads this module when Python starts. So it imports little, and
+loads the tables in `old_folders`, `old_modules` and `old_names` only for a name that no present module has.
 """
 
 import contextlib
@@ -14,7 +19,7 @@ import os
 import sys
 import warnings
 from collections.abc import Sequence
-from importlib.machinery import ModuleSpec, PathFinder
+from importlib.machinery import ModuleSpec, NamespaceLoader, PathFinder
 from types import CodeType, ModuleType
 from typing import Any
 
@@ -29,12 +34,62 @@ class OldPaths:
     Base classes from `importlib.abc` would take longer to import than all the rest.
     """
 
+    def __init__(self) -> None:
+        self._asked_for: set[str] = set()
+
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """The spec of a module that has moved, or None."""
-        if not _is_old(name):
+        """The spec of a module that has moved, or that of another project's module with such a name, or None."""
+        package = name.partition(".")[0]
+        if package == "quorate":
+            return self.old_spec(name) if _has_moved(name) else None
+        if package not in PACKAGES or name in self._asked_for:
             return None
+        if name == package:
+            return self._theirs_or_ours(name, None) if path is None else None  # pytest names the folder to look in
+        parent_name = name.rpartition(".")[0]
+        parent = sys.modules.get(parent_name)
+        if isinstance(parent, OldModule):
+            return self._in_old_package(name) if parent_name == package else self.old_spec(name)
+        is_shared = isinstance(getattr(parent, "__loader__", None), SharedFolder)
+        return self._theirs_or_ours(name, path) if is_shared else None
+
+    def foreign_spec(self, name: str, path: Sequence[str] | None = None) -> ModuleSpec | None:
+        """What Python would find without Quorate."""
+        from quorate import other_packages  # noqa: PLC0415
+
+        other_packages.hide_in_checkouts(PACKAGES)
+        self._asked_for.add(name)  # another finder may ask all finders in turn
+        try:
+            return other_packages.find_after(self, name, path)
+        finally:
+            self._asked_for.discard(name)
+
+    def _theirs_or_ours(self, name: str, path: Sequence[str] | None) -> ModuleSpec | None:
+        from quorate import other_packages  # noqa: PLC0415
+
+        theirs = self.foreign_spec(name, path)
+        if theirs is None:
+            return self.old_spec(name)
+        if other_packages.is_plain_folder(theirs):
+            theirs.loader = SharedFolder(theirs)
+        return theirs
+
+    def _in_old_package(self, name: str) -> ModuleSpec | None:
+        """A module directly in one of PACKAGES, which no other project had when it was imported."""
+        package = name.partition(".")[0]
+        latecomer = self.foreign_spec(package)
+        if latecomer and self.foreign_spec(name, list(latecomer.submodule_search_locations or ())):
+            path = _give_way(package).__path__
+            return self.find_spec(name, path) or self.foreign_spec(name, path)
+        ours = self.old_spec(name)
+        if ours is None and not _modules_in(sys.modules[package]):
+            del sys.modules[package]  # the program may extend sys.path and try again
+        return ours
+
+    def old_spec(self, name: str) -> ModuleSpec | None:
+        """The spec of our module that had this name, or None."""
         try:
             found = importlib.util.find_spec(new_paths(name)[0])
         except ModuleNotFoundError:
@@ -62,12 +117,18 @@ class OldPaths:
             sys.modules[name] = importlib.import_module(relocated(name))
 
     def get_resource_reader(self, name: str) -> Any:
-        """For `importlib.resources`: the files of a package at its new place."""
-        successor = importlib.import_module(new_paths(name)[0])
-        return successor.__loader__.get_resource_reader(successor.__name__)  # type: ignore[union-attr]
+        """For `importlib.resources`: the files of a package at its new place, or those of another project."""
+        is_foreign = name in PACKAGES and self.foreign_spec(name)
+        package = _give_way(name) if is_foreign else importlib.import_module(new_paths(name)[0])
+        return package.__loader__.get_resource_reader(package.__name__)  # type: ignore[union-attr]
 
-    def get_data(self, path: str) -> bytes:
-        """For `pkgutil.get_data`."""
+    def get_data(self, path: str) -> bytes | None:
+        """For `pkgutil.get_data`: a file of ours, or else that of another project."""
+        import pkgutil  # noqa: PLC0415
+
+        package, _, resource = os.path.relpath(path, quorate.__path__[-1]).partition(os.sep)
+        if package in PACKAGES and not os.path.exists(path) and self.foreign_spec(package):
+            return pkgutil.get_data(_give_way(package).__name__, resource)
         with open(path, "rb") as file:
             return file.read()
 
@@ -78,10 +139,36 @@ class OldPaths:
         return found.loader.get_code(found.name) if found and found.loader else None  # type: ignore[attr-defined]
 
 
+class SharedFolder(NamespaceLoader):
+    """Loads another project's folder as the namespace package that it is. Names that it lacks may be old ones of ours.
+
+    So a program can read its own `schemas/report/form.json`, and still import `Report` from `schemas.report`.
+    """
+
+    def __init__(self, spec: ModuleSpec) -> None:
+        self._path = spec.submodule_search_locations  # as Python sets it; it follows changes of sys.path
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Give the package its way to the old names."""
+
+        def find(name: str) -> Any:
+            package = module.__name__
+            is_theirs = name.startswith("__") or FINDER.foreign_spec(f"{package}.{name}", module.__path__)
+            if is_theirs or package in PACKAGES or not FINDER.old_spec(package):  # PACKAGES held only modules
+                raise AttributeError(f"module {package!r} has no attribute {name!r}")
+            found = getattr(*_home(package, name))
+            warnings.warn(_told(package), DeprecationWarning, stacklevel=2)
+            return found
+
+        vars(module).update(__file__=None, __getattr__=find)
+
+
 class OldModule(ModuleType):
     """An old name of one or several modules. Reading, setting and deleting a name happens where that name is now."""
 
     def __getattr__(self, name: str) -> Any:
+        if self.__name__ in PACKAGES and _is_for_latecomer(self.__name__, name):
+            return getattr(_give_way(self.__name__), name)
         return _loaded_module(self.__name__, name) or getattr(*_home(self.__name__, name))
 
     def __setattr__(self, name: str, value: Any) -> None:
@@ -191,36 +278,37 @@ def _home(module: str, name: str) -> tuple[ModuleType, str]:
     raise AttributeError(f"module {module!r} has no attribute {name!r}")
 
 
-def _is_old(name: str) -> bool:
-    package = name.partition(".")[0]
-    if package == "quorate":
-        return name != package and not _is_present(name) and (name in _moved() or relocated(name) != name)
-    return package in PACKAGES and not _is_foreign(package)
+def _has_moved(name: str) -> bool:
+    """Whether a name within `quorate` is an old one."""
+    return name != "quorate" and not _is_present(name) and (name in _moved() or relocated(name) != name)
 
 
 def _told(name: str) -> str:
     return f"{name} is now {' and '.join(new_paths(name))}"
 
 
-def _is_foreign(package: str) -> bool:
-    """Whether a package of that name belongs to somebody else."""
-    if package in sys.modules:
-        return not isinstance(sys.modules[package], OldModule)
-    found = (PathFinder.find_spec(package, [folder]) for folder in sys.path)
-    places = {str(place) for spec in found if spec for place in spec.submodule_search_locations or [spec.origin or ""]}
-    return any(_has_code(place) and not _is_in_checkout(place) for place in places)
+def _is_for_latecomer(package: str, name: str) -> bool:
+    """Whether another project's package has entered `sys.path` since, and ours has no module of this name."""
+    if name.startswith("__") or FINDER.foreign_spec(package) is None:
+        return False
+    return FINDER.old_spec(f"{package}.{name}") is None
 
 
-def _has_code(place: str) -> bool:
-    return os.path.isfile(place) or any(name.endswith(".py") for name in os.listdir(place))
+def _give_way(package: str) -> ModuleType:
+    """Import another project's package in place of ours. Our modules that the program has imported stay in it."""
+    if not isinstance(sys.modules.get(package), OldModule):
+        return importlib.import_module(package)
+    ours = sys.modules.pop(package)
+    theirs = importlib.import_module(package)
+    for name, module in _modules_in(ours).items():
+        vars(theirs).setdefault(name, module)
+    return theirs
 
 
-def _is_in_checkout(place: str) -> bool:
-    """Whether the `quorate` beside a folder links to it, with a link or, on Windows, a text file."""
-    link = os.path.join(os.path.dirname(place), "quorate", os.path.basename(place))
-    return os.path.isfile(link) or os.path.realpath(link) == os.path.realpath(place)
+def _modules_in(package: ModuleType) -> dict[str, ModuleType]:
+    return {name: value for name, value in vars(package).items() if isinstance(value, ModuleType)}
 
 
 keep_released_names(__name__)
-if not any(isinstance(finder, OldPaths) for finder in sys.meta_path):
-    sys.meta_path.insert(0, OldPaths())
+FINDER = OldPaths()
+sys.meta_path.insert(0, FINDER)

@@ -31,7 +31,10 @@ ORDER = (
 )  # fmt: skip
 """The layers. A package may import itself and what stands left of it."""
 
-BESIDE = {"__init__", "__main__", "plugin", "compat", "old_folders", "old_modules", "old_names", "old_paths"}
+BESIDE = {
+    "__init__", "__main__", "plugin", "compat", "old_folders", "old_modules", "old_names", "old_paths",
+    "other_packages",
+}  # fmt: skip
 """What is in no layer: the entry points, and what keeps released names working."""
 
 FROM_WORKERS = {
