@@ -1,10 +1,8 @@
 """The rows of `Result.maps`."""
 
-from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
-from quorate.api.image_inputs import Images, as_files
+from quorate.api.image_inputs import Images, temporary_files
 from quorate.compute.standard_settings import standard_settings
 from quorate.data.encoding.backbone_input import read_input
 from quorate.learning.inference.classifier import Classifier, readable
@@ -20,8 +18,7 @@ def map_rows(model: Classifier, images: Images, of: str | None) -> list[dict[str
     if of is not None and of not in classes:
         raise ConfigError(f"the model has no class {of!r}", hint=f"its classes: {shorten(', '.join(classes))}")
     mapper = Mapper(model)
-    with TemporaryDirectory(prefix="quorate-") as folder:
-        files = list(as_files(images, Path(folder)))
+    with temporary_files(images) as files:
         for file, found in zip(files, readable(model.classify(files)), strict=True):
             column = int(found.argmax()) if of is None else classes.index(of)
             made = mapper(read_input(file, model.features.backbone)[1], classes[column])

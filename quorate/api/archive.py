@@ -1,12 +1,14 @@
 """Searches the images of a folder by a text or by an example. Each query is compared with every image."""
 
+import zipfile
+from collections.abc import Mapping
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
-from quorate.api.image_inputs import Images, as_files
+from quorate.api.image_inputs import Images, as_file, each_image, temporary_files
 from quorate.compute.standard_settings import standard_settings
 from quorate.infra.terminal.formatting import counted, print_warning
 from quorate.learning.inference.classifier import Unreadable, readable
@@ -17,9 +19,9 @@ from quorate.use.predicting.given_images import GivenImages
 
 
 class Match(NamedTuple):
-    """An image that a search has found. A higher score is better."""
+    """An image that a search has found. image: its path, or its index if it has no file. A higher score is better."""
 
-    image: Path
+    image: Any
     score: float
 
 
@@ -30,19 +32,22 @@ class Archive:
     """
 
     @standard_settings()
-    def __init__(self, embedder: Embedder, files: GivenImages) -> None:
-        """Raises DataError if no image can be read."""
-        self._embedder, self.paths, self.unreadable = embedder, list[Path](), dict[Path, str]()
+    def __init__(self, embedder: Embedder, files: GivenImages, names: Mapping[Path, Path | int] | None = None) -> None:
+        """names: what to call the files that are only temporary. Raises DataError if no image can be read."""
+        self._embedder = embedder
+        self.paths: list[Any] = []
+        self.unreadable: dict[Any, str] = {}
         with status_line("listing the images") as status:
             listed = files.listed()
             vectors = np.empty((len(listed), embedder.dim), np.float32)
             for done, (path, found) in enumerate(zip(listed, embedder.images(listed), strict=True), start=1):
                 status.text = f"embedding images: {done:,} of {len(listed):,}"
+                name = names.get(path, path) if names else path
                 if isinstance(found, Unreadable):
-                    self.unreadable[path] = found.why
+                    self.unreadable[name] = found.why.replace(str(path), f"image {name}") if name != path else found.why
                 else:
                     vectors[len(self.paths)] = found
-                    self.paths.append(path)
+                    self.paths.append(name)
         self.vectors = vectors[: len(self.paths)]
         if why := next(iter(self.unreadable.values()), None):
             if not self.paths:
@@ -54,6 +59,9 @@ class Archive:
 
     def search(self, text: str, *, top: int = 10) -> list[Match]:
         """The images that match a text best. A score is the dot product of the two vectors. Raises ConfigError."""
+        if not isinstance(text, str):
+            hint = "call search once for each text, or like(image) for an image"
+            raise ConfigError(f"a search takes one text, not a {type(text).__name__}", hint=hint)
         if not text.strip():
             raise ConfigError("the text to search for is empty")
         return self._best(self.vectors @ self._embedder.texts([text])[0], top)
@@ -73,9 +81,23 @@ class Archive:
         return [Match(self.paths[i], float(scores[i])) for i in best[np.argsort(-scores[best], kind="stable")[:top]]]
 
 
+def archive_of(embedder: Embedder, images: Images) -> Archive:
+    """Return the archive of folders, files and images in memory. Raises DataError."""
+    files: list[Path] = []
+    names: dict[Path, Path | int] = {}
+    with TemporaryDirectory(prefix="quorate-") as folder:
+        for index, image in enumerate(each_image(images)):
+            spare = Path(folder, f"image-{index}")
+            files.append(as_file(image, spare))
+            names[spare] = Path(str(image)) if isinstance(image, zipfile.Path) else index
+        if not files:
+            raise DataError("there is no image to search", hint="pass a folder, or a list of images")
+        return Archive(embedder, GivenImages(tuple(files)), names)
+
+
 @standard_settings()
 def embed_images(embedder: Embedder, images: Images) -> Vectors:
     """A vector for each image (images, E). Raises DataError."""
-    with TemporaryDirectory(prefix="quorate-") as folder:
-        rows = readable(embedder.images(list(as_files(images, Path(folder)))))
+    with temporary_files(images) as files:
+        rows = readable(embedder.images(files))
     return np.array(rows, np.float32).reshape(-1, embedder.dim)

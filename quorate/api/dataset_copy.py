@@ -11,15 +11,17 @@ import io
 import json
 import shutil
 import tempfile
-import warnings
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from quorate.api.dataset_items import Classes, Item, read_items
+from quorate.api.dataset_classes import Classes, ClassNames
+from quorate.api.dataset_items import Item, read_items
+from quorate.api.user_warnings import warn
 from quorate.data.cached_images import cached_image
+from quorate.data.python_copies import FOLDER, ORIGINALS, TABLE
 from quorate.data.reading.caption_files import are_phrases
 from quorate.data.reading.cells import parse_cell
 from quorate.data.reading.part_names import part_named
@@ -29,6 +31,7 @@ from quorate.infra.disk.file_status import is_dir, is_file
 from quorate.infra.disk.files import files_in, os_errors
 from quorate.infra.runtime import connect
 from quorate.infra.settings import Settings
+from quorate.infra.terminal.formatting import print_warning
 from quorate.orchestrator.experiment.refused_changes import refusal
 from quorate.orchestrator.run import spent_so_far, stored_experiment
 from quorate.orchestrator.storage import keys
@@ -37,26 +40,33 @@ from quorate.pixels import decoding
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.names import reading
 
-TABLE = "items.csv"
+Row = dict[str, Any]
+NAMING = "naming"
+"""The key of a row that says which of the namings its labels have. It is no column of the table."""
+
 KINDS = {"label": "one label", "labels": "a list of labels", "caption": "captions"}
 
 
 def copy_datasets(owners: Any, classes: Classes, cache: Path) -> tuple[Path, Choices]:
     """Return the table of the copy, and how to read it. Holds one image at a time. Raises ConfigError, DataError."""
-    datasets, kept = _by_owner(owners), cache.absolute() / "python"
+    datasets, kept = _by_owner(owners), cache.absolute() / FOLDER
     with os_errors(DataError, f"cannot copy the images to {kept}", hint="QUORATE_CACHE chooses another folder"):
         kept.mkdir(parents=True, exist_ok=True)
         building = Path(tempfile.mkdtemp(prefix=".", dir=kept))
         try:
-            columns = _write_table(rows := _Rows(datasets, classes, building), building / TABLE)
+            columns = _write_table(rows := _Rows(datasets, ClassNames(classes), building), building / TABLE)
             with (building / TABLE).open("rb") as file:
                 entry = kept / hashlib.file_digest(file, "sha256").hexdigest()[:16]
             _publish(building, entry)
+            if rows.has_only_originals:
+                (entry / ORIGINALS).touch()
         finally:
             shutil.rmtree(building, ignore_errors=True)
+    for warning in rows.warnings():
+        print_warning(warning)
     for key, role in rows.likely_roles.items():
         if role not in (key, *columns):
-            warnings.warn(f"the key {key!r} is not used; if it gives the {role}, rename it to `{role}`", stacklevel=4)
+            warn(f"the key {key!r} is not used; if it gives the {role}, rename it to `{role}`")
     unused = dict.fromkeys(("group", "split", "domain"))
     return entry / TABLE, Choices(("*/*/*",), columns=unused | {name: name for name in columns}, root=entry)
 
@@ -89,33 +99,53 @@ def _by_owner(owners: Any) -> dict[str, Any]:
 class _Rows:
     """Stores the images while it yields their rows. first: the first item with its place; all others must be alike."""
 
-    def __init__(self, datasets: Mapping[str, Any], classes: Classes, folder: Path) -> None:
+    def __init__(self, datasets: Mapping[str, Any], classes: ClassNames, folder: Path) -> None:
         self.datasets, self.classes, self.folder = datasets, classes, folder
         self.first: tuple[str, Item] | None = None
         self.likely_roles: dict[str, str] = {}
+        self.has_only_originals = True
+        self.list_lengths: set[int] = set()
 
-    def __iter__(self) -> Iterator[dict[str, str]]:
-        labels, count = Counter[str](), 0
+    def __iter__(self) -> Iterator[Row]:
+        """The labels are still as the datasets gave them, because only all of them tell which names fit."""
         for owner, folder in sorted(owner_names(self.datasets, None).items()):
             for at, number, item in _items_of(owner, self.datasets[owner], self.classes):
                 self._check(at, item)
                 self.likely_roles |= item.likely_roles
+                self.has_only_originals &= item.image.is_original
                 # Without its number, an image that comes once for each of its captions is one image.
                 prefix = "" if item.column == "caption" else f"{number}-"
-                file = cached_image(item.image, self.folder / folder, _suffix(at, item), prefix)
-                labels.update(item.texts if prefix else ())
-                count += 1
-                # Escaped, because the reader takes a list with ' ' for one that NumPy has printed.
-                texts = json.dumps(item.texts, ensure_ascii=False).replace("'", r"\u0027")
-                row = {"path": file.relative_to(self.folder).as_posix(), "client": owner}
-                row[item.column] = item.texts[0] if item.column == "label" else texts
-                yield row | {"group": item.group, "split": item.split}
-        if count > 1 and list(labels.values()) == [count, count]:
-            hint = "pass one-hot labels as tensors or arrays, because a list holds the numbers of classes"
-            raise DataError(f"every item has both labels, {' and '.join(labels)}", hint=hint)
-        if 2 * len(labels) > count and are_phrases(labels, 3):
-            hint = "pass each item as {'image': image, 'caption': text}"
-            raise DataError(f"labels such as {min(labels)!r} seem to be captions, not classes", hint=hint)
+                file = cached_image(item.image.data, self.folder / folder, _suffix(at, item), prefix)
+                row = {"path": file.relative_to(self.folder).as_posix(), "client": owner, item.column: item.texts}
+                yield row | {"group": item.group, "split": item.split, NAMING: item.naming.index}
+
+    def named(self, rows: Iterable[Row]) -> Iterator[Row]:
+        """The same rows with their final cells, once all have been read. Raises DataError."""
+        names = [naming.names() for naming in self.classes.namings]
+        column = self.first[1].column if self.first else "label"
+        labels = Counter[str]()
+        count = 0
+        for row in rows:
+            texts = row[column]
+            if column != "caption":
+                texts = sorted({names[row[NAMING]][label] for label in texts})
+                labels.update(texts)
+            if column == "labels":
+                self.list_lengths.add(len(texts))
+            count += 1
+            # Escaped, because the reader takes a list with ' ' for one that NumPy has printed.
+            listed = json.dumps(texts, ensure_ascii=False).replace("'", r"\u0027")
+            yield row | {column: texts[0] if column == "label" else listed}
+        _check_labels(labels, count)
+
+    def warnings(self) -> Iterator[str]:
+        """Yield a warning for each way in which the labels may have been misread."""
+        yield from self.classes.warnings()
+        if self.list_lengths == {1}:
+            yield (
+                "each item has a list or vector with exactly one label, so the model learns several labels per image; "
+                "for one class per image, pass the label itself, such as int(vector.argmax())"
+            )
 
     def _check(self, at: str, item: Item) -> None:
         where, first = self.first = self.first or (at, item)
@@ -126,7 +156,17 @@ class _Rows:
             raise DataError(f"only one of {where} and {at} has a split", hint="give a split for all owners, or none")
 
 
-def _items_of(owner: str, dataset: Any, classes: Classes) -> Iterator[tuple[str, int, Item]]:
+def _check_labels(labels: Counter[str], count: int) -> None:
+    """Raise DataError if the labels of so many items seem to be something else."""
+    if count > 1 and list(labels.values()) == [count, count]:
+        hint = "pass one-hot labels as tensors or arrays, because a list holds the numbers of classes"
+        raise DataError(f"every item has both labels, {' and '.join(labels)}", hint=hint)
+    if 2 * len(labels) > count and are_phrases(labels, 3):
+        hint = "pass each item as {'image': image, 'caption': text}"
+        raise DataError(f"labels such as {min(labels)!r} seem to be captions, not classes", hint=hint)
+
+
+def _items_of(owner: str, dataset: Any, classes: ClassNames) -> Iterator[tuple[str, int, Item]]:
     """The items of an owner, each with its place in words and its index. Raises DataError."""
     is_split = isinstance(dataset, Mapping)
     is_empty = True
@@ -153,11 +193,11 @@ def _items_of(owner: str, dataset: Any, classes: Classes) -> Iterator[tuple[str,
 def _suffix(at: str, item: Item) -> str:
     """The suffix for the format of an image. Raises DataError unless it can be decoded."""
     try:
-        decoding.verify(item.image)
-        with decoding.open_image(io.BytesIO(item.image)) as image:
+        decoding.verify(item.image.data)
+        with decoding.open_image(io.BytesIO(item.image.data)) as image:
             return ".jpeg" if image.format == "MPO" else f".{image.format}"
     except ValueError as e:
-        raise DataError(f"{at}: cannot read {item.name}: {e}", hint="repair it, or leave the item out") from None
+        raise DataError(f"{at}: cannot read {item.image.name}: {e}", hint="repair it, or leave the item out") from None
 
 
 def _write_table(rows: _Rows, path: Path) -> list[str]:
@@ -165,13 +205,13 @@ def _write_table(rows: _Rows, path: Path) -> list[str]:
     filled: dict[str, None] = {}
     with tempfile.TemporaryFile("w+", encoding="utf-8", dir=path.parent) as lines:
         for row in rows:
-            filled |= dict.fromkeys(filter(row.get, row))
+            filled |= {key: None for key, cell in row.items() if cell != "" and key != NAMING}
             print(json.dumps(row), file=lines)
         lines.seek(0)
         with path.open("w", encoding="utf-8", errors="replace", newline="") as file:
             writer = csv.DictWriter(file, list(filled), extrasaction="ignore")
             writer.writeheader()
-            writer.writerows(map(json.loads, lines))
+            writer.writerows(rows.named(map(json.loads, lines)))
     return list(filled)
 
 

@@ -1,10 +1,16 @@
-"""Turns the images that a program passes into files, so that they are decoded like those of the run."""
+"""The one reader of the images that a program passes. It turns them into files, which are decoded like those of a run.
+
+`each_image` finds the single images in an argument, and `image_file` reads one.
+"""
 
 import contextlib
 import io
 import os
-from collections.abc import Iterable, Iterator
+import zipfile
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import IO, Any
 
 import numpy as np
@@ -12,56 +18,192 @@ import numpy.typing as npt
 import torch
 from PIL import Image
 
-from quorate.pixels.decoding import FORMATS, MAX_FILE_SIZE, decode
+from quorate.api.hugging_face import PlainDataset, is_hugging_face, with_arrays
+from quorate.api.user_warnings import warn
+from quorate.data.datasets._library_files import is_library_path, read_library_file
+from quorate.pixels import image_files
+from quorate.pixels.decoding import FORMATS, MAX_FILE_SIZE, SUFFIXES, decode
+from quorate.pixels.folder_walk import SYSTEM_FILES
 from quorate.schemas.errors import DataError
 
 Array = npt.NDArray[Any]
-InMemory = Image.Image | bytes | IO[bytes] | Array | torch.Tensor
+InMemory = Image.Image | bytes | IO[bytes] | Array | torch.Tensor | Mapping[str, Any]
 Images = str | Path | InMemory | Iterable[str | Path | InMemory]
 
 WRITABLE = ("1", "L", "LA", "P", "RGB", "RGBA", "I", "I;16", "I;16B", "F")
 MAX_CHANNELS = 4
 
+MIN_SIDE = 16
+"""A shorter last axis more likely holds channels than the columns of a stack, unless the images are square."""
+
 OVERSHOOT = 0.25
 """How far resizing may have pushed colours beyond 0 to 1."""
+
+NOISE, MOST_OVERSHOT = 0.02, 1 / 3
+"""Resizing overshoots only at edges, so at most this share of the pixels is more than NOISE below 0."""
+
+MOST_DEVIATIONS = 16
+"""Normalised pixels are no brighter than this."""
+
+REMOVE_NORMALIZE = "remove Normalize from the transform, or divide floats from 0 to 255 by 255"
+
+
+@dataclass(frozen=True)
+class ImageFile:
+    """name: its path, or words in its place. is_original: we have not encoded its pixels ourselves."""
+
+    data: bytes
+    name: str = "the image"
+    is_original: bool = True
+
+
+@contextlib.contextmanager
+def temporary_files(images: Images) -> Iterator[list[Path]]:
+    """The file of each image, for the time of the block. Raises DataError."""
+    with TemporaryDirectory(prefix="quorate-") as folder:
+        yield list(as_files(images, Path(folder)))
 
 
 def as_files(images: Images, folder: Path) -> Iterator[Path]:
     """The file of each image. Those in memory are written into the folder. Raises DataError."""
-    for number, image in enumerate(_each(images)):
-        if isinstance(image, str | os.PathLike):
-            yield Path(os.path.expanduser(image))  # a file may be called `~a.png`
-        else:
-            file = folder / f"image-{number}"
-            file.write_bytes(encoded(image))
-            yield file
+    for number, image in enumerate(each_image(images)):
+        yield as_file(image, folder / f"image-{number}")
+
+
+def as_file(image: Any, spare: Path) -> Path:
+    """Return the image's own file, or else write it to the spare path. Raises DataError."""
+    if path := _path(_unwrapped(image)):
+        return path
+    spare.write_bytes(encoded(image))
+    return spare
+
+
+def each_image(images: Any) -> Iterator[Any]:
+    """The single images in an argument. An item of a list is always one image, or a zip file. Raises DataError."""
+    for image in _items(images):
+        path = _path(image)
+        yield from _zipped(path) if path and path.suffix.lower() == ".zip" and zipfile.is_zipfile(path) else [image]
 
 
 def encoded(image: InMemory) -> bytes:
-    """An image in memory as the bytes of a file. Raises DataError."""
+    """One image as the bytes of a file. Raises DataError."""
+    return image_file(image).data
+
+
+def image_file(image: Any, *, is_strict: bool = False) -> ImageFile:
+    """Read one image. is_strict: refuse all floats beyond 0 to 1, as a run must. Raises DataError."""
+    stored_path = image.get("path") if isinstance(image, Mapping) else None
+    image = _unwrapped(image)
+    if path := _path(image):
+        return ImageFile(image_files.read(path), str(path))
     try:
-        if isinstance(image, bytes | bytearray | memoryview):
-            return bytes(image)
+        if (data := _original(image)) is not None:
+            return ImageFile(data, str(stored_path)) if stored_path else ImageFile(data)
         if isinstance(image, Image.Image):
-            return _unchanged_file(image) or _saved(image)
-        if isinstance(image, np.ndarray | torch.Tensor):
-            return _saved(_from_array(_channels_last(image)))
-        if hasattr(image, "read"):
-            return _content(image)
+            return ImageFile(_saved(image), is_original=False)
+        if _is_array(image):
+            pixels = _in_range(_channels_last(image), is_strict=is_strict)
+            return ImageFile(_saved(_from_array(pixels)), is_original=False)
+    except (DataError, Warning):
+        raise
     except Exception as e:  # Pillow raises all kinds of errors, and an empty one for a closed file
         raise DataError(f"cannot read an image in memory: {str(e) or 'its file is closed'}") from e
     kinds = "a path, an image of Pillow, an array, a tensor, bytes or an open file"
     raise DataError(f"an image is {kinds}, not {type(image).__name__}", hint="of a dataset, pass only the images")
 
 
-def _each(images: Any) -> Iterable[Any]:
-    if isinstance(images, np.ndarray | torch.Tensor):
-        is_several = images.ndim in (1, 4)  # paths, or a batch
-    else:
-        is_file = isinstance(images, str | bytes | bytearray | memoryview) or hasattr(images, "read")
-        is_several = isinstance(images, Iterable) and not is_file
-    several: Iterable[Any] = images if is_several else [images]
-    return several
+def _items(images: Any) -> Iterable[Any]:
+    if is_hugging_face(images):
+        return PlainDataset(images).images()
+    if hasattr(images, "column_name"):  # a column of such a dataset
+        return map(with_arrays, images)
+    if hasattr(images, "to_pylist"):  # the same in the format `arrow`
+        return map(with_arrays, images.to_pylist())
+    if hasattr(images, "iloc") and hasattr(images, "columns"):
+        raise DataError("a DataFrame is not a list of images", hint="pass its column of images")
+    if isinstance(images, Mapping):
+        return _items(images["image"]) if "image" in images else [images] if _is_stored(images) else images
+    if _is_array(images):
+        stack: Iterable[Any] = images if _is_stack(images) else [images]
+        return stack
+    is_file = isinstance(images, str | bytes | bytearray | memoryview) or hasattr(images, "read")
+    return images if isinstance(images, Iterable) and not is_file else [images]
+
+
+def _is_array(image: Any) -> bool:
+    """Also true for those of JAX and TensorFlow."""
+    return hasattr(image, "__array__") and hasattr(image, "shape")
+
+
+def _is_stack(array: Any) -> bool:
+    """Whether the first axis counts images. Warns if the shape allows both readings."""
+    shape = tuple(array.shape)
+    if len(shape) != 3:
+        return len(shape) in (1, 4)  # paths, or a batch
+    first, rows, columns = shape
+    axis = _channel_axis(array)
+    if axis == 0 and first in (2, 4):
+        warn(
+            f"the shape {shape} is read as one image whose last channel is the opacity; "
+            f"pass list(images) for {first} grey images, or [image] for one"
+        )
+    is_stack = axis is None and (columns >= MIN_SIDE or first != rows == columns)
+    if is_stack and first == rows != columns:
+        warn(
+            f"the shape {shape} is read as {first} grey images of {rows} x {columns} pixels; pass list(images) if that "
+            f"is right, or else choose one or three of the {columns} channels"
+        )
+    return is_stack
+
+
+def _zipped(path: Path) -> Iterator[zipfile.Path]:
+    """The images in a zip file, sorted by name. Raises DataError."""
+    try:
+        archive = zipfile.ZipFile(path)
+    except (OSError, zipfile.BadZipFile) as e:
+        raise DataError(f"cannot read {path}: {e}") from None
+    with archive:
+        names = sorted(filter(_is_image_name, archive.namelist()))
+        if not names:
+            raise DataError(f"there is no image in {path}")
+        yield from (zipfile.Path(archive, name) for name in names)
+
+
+def _is_image_name(name: str) -> bool:
+    return os.path.splitext(name)[1].lower() in SUFFIXES and not any(map(SYSTEM_FILES.fullmatch, name.split("/")))
+
+
+def _is_stored(image: Mapping[str, Any]) -> bool:
+    """Whether this is an image as Hugging Face stores it."""
+    return "bytes" in image or "path" in image
+
+
+def _unwrapped(image: Any) -> Any:
+    """The image itself, if this is an item of a dataset or an image that Hugging Face has stored. Raises DataError."""
+    if not isinstance(image, Mapping):
+        return image
+    if "image" in image:
+        return _unwrapped(image["image"])
+    if not _is_stored(image):
+        return image
+    path = image.get("path")
+    return image.get("bytes") or (read_library_file(str(path)) if is_library_path(path) else path)
+
+
+def _path(image: Any) -> Path | None:
+    return Path(os.path.expanduser(image)) if isinstance(image, str | os.PathLike) else None  # `~a.png` is a name
+
+
+def _original(image: Any) -> bytes | None:
+    """The bytes of the file that an image in memory has, if it has one."""
+    if isinstance(image, bytes | bytearray | memoryview):
+        return bytes(image)
+    if isinstance(image, Image.Image):
+        return _unchanged_file(image)
+    if isinstance(image, zipfile.Path):
+        with image.open("rb") as file:
+            return file.read(MAX_FILE_SIZE + 1)
+    return _content(image) if hasattr(image, "read") else None
 
 
 def _content(file: IO[bytes]) -> bytes:
@@ -103,17 +245,57 @@ def _saved(image: Image.Image) -> bytes:
     return file.getvalue()
 
 
-def _channels_last(image: Array | torch.Tensor) -> Array:
-    """The pixels as (H, W, C). If the shape allows both orders, a tensor has its channels first, and an array last."""
-    axes = (2, 0)
+def _channel_axis(image: Any) -> int | None:
+    """Of three axes. If the shape allows both orders, a tensor has its channels first, and an array last."""
+    axes = (0, 2) if isinstance(image, torch.Tensor) else (2, 0)
+    return next((axis for axis in axes if image.shape[axis] <= MAX_CHANNELS), None)
+
+
+def _channels_last(image: Any) -> Array:
+    """The pixels as (H, W, C). Raises DataError."""
     if isinstance(image, torch.Tensor):
-        image, axes = (image.float() if image.is_floating_point() else image).numpy(force=True), (0, 2)
-    if image.ndim == 2:
-        return image[:, :, None]
-    for axis in axes if image.ndim == 3 else ():
-        if image.shape[axis] <= MAX_CHANNELS:
-            return np.moveaxis(image, axis, 2)
-    raise ValueError(f"its shape {image.shape} is none of (H, W), (H, W, C) and (C, H, W) with 1 to 4 channels")
+        pixels = (image.float() if image.is_floating_point() else image).numpy(force=True)
+    else:
+        pixels = np.asarray(image)
+    if pixels.ndim == 2:
+        return pixels[:, :, None]
+    if pixels.ndim == 3 and (axis := _channel_axis(image)) is not None:
+        return np.moveaxis(pixels, axis, 2)
+    message = f"the shape {pixels.shape} is none of (H, W), (H, W, C) and (C, H, W) with 1 to 4 channels"
+    raise DataError(message, hint="if these are several images, make each an item of its own, as list(images) does")
+
+
+def _in_range(pixels: Array, *, is_strict: bool) -> Array:
+    """The pixels without what resizing has pushed beyond 0 to 1. Warns of normalised ones, or raises DataError.
+
+    Grey floats may be measurements of any range, as in a TIFF file, so only a run refuses them.
+    """
+    is_colour = pixels.shape[2] > 1
+    if pixels.dtype.kind != "f" and not (is_colour and pixels.min() < 0):
+        return pixels
+    low, high = float(pixels.min()), float(pixels.max())
+    is_unit = -OVERSHOOT <= low <= high <= 1 + OVERSHOOT
+    message = (
+        f"the pixels of an image range from {low:.3g} to {high:.3g}, not from 0 to 1, so they seem to be normalised; "
+        "the backbone normalises images itself, and doing that twice would distort them"
+    )
+    if (is_strict and not is_unit) or (is_colour and not -OVERSHOOT <= low <= high < np.inf):
+        hint = "" if is_strict else "; `result.model` takes preprocessed images"
+        raise DataError(message, hint=REMOVE_NORMALIZE + hint)
+    if _seems_normalised(pixels, low, high):
+        warn(f"some images seem to be normalised, which distorts them for the backbone; {REMOVE_NORMALIZE}")
+    if is_unit:
+        return pixels.clip(0, 1)
+    return pixels.clip(0, None) if is_colour else pixels
+
+
+def _seems_normalised(pixels: Array, low: float, high: float) -> bool:
+    """Whether floats are neither from 0 to 1, nor from 0 to 255, nor measurements such as those of a CT scanner."""
+    if low < -OVERSHOOT:
+        return low >= -255 and high <= 255
+    if high > 1 + OVERSHOOT:
+        return high <= MOST_DEVIATIONS and bool((pixels % 1).any())
+    return low < -NOISE and bool((pixels < -NOISE).mean() > MOST_OVERSHOT)
 
 
 def _from_array(pixels: Array) -> Image.Image:
@@ -121,9 +303,6 @@ def _from_array(pixels: Array) -> Image.Image:
         return _grey(pixels[:, :, 0])
     if pixels.dtype == np.uint8:
         return Image.fromarray(pixels)
-    if not np.isfinite(pixels).all() or pixels.min() < -OVERSHOOT:
-        raise ValueError("colours must be 0 to 1 or 0 to 255; pass preprocessed images to `result.model`")
-    pixels = pixels.clip(0, 1 if pixels.max() <= 1 + OVERSHOOT else None)
     parts = [pixels] if pixels.shape[2] == 3 else [pixels[:, :, :-1], pixels[:, :, -1:]]  # opacity has its own range
     return Image.fromarray(np.dstack([_eight_bits(part) for part in parts]))
 

@@ -3,7 +3,6 @@
 from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
 from quorate.api.hints import python_hints
@@ -266,7 +265,9 @@ class Result:
     def predict(self, images: "Images", texts: Sequence[str] = ()) -> list[str]:
         """The likeliest class of each image. Raises DataError, ConfigError.
 
-        images: one or several paths, images of Pillow, arrays, tensors, bytes or open files.
+        images: one or several paths, images of Pillow, arrays, tensors, bytes or open files; a stack (N, H, W) or a
+        batch; a dataset of Hugging Face or its column; or a zip file, whose images are sorted by name. An item of a
+        list is one image, and so are three channels.
         texts: those to choose from, after training on captions.
         """
         names = texts or self._classifier.facts.classes
@@ -311,12 +312,12 @@ class Result:
         return map_rows(self._classifier.among(texts), images, of)
 
     def _answers(self, images: "Images", texts: Sequence[str]) -> "list[Answer]":
-        from quorate.api.image_inputs import as_files  # noqa: PLC0415
+        from quorate.api.image_inputs import temporary_files  # noqa: PLC0415
         from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
         from quorate.learning.inference.classifier import readable  # noqa: PLC0415
 
-        with standard_settings(), TemporaryDirectory(prefix="quorate-") as folder:
-            return readable(self._classifier.among(texts)._answers(list(as_files(images, Path(folder)))))
+        with standard_settings(), temporary_files(images) as files:
+            return readable(self._classifier.among(texts)._answers(files))
 
     def embed_images(self, images: "Images") -> "Vectors":
         """A vector for each image, float32 (images, E). Raises DataError.
@@ -330,14 +331,18 @@ class Result:
 
     def embed_texts(self, texts: str | Iterable[str]) -> "Vectors":
         """A unit vector for each text, float32 (texts, E). Raises ConfigError."""
+        if hasattr(texts, "iloc") and hasattr(texts, "columns"):
+            raise ConfigError("a DataFrame is not a list of texts", hint="pass its column of texts")
         return self._embedder.texts([texts] if isinstance(texts, str) else list(texts))
 
-    def archive(self, folder: str | Path) -> "Archive":
-        """Load the images below a folder once, for many calls of `search(text)` and `like(image)`. Raises DataError."""
-        from quorate.api.archive import Archive  # noqa: PLC0415
-        from quorate.use.predicting.given_images import GivenImages  # noqa: PLC0415
+    def archive(self, folder: "Images") -> "Archive":
+        """Load images once, for many calls of `search(text)` and `like(image)`. Raises DataError.
 
-        return Archive(self._embedder, GivenImages((Path(folder).expanduser(),)))
+        folder: one or several folders, or images as in `predict`. A match names an image in memory by its index.
+        """
+        from quorate.api.archive import archive_of  # noqa: PLC0415
+
+        return archive_of(self._embedder, folder)
 
     @cached_property
     def _embedder(self) -> "Embedder":

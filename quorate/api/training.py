@@ -2,7 +2,7 @@
 
 import os
 import sys
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -10,6 +10,7 @@ from quorate.api.functions import USE_TRAIN, as_yaml_value, run
 from quorate.api.hints import for_datasets, python_hints
 from quorate.api.result import Result
 from quorate.infra import logs, settings
+from quorate.infra.terminal.formatting import print_warning
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError
 
@@ -38,7 +39,8 @@ def train(
     owners: by name, a dataset of torch or Hugging Face, or any iterable; or a dict of these by split. An item is
     `(image, label)`, or a dict with `image`, `label` or `caption`, and optionally `group` and `split`. An image is as
     in `Result.predict`, but floats must be from 0 to 1. A label is a name, an integer, or a list of these.
-    classes: the names of integer labels, unless the dataset has them. A dict renames classes: `{"n01": "tench"}`.
+    classes: the names of integer labels. If the dataset has the same names in another order, its own order counts.
+    A dict renames classes: `{"n01": "tench"}`. Any disagreement with the dataset gives a warning.
     method, backbone, epsilon, public: as in `init`. name, callback, verbose, changes: as in `run`.
 
     The images are copied to `python/` in QUORATE_CACHE, and stay there. Raises what `init` and `run` raise.
@@ -57,6 +59,8 @@ def train(
         refuse_other_copy(str(name), table, settings.read())
     proposal = _propose(table, None, choices, training, fields=False, verbose=bool(verbose), edit=for_datasets)
     experiment = experiment_dict.as_dict(proposal) | {"name": "python"}
+    for warning in _replaced_arguments(training, changes):
+        print_warning(warning)
     return run(experiment, name=name, callback=callback, verbose=verbose, **changes)
 
 
@@ -99,8 +103,24 @@ def init(
     choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
     training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
     proposal = _propose(images, html, choices, training, fields=fields, verbose=verbose)
+    for warning in _replaced_arguments(training, {}):
+        print_warning(warning)
     defaults = str(defaults) if epsilon is None else NEWEST_DEFAULTS
     return experiment_dict.as_dict(proposal, defaults, names_method=bool(method))
+
+
+def _replaced_arguments(training: "Training", changes: Mapping[str, Any]) -> Iterator[str]:
+    """Yield a warning for each argument that the experiment does not use. changes: those of `run`."""
+    if training.epsilon and training.method not in (None, "logistic") and "method" not in changes:
+        yield (
+            f"method={training.method!r} is not used: with epsilon every weight gets noise, so only the linear head of "
+            "logistic is offered; leave out epsilon or method"
+        )
+    for argument, section in (("backbone", "model"), ("epsilon", "privacy")):
+        asked, change = getattr(training, argument), changes.get(section, {})
+        used = change.get(argument, asked) if isinstance(change, Mapping) else change
+        if asked and used != asked:
+            yield f"{argument}={asked!r} is not used, because the argument `{section}` replaces it; pass only one"
 
 
 def _propose(

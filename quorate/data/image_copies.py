@@ -44,7 +44,7 @@ def with_copies(images: Images, cache: Path) -> Images:
     if images.copies or images.is_pinned:
         return images
     images = with_contents(images)
-    sets = _copies(dict(zip(images.contents, PathList(images.paths).strings, strict=True)), Thumbnails(cache))
+    sets = copy_sets(dict(zip(images.contents, PathList(images.paths).strings, strict=True)), Thumbnails(cache))
     return replace(images, copies=tuple(map(sets.root, images.contents)))
 
 
@@ -58,7 +58,7 @@ def are_copies(one: bytes, other: bytes) -> bool:
     )
 
 
-def _copies(files: Mapping[str, str], thumbnails: Thumbnails) -> DisjointSets:
+def copy_sets(files: Mapping[str, str], thumbnails: Thumbnails) -> DisjointSets:
     """The sets of contents that show the same picture. files: by content."""
     pairs = _candidates(thumbnails.sketches(files))
     pixels = thumbnails.pixels({content: files[content] for pair in pairs for content in pair})

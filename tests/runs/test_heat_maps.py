@@ -19,7 +19,7 @@ import quorate
 from benchmarks.photos import resnet_maps
 from benchmarks.photos.maps import hottest_hidden, with_random_head
 from quorate.cli.app import quorate as cli
-from quorate.learning.inference.heat_maps import NOISY, ONE_SIDED, HeatMap, Mapper, median_of
+from quorate.learning.inference.heat_maps import NOISY, ONE_SIDED, SEVERAL_LABELS, HeatMap, Mapper, median_of
 from quorate.reports.html.map_pictures import pictures_of
 from quorate.use.predicting import maps_page
 from tests.support.marked_images import GRID, draw, marked, train
@@ -111,7 +111,7 @@ def test_the_maps_of_a_bundled_resnet_find_the_quarter_of_each_label(backbone):
         quarters = [tuple(place // 4 for place in divmod(row["map"].argmax(), 8)) for row in rows]
         assert quarters.count(corner) > (15 if backbone == "small" else 10), label  # of 20; chance gives 5
         assert all(row["map"].shape == (8, 8) and abs(row["map"].mean()) < 1e-4 for row in rows)
-        assert all(row["map"].dtype == np.float32 and row["warning"] is None for row in rows)
+        assert all(row["map"].dtype == np.float32 and row["warning"] == SEVERAL_LABELS for row in rows)
 
 
 @pytest.mark.parametrize("name", ["logistic", "lora"])

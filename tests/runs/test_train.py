@@ -120,3 +120,17 @@ def test_advice_speaks_of_the_items_and_names_no_option(
     assert "`group`" in next(line for line in printed.splitlines() if line.startswith("epsilon 3"))
     assert "classes={OLD: NEW}" in printed and "page, layout error (20)" in printed
     assert " --" not in printed and "items.csv" not in printed
+
+
+@pytest.mark.slow
+def test_an_argument_that_is_not_used_is_warned_of_in_a_quiet_call(
+    owners: dict[str, Any], capsys: pytest.CaptureFixture[str]
+) -> None:
+    quiet: dict[str, Any] = {"rounds": {"versions": 1}, "verbose": False}
+    quorate.train(owners, method="lora", epsilon=3, privacy={"epsilon": 8}, backbone="tiny", model=TOY, **quiet)
+    printed = capsys.readouterr().err
+    assert all(
+        f"warning: {asked} is not used" in printed for asked in ("method='lora'", "epsilon=3", "backbone='tiny'")
+    )
+    quorate.init("images", method="fedavg", backbone="tiny", epsilon=3, verbose=False)
+    assert "method='fedavg' is not used" in capsys.readouterr().err

@@ -3,8 +3,10 @@
 import csv
 import io
 import json
+import re
 import tracemalloc
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager, redirect_stderr
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +18,7 @@ import torch
 from PIL import Image
 from torch.utils.data import ConcatDataset, DataLoader, IterableDataset, Subset, TensorDataset, random_split
 from torchvision import transforms
-from torchvision.datasets import ImageFolder
+from torchvision.datasets import ImageFolder, OxfordIIITPet
 
 import quorate
 from quorate.api.dataset_copy import copy_datasets
@@ -57,6 +59,14 @@ def copied(owners: Any, classes: Any = None) -> list[dict[str, Any]]:
 
 def labels(dataset: Any, classes: Any = None) -> list[Any]:
     return [row.get("label") or json.loads(row["labels"]) for row in copied({"north": dataset}, classes)]
+
+
+@contextmanager
+def one_warning(facts: str) -> Iterator[None]:
+    with redirect_stderr(io.StringIO()) as printed:
+        yield
+    (line,) = printed.getvalue().splitlines()
+    assert re.match(f"warning: .*{facts}", line)
 
 
 def found(owners: Any) -> Images:
@@ -120,10 +130,13 @@ def test_classes_name_integers_and_rename_classes_but_never_reorder_them() -> No
     assert labels(tensors, ["cat", "dog"]) == labels(tensors, {0: "cat", 1: "dog"}) == ["dog", "cat"]
     assert labels(pairs(np.array([1]), np.int64(0), True), ["cat", "dog"]) == ["dog", "cat", "dog"]
     named = ImageFolder(paint(Path("images"), per_class=1) / "flat")
-    assert labels(named, ["green", "blue", "amber"]) == ["amber", "blue", "green"]
+    with one_warning("0 is 'amber'.*'green' in `classes`.*dataset's order counts"):
+        assert labels(named, ["green", "blue", "amber"]) == ["amber", "blue", "green"]
+    assert labels((item for item in named), ["green", "blue", "amber"]) == ["green", "blue", "amber"]
+    assert labels(named, named.classes) == labels(named, named.class_to_idx) == ["amber", "blue", "green"]
     assert labels(named, {"blue": "navy"}) == ["amber", "navy", "green"]
-    with pytest.raises(DataError, match=r"item 0 .*'amber'.*classes=\{'amber'"):
-        labels(named, ["a", "b", "c"])
+    with pytest.raises(DataError, match=r"dataset's own class 'amber'.*classes=\{'amber'"):
+        labels(named, ["green", "blue", "yellow"])
     named.target_transform = lambda label: int(label > 0)
     with pytest.raises(DataError, match="classes="):
         labels(named)
@@ -147,13 +160,96 @@ def test_classes_that_were_renamed_on_the_dataset_keep_their_new_names() -> None
 
 def test_numbered_names_must_fit_the_classes_of_the_dataset() -> None:
     root = paint(Path("images"), per_class=1) / "flat"
-    with pytest.raises(DataError, match="'amber' is not in `classes`"):
-        labels(ImageFolder(root), {0: "a", 1: "b", 2: "c"})
+    with one_warning("0 is 'amber'.*'a' in `classes`; `classes` counts"):
+        assert labels(ImageFolder(root), {0: "a", 1: "b", 2: "c"}) == ["a", "b", "c"]
     for number, folder in enumerate(sorted(root.iterdir()), 1):
         folder.rename(root / str(number))
     assert labels(ImageFolder(root), {1: "a", 2: "b", 3: "c"}) == ["a", "b", "c"]
     with pytest.raises(DataError, match="'3' is not in `classes`"):
         labels(ImageFolder(root), {0: "a", 1: "b", 2: "c"})
+
+
+def test_a_subclass_that_renumbers_its_labels_gets_the_names_of_classes() -> None:
+    order = ["green", "amber", "blue"]
+
+    class InMyOrder(ImageFolder):
+        def __getitem__(self, index: int) -> Any:
+            image, label = super().__getitem__(index)
+            return image, order.index(self.classes[label])
+
+    dataset = InMyOrder(paint(Path("images"), per_class=1) / "flat")
+    with one_warning("`classes` counts"):
+        assert labels(dataset, order) == ["amber", "blue", "green"]
+    with one_warning("folder 'amber' has label 1, which is 'blue'.*classes="):
+        labels(dataset)
+
+
+def test_the_pets_of_torchvision_are_cats_and_dogs_if_it_is_asked_for_these() -> None:
+    for part in ("images", "annotations"):
+        Path("oxford-iiit-pet", part).mkdir(parents=True)
+    for breed in ("Bengal", "boxer"):
+        Path(f"oxford-iiit-pet/images/{breed}_1.jpg").write_bytes(encode(pixels(), "JPEG"))
+    Path("oxford-iiit-pet/annotations/trainval.txt").write_text("Bengal_1 1 1 1\nboxer_1 2 2 1\n")
+    pets = Subset(OxfordIIITPet(".", target_types="binary-category"), [0, 1])
+    assert labels(pets) == labels(pets, ["Cat", "Dog"]) == ["Cat", "Dog"]
+    assert labels(OxfordIIITPet(".")) == ["Bengal", "Boxer"]
+
+
+def numbered(*numbers: int) -> Any:
+    images = [encode(pixels(i)) for i in range(len(numbers))]
+    kinds = {"image": datasets.Image(), "label": datasets.ClassLabel(names=["bird", "cat", "deer", "dog"])}
+    return datasets.Dataset.from_dict({"image": images, "label": numbers}, datasets.Features(kinds))
+
+
+def test_classes_replace_names_that_cannot_fit_at_all_owners() -> None:
+    with one_warning("'bird'.*`classes` counts"):
+        rows = copied({"north": numbered(1), "south": numbered(1, 0)}, ["cat", "dog"])
+    assert [row["label"] for row in rows] == ["dog", "dog", "cat"]
+    with one_warning("dataset's order counts"):
+        assert labels(numbered(1, 3), ["cat", "dog"]) == ["cat", "dog"]
+
+
+def test_labels_that_use_only_the_first_few_names_are_warned_of() -> None:
+    with one_warning("2 of the dataset's 4 names.*classes="):
+        assert labels(numbered(0, 1)) == ["bird", "cat"]
+    assert labels(numbered(0, 1), ["bird", "cat"]) == ["bird", "cat"]
+    assert labels(numbered(1, 3)) == ["cat", "dog"]
+
+
+def test_classes_that_agree_with_the_dataset_get_no_warning(capsys: pytest.CaptureFixture[str]) -> None:
+    named = ImageFolder(paint(Path("images"), per_class=1) / "flat")
+    for classes in (None, named.classes, named.class_to_idx, {"blue": "navy"}):
+        labels(named, classes)
+    labels(numbered(0, 1), ["bird", "cat"])
+    labels(numbered(1, 3))
+    assert not capsys.readouterr().err
+
+
+def test_classes_that_have_no_effect_are_warned_of() -> None:
+    with one_warning("renames cats"):
+        assert labels(pairs("cat", "dog"), {"cats": "kitten", "dog": "puppy"}) == ["cat", "puppy"]
+    with one_warning("`classes` is not used"):
+        copied({"north": [{"image": pixels(), "caption": "a cat"}]}, ["cat"])
+
+
+def test_one_hot_vectors_are_warned_of() -> None:
+    with one_warning("exactly one label.*argmax"):
+        assert labels(pairs(*torch.eye(2)), ["cat", "dog"]) == [["cat"], ["dog"]]
+
+
+@pytest.mark.parametrize("is_stream", [False, True], ids=["stored", "streamed"])
+@pytest.mark.parametrize("form", [None, "torch", "numpy", "pandas"])
+def test_the_format_of_hugging_face_changes_no_label(form: str | None, is_stream: bool) -> None:
+    def read(values: list[Any], kind: Any) -> list[Any]:
+        kinds = datasets.Features({"image": datasets.Image(), "labels": datasets.Sequence(kind)})
+        stored = datasets.Dataset.from_dict({"image": [encode(pixels())] * 3, "labels": values}, kinds)
+        return labels((stored.to_iterable_dataset() if is_stream else stored).with_format(form), ["cat", "dog"])
+
+    expected = [["cat", "dog"], ["dog"], ["cat"]]
+    assert read([[1, 1], [0, 1], [1, 0]], datasets.Value("float32")) == expected
+    assert read([[1, 1], [0, 1], [1, 0]], datasets.Value("int64")) == expected
+    assert read([[0, 1], [1], [0]], datasets.Value("int64")) == expected
+    assert read([[0, 1], [1], [0]], datasets.ClassLabel(names=["cat", "dog"])) == expected
 
 
 def test_one_hot_lists_of_two_classes_are_not_read_as_both_labels() -> None:

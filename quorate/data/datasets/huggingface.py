@@ -7,6 +7,7 @@ from typing import Any, Self
 from pydantic import model_validator
 
 from quorate.data.cached_images import cached_image
+from quorate.data.datasets._library_files import is_library_path, read_library_file
 from quorate.data.findings import Finding, note
 from quorate.data.images import NO_DOMAIN, Images, ListedImage, OnUnreadable, Part, build_images, check_files
 from quorate.data.reading.cells import parse_cell, split_labels, without_vector
@@ -156,7 +157,7 @@ class HuggingFace:
                 if column is not None
             }
             path = _file(row[p.image] or {}, folder, at)
-            name = Path(row[p.image].get("path") or "").name
+            name = _own_path(row[p.image]).name
             texts = self._texts(dataset.features[self.texts], row[self.texts], at) if self.texts else [values["label"]]
             image = ListedImage(values.get("domain", NO_DOMAIN), "", path, values.get("client"), at=at, name=name)
             yield from (image._replace(label=text, group=values.get("group", "")) for text in texts or [""])
@@ -191,9 +192,17 @@ def _text(feature: Any, value: Any) -> str:
     return str(names[value] if names else value).strip()
 
 
+def _own_path(image: dict[str, Any]) -> Path:
+    """The path of an image, without that of the zip file that holds it."""
+    path = image.get("path") or ""
+    return Path(path.partition("::")[0] if is_library_path(path) and image.get("bytes") is None else path)
+
+
 def _file(image: dict[str, Any], folder: Path, at: str) -> Path:
     """The file of an image: its own, or one in the folder that is named after the hash of its content."""
-    data, own = image.get("bytes"), Path(image.get("path") or "")
+    data, own = image.get("bytes"), _own_path(image)
+    if data is None and is_library_path(image.get("path")):
+        data = read_library_file(image["path"])
     if data is None:
         if not own.name:
             raise DataError(f"{at}no image")

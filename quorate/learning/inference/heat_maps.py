@@ -41,6 +41,11 @@ ONE_SIDED = (
     "other. The heat of that class then lies on the background."
 )
 
+SEVERAL_LABELS = (
+    "The maps of one label may miss its evidence: on an image with several labels, a small ResNet often puts the heat "
+    "on another label's place."
+)
+
 GRID, WINDOW = 8, 2
 """For `occlusion_heat`: the patches along a side of the image, and of a window."""
 
@@ -83,8 +88,9 @@ class Mapper:
         """Why the maps of this model cannot be trusted, if that is known. Show it wherever a map is shown."""
         if not is_coarse(self.clip):
             return None if self.model.module.cached else NOISY
-        is_either_or = len(self.model.facts.classes) == 2 and self.model.module.objective != "multi_label"
-        return ONE_SIDED if is_either_or else None
+        if self.model.module.objective == "multi_label":
+            return SEVERAL_LABELS
+        return ONE_SIDED if len(self.model.facts.classes) == 2 else None
 
     def __call__(self, pixels: torch.Tensor, name: str) -> HeatMap:
         """The map of a preprocessed image (3, H, W) for one of the model's classes."""
