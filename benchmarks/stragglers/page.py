@@ -110,8 +110,8 @@ each round waits for every live site.
 {_table(shown, columns)}
 {_wrapped(legend)}
 
-**The times are noisy:** runs of one case can differ by half. They also depend on the machine, and on a slower one we
-have seen asynchronous rounds lose with random delays. With `lora`, one test image of the slow site is worth 9 points.
+**The times are noisy:** runs of one case can differ by half. They also depend on the machine. On a slower one,
+asynchronous rounds can lose with random delays. With `lora`, one test image of the slow site is worth 9 points.
 
 {_bullets(findings)}
 ![FedCLIP's tasks at four sites, of which one is slow](images/timelines.svg)
