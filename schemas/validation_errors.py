@@ -20,6 +20,9 @@ LONGEST = 80
 MOST = 4
 """Errors of a document in a message, at most."""
 
+TRAINING_KEYS = {"lr": "lr", "learning_rate": "lr", "epochs": "epochs", "batch": "batch", "batch_size": "batch"}
+"""What people write at the top of an experiment, and the parameter of a method that they mean."""
+
 NEEDED = {
     "int": "is not a whole number",
     "float": "is not a number",
@@ -88,6 +91,8 @@ def _text(error: ErrorDetails, model: type[BaseModel], *, shown: bool) -> str:
     where = shorten(".".join(shorten(str(part)) for part in error["loc"] if part != "[key]"), 2 * LONGEST)
     if error["type"] == "extra_forbidden":
         known = _keys_beside(model, error["loc"])
+        if "method" in known and (parameter := TRAINING_KEYS.get(where)):
+            return f"unknown key {where!r}, did you mean 'method.params.{parameter}' of a method such as fedavg?"
         near = get_close_matches(shorten(str(error["loc"][-1])), known, n=1)
         return f"unknown key {where!r}" + (f", did you mean {near[0]!r}?" if near else f"; known: {', '.join(known)}")
     message = (_plain_text(error) if shown else None) or error["msg"].removeprefix("Value error, ")

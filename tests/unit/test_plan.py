@@ -155,6 +155,8 @@ def test_a_resolved_experiment_reads_as_the_same_experiment(write: Any) -> None:
     ("text", "says"),
     [
         (MINIMAL + "quorom: 3\n", "unknown key 'quorom'"),
+        (MINIMAL + "lr: 0.01\n", "'method.params.lr'"),
+        (MINIMAL + "batch_size: 8\n", "'method.params.batch'"),
         (MINIMAL + "codek: {name: raw}\n", "did you mean 'codec'?"),
         (MINIMAL + "rounds: {quorom: 3}\n", "unknown key 'rounds.quorom', did you mean 'quorum'?"),
         (MINIMAL + "codec: {nam: raw}\n", "unknown key 'codec.nam', did you mean 'name'?"),
