@@ -13,6 +13,7 @@ from quorate.infra import logs, settings
 from quorate.infra.terminal.formatting import print_warning
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.method_profile import profile_of
 
 if TYPE_CHECKING:
     from quorate.discovery.reading import Choices
@@ -111,7 +112,8 @@ def init(
 
 def _replaced_arguments(training: "Training", changes: Mapping[str, Any]) -> Iterator[str]:
     """Yield a warning for each argument that the experiment does not use. changes: those of `run`."""
-    if training.epsilon and training.method not in (None, "logistic") and "method" not in changes:
+    is_replaced = training.epsilon and training.method and not profile_of(training.method).allows_privacy_per_image
+    if is_replaced and "method" not in changes:
         yield (
             f"method={training.method!r} is not used: with epsilon every weight gets noise, so only the linear head of "
             "logistic is offered; leave out epsilon or method"

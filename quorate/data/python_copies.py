@@ -5,9 +5,11 @@ original is found by comparing the pictures.
 """
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+
+import numpy as np
 
 from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import copy_sets
@@ -17,6 +19,8 @@ from quorate.data.splitting.owners import read_images
 from quorate.data.splitting.split_records import LEARNED_FROM, key_set
 from quorate.data.thumbnails import Thumbnails
 from quorate.infra.disk.file_status import exists
+from quorate.pixels import image_files
+from quorate.schemas.base import digest
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.experiment import Data
 from quorate.schemas.splits import SplitRecord
@@ -26,6 +30,9 @@ FOLDER, TABLE = "python", "items.csv"
 
 ORIGINALS = ".originals"
 """A file beside the table, if all images are the user's own files. Copies of release 0.38 never have it."""
+
+ROUNDING = 2
+"""The levels by which outlines of the same pixels may differ, because that of a JPEG file is decoded in less detail."""
 
 
 def may_have_pixels(data: Data | None) -> bool:
@@ -75,11 +82,36 @@ def _listed(data: Data, cache: Path) -> dict[str, str]:
 
 def _twins(before: Mapping[str, str], new: Mapping[str, str], cache: Path) -> dict[str, set[str]]:
     """For earlier contents, the new ones that show the same picture."""
-    sets = copy_sets({**before, **new} if before else {}, Thumbnails(cache))
+    files, thumbnails = {**before, **new} if before else {}, Thumbnails(cache)
+    sets = copy_sets(files, thumbnails)
+    joined = set(map(sets.root, before)) & set(map(sets.root, new))
+    left = thumbnails.outlines({content: file for content, file in files.items() if sets.root(content) not in joined})
+    for content in _with_close_outlines(left, new.keys()):  # nearly flat pictures are copies only if they are equal
+        with suppress(QuorateError):
+            sets.join(content, _pixel_key(Path(files[content])))
     by_picture = defaultdict[str, set[str]](set)
     for content in new:
         by_picture[sets.root(content)].add(content)
     return {content: found for content in before if (found := by_picture.get(sets.root(content)))}
+
+
+def _with_close_outlines(outlines: Mapping[str, bytes], new: Collection[str]) -> set[str]:
+    """The contents that may have the same pixels as one on the other side. This spares decoding all the others."""
+    earlier = sorted((content for content in outlines if content not in new), key=lambda own: sum(outlines[own]))
+    rows = np.array([np.frombuffer(outlines[content], np.uint8) for content in earlier], np.int16)
+    found = set[str]()
+    means = rows.mean(axis=1) if earlier else []
+    for content in (content for content in outlines if earlier and content in new):
+        own = np.frombuffer(outlines[content], np.uint8)
+        start, end = np.searchsorted(means, [own.mean() - ROUNDING, own.mean() + ROUNDING])
+        close = start + np.flatnonzero(np.abs(rows[start:end] - own).max(axis=1) <= ROUNDING)
+        found.update([content, *(earlier[place] for place in close)] if len(close) else ())
+    return found
+
+
+def _pixel_key(file: Path) -> str:
+    image = image_files.decode(file, image_files.read(file))
+    return f"{image.size} {digest(image.tobytes())}"
 
 
 def _with_twins(text: str, twins: Mapping[str, set[str]], replaced: set[str] | None = None) -> str:

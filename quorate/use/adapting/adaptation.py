@@ -22,6 +22,7 @@ from quorate.schemas.adaptation import Adaptation, AdaptationCheck, ClassShares
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import IN_WORDS
+from quorate.schemas.splits import SplitRecord
 from quorate.schemas.validation_errors import suggestion
 from quorate.use.adapting.check import can_be_scored, checked
 from quorate.use.adapting.shares import class_shares
@@ -33,6 +34,10 @@ from quorate.use.scoring.seen import record_of
 
 MOST_IMAGES = 10_000
 """Each fold of the check solves a system with an equation per image or feature. For more images, train a run."""
+
+MAY_HAVE_SEEN = (
+    "Quorate cannot tell whether the original model has learned from some of these images; if so, its score is too high"
+)
 
 
 @dataclass(frozen=True)
@@ -72,10 +77,11 @@ def adapt(
     labelled, features = readable_features(labelled, parent.classifier._image_features)
     classes, y = _classes(labelled, known)
     shares = _shares(parent, labelled, keep)
+    record = record_of(parent, labelled, parent.wanted.site)
     on_stage("fitting and comparing the models")
     with one_thread(), torch.no_grad():
         labels = _as_labels(parent.classifier, features, y, labelled, len(classes))
-        check, tensors = _checked_fit(labels, labelled, _is_seen(parent, labelled), shares, classes)
+        check, tensors = _checked_fit(labels, labelled, _is_seen(record, labelled), shares, classes)
         found = few_labels.answers(tensors, labels).argmax(dim=1)
     step = Adaptation(
         parent=parent.name,
@@ -90,7 +96,8 @@ def adapt(
     )
     left_out = (f"left out: {reason}" for reason in labelled.unreadable)
     warnings = _warnings(step, classes, [classes[place] for place in found.tolist()], keep is not None)
-    notes = (*parent.notes_on_choice, *labelled.notes, *left_out, *warnings)
+    doubt = [MAY_HAVE_SEEN] if check and record and not record.is_complete else []
+    notes = (*parent.notes_on_choice, *labelled.notes, *left_out, *warnings, *doubt)
     return Adapted(_with_step(parent, step, tensors), parent, notes, str(_for_other_images(choices, added)))
 
 
@@ -178,9 +185,9 @@ def _as_labels(model: Classifier, features: torch.Tensor, y: list[int], labelled
     return Labels(logits, model.inputs_of_head(features), torch.tensor(y), units, classes, model.widths)
 
 
-def _is_seen(parent: Opened, labelled: Labelled) -> torch.Tensor:
+def _is_seen(record: SplitRecord | None, labelled: Labelled) -> torch.Tensor:
     """For each image, whether the original model is known to have learned from it or from its group."""
-    if (record := record_of(parent, labelled, parent.wanted.site)) is None:
+    if record is None:
         return torch.zeros(len(labelled.images), dtype=torch.bool)
     same, related = learned_from(labelled.images, record)
     return torch.from_numpy(same | related)
