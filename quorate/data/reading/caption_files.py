@@ -11,6 +11,7 @@ from typing import Any
 
 from quorate.data._opened_once import remembered
 from quorate.data.reading.cells import MAX_CAPTION, parse_caption
+from quorate.data.reading.part_names import part_named
 from quorate.infra.disk.files import os_errors, read_whole
 from quorate.infra.formats import json_tables
 from quorate.infra.formats.tables import LARGEST, LONGEST, Table
@@ -21,7 +22,10 @@ from quorate.schemas.validation_errors import shorten
 IMAGE = "captioned_image"
 """The first column of the captions in a JSON file. With any other `key`, the file is read as plain records."""
 
-IMAGE_KEYS = ("file_name", "filename", "image", "image_path", "file", "path", "file_path", "filepath")
+STUDY = "study"
+"""The column that joins the images of a record with several."""
+
+IMAGE_KEYS = ("file_name", "filename", "image", "image_path", "file", "path", "file_path", "filepath", "image_paths")
 CAPTION_KEYS = ("caption", "captions", "sentences", "text", "description")
 BOOKKEEPING = ("id", "imgid", "cocoid", "license", "width", "height", "date_captured", "coco_url", "flickr_url")
 
@@ -50,6 +54,11 @@ def are_phrases(texts: Collection[str], fewest: int = 2) -> bool:
         return words >= fewest and 2 * words > len(tokens)
 
     return 2 * sum(map(is_phrase, texts)) > len(texts)
+
+
+def are_sentences(texts: Collection[str]) -> bool:
+    """Whether most texts are whole sentences, unlike lists of labels."""
+    return are_phrases(texts, 3) and 2 * sum(bool(_SENTENCE_END.search(text)) for text in texts) > len(texts)
 
 
 def names_beside(image: str, suffix: str) -> tuple[str, str]:
@@ -122,7 +131,7 @@ def caption_table(file: Path) -> Table | None:
         entries = _entries(value)
         if not any(map(_may_have_caption, _dicts(entries))):
             return None
-        rows = [_row(entry, f"entry {number}") for number, entry in enumerate(entries, start=1)]
+        rows = [_row(view, f"entry {number}") for number, entry in enumerate(entries, 1) for view in _views(entry)]
     except (ValueError, RecursionError) as e:
         if is_meant:
             raise BadCaptions(f"{file}: {e}", hint="correct this JSON file") from None
@@ -136,17 +145,31 @@ def caption_table(file: Path) -> Table | None:
 
 
 def _entries(value: Any) -> list[Any]:
-    """The records of COCO's file, of Karpathy's, of a list, or of a mapping from the images' names."""
+    """The records of COCO's file, of Karpathy's, of a list, of a list for each part, or of a mapping from names."""
     match value:
         case {"images": list(images), "annotations": list(notes)} if any("caption" in own for own in _dicts(notes)):
             return _with_annotations(images, notes)
         case {"images": list(entries)} | {"annotations": list(entries)} | list(entries):
             return entries
+        case dict() if parts := {name: own for name, own in value.items() if part_named(name) and _are_records(own)}:
+            return [{"split": name} | entry for name, own in parts.items() for entry in own]
         case dict() if any(_dicts(value.values())):
             return [{"file": name} | own if isinstance(own, dict) else own for name, own in value.items()]
         case dict() if 2 * len(texts := set(map(str, value.values()))) > len(value) and are_phrases(texts, 3):
             return [{"file": name, "caption": own} for name, own in value.items()]
     return []
+
+
+def _are_records(value: Any) -> bool:
+    return isinstance(value, list) and all(isinstance(entry, dict) for entry in value)
+
+
+def _views(entry: Any) -> list[Any]:
+    """An entry for each image that a record lists. They get the same STUDY, so that they can stay together."""
+    key = next((key for key in IMAGE_KEYS if key in entry), None) if isinstance(entry, dict) else None
+    if not (key and isinstance(paths := entry[key], list) and paths):
+        return [entry]
+    return [{STUDY: paths[0]} | entry | {key: path} for path in paths]
 
 
 def _may_have_caption(entry: dict[str, Any]) -> bool:

@@ -1,5 +1,6 @@
 """Finds captions in a text file beside each image, and decides between captions and classes."""
 
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import PurePosixPath
@@ -10,6 +11,7 @@ from quorate.data.reading.fields import Beside
 from quorate.data.reading.file_tree import FileTree
 from quorate.data.reading.recipe import Recipe
 from quorate.discovery.options import Option
+from quorate.discovery.propose.columns import Columns, divide_alike
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.layout_roles import ANY_DEPTH, field_in, widened
 from quorate.discovery.propose.levels import layout_of, levels_of, role
@@ -25,6 +27,8 @@ RULES = {
 }
 SUFFIXES = (".caption", ".txt", ".TXT")
 """The first file counts, because kohya's tools put tags into `.txt` beside `.caption`."""
+
+MANY_STUDIES, MOST_VIEWS = 10, 4
 
 
 def readings_beside(files: Files) -> list[Reading]:
@@ -89,23 +93,44 @@ def unused_captions(recipe: Recipe, files: Files) -> list[Finding]:
         )
     if recipe.target == "caption" or files.choices.names_classes or files.is_huggingface:
         return []
-    names = [title for family in files.families if (title := family.members[0][0].caption_title)]
-    if not (names or files.is_table):
-        names = [str(own.recipe.roles["caption"][0]) for own in readings_beside(files)]
+    names = caption_fields(files)
     options = (f"to train on them instead of classes, add {Option(roles={'caption': (name,)})}" for name in names[:1])
     return [Finding("unused captions", "the images also have captions", option=own, level="note") for own in options]
 
 
+def caption_fields(files: Files) -> list[str]:
+    """Return the columns that seem to have captions, or else the text files beside the images, such as `*.txt`."""
+    names = [title for family in files.families if (title := family.members[0][0].caption_title)]
+    if names or files.is_table:
+        return names
+    return [str(own.recipe.roles["caption"][0]) for own in readings_beside(files)]
+
+
 def _has_false_classes(reading: Reading, files: Files) -> bool:
-    """Whether the class folders of captioned images are batches, or owners according to the user or the tables."""
+    """Whether the class folders of captioned images are batches or studies, or owners by the user or the tables."""
     layout = reading.layout[0]
     if _are_batches(list(reading.classes)) or field_in(layout, "class") in files.choices.roles.get("owner", ()):
         return True
     tables = [(own, fields) for family in files.families for own, fields in family.members if "caption" in own.roles]
+    if _are_studies(reading.classes) or any(_are_groups(reading.classes, own) for own, _ in tables):
+        return True
     owners = {name for own, _ in tables if "client" in own.roles for name in own.sheet.values(own.roles["client"])}
     if not layout.endswith("{class}/*"):  # such as `north/captions.json` beside `north/images`
         owners |= {fields.get("owner", "") for _, fields in tables}
     return reading.classes.keys() <= owners
+
+
+def _are_studies(folders: Counter[str]) -> bool:
+    """Whether there are many folders, and most have too few images for a class."""
+    return len(folders) >= MANY_STUDIES and 2 * sum(count <= MOST_VIEWS for count in folders.values()) > len(folders)
+
+
+def _are_groups(folders: Counter[str], columns: Columns) -> bool:
+    """Whether each folder holds one group of a table."""
+    if "group" not in columns.roles:
+        return False
+    parents = [PurePosixPath(path).parent.name for path in columns.sheet.values(columns.sheet.path)]
+    return folders.keys() >= set(parents) and divide_alike(parents, columns.sheet.values(columns.roles["group"]))
 
 
 def _having(tree: FileTree, suffix: str) -> list[str]:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 
-from quorate.data.reading.caption_files import IMAGE, are_phrases
+from quorate.data.reading.caption_files import IMAGE, STUDY, are_phrases, are_sentences
 from quorate.data.reading.cells import (
     ANY_MARK,
     CHOICES,
@@ -188,7 +188,8 @@ class Columns:
         sheet, series = self.whole, caption_series(self.whole.header)
         titles = sheet.header if len(sheet.header) == 2 else likely_captions([*series, *sheet.header])
         counted = (title for title in sheet.header if f"{title}_number" in sheet.header)  # Flickr30k's `comment`
-        for title in (*titles, *counted):
+        reports = (sheet.header[i] for i in range(len(sheet.header)) if self._has_reports(i))
+        for title in (*reports, *titles, *counted):
             if any(self._has_captions(sheet.index_of(name)) for name in series.get(title, [title])):
                 return title
         return ""
@@ -214,9 +215,17 @@ class Columns:
             return column != sheet.path
         if 2 * sum("|" in text for text in texts) > len(texts):  # lists of labels
             return False
-        if len(texts) > max(2, len(sheet.rows) // 2):
+        has_studies = IMAGE in sheet.header and STUDY in sheet.header
+        records = len(set(sheet.values(sheet.index_of(STUDY)))) if has_studies else len(sheet.rows)
+        if len(texts) > max(2, records // 2):
             return are_phrases(sample(texts), 1 if likely_captions([sheet.header[column]]) else 3)
         return len(texts) > max(_MANY_VALUES, images / 5) and are_phrases(sample(texts), 4)
+
+    def _has_reports(self, column: int) -> bool:
+        """Whether a column that is called like labels, such as `findings`, has sentences that are no classes."""
+        if not label_rank(self.whole.header[column]):
+            return False
+        return are_sentences(sample(sorted(set(self.whole.values(column)) - {""}))) and self._has_captions(column)
 
     def is_like(self, other: "Columns") -> bool:
         """Whether one recipe reads both tables: their columns have the same titles, or the same places."""
@@ -313,7 +322,7 @@ class Columns:
 
     def _guess_target(self) -> dict[str, int]:
         """The column with labels or captions, if the names or the values leave no doubt."""
-        named = self._named_labels()
+        named = [i for i in self._named_labels() if not self._has_reports(i)]
         captions = [i for i in self._free if plain(self.sheet.header[i]) in CAPTION_NAMES]
         if captions and not named:
             return {"caption": captions[0]}

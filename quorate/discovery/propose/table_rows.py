@@ -26,7 +26,7 @@ from quorate.schemas.errors import DataError
 class Row:
     """The image that a row names. is_exact: its cell is the path. is_unique: no other image has that name.
 
-    rival: another image that fits just as well.
+    rival: another image that fits just as well. part: the one that the path of its table names.
     """
 
     path: str
@@ -34,6 +34,7 @@ class Row:
     is_exact: bool
     is_unique: bool
     rival: str = ""
+    part: Part | None = None
 
     def question(self, table: Path) -> DataError:
         """Asks which folder the table means."""
@@ -57,7 +58,7 @@ def rows_of(columns: Columns, fields: Fields, index: ImageIndex) -> Iterator[Row
     for cell, label, (path, is_unique, rival) in rows:
         if path:
             is_exact = not sheet.folders and str(paths.find(cell)) == root + path.replace("/", os.sep)
-            yield Row(path, label, is_exact, is_unique, rival)
+            yield Row(path, label, is_exact, is_unique, rival, part_named(fields.get("split", "")))
 
 
 def images_of(columns: Columns, fields: Fields, index: ImageIndex) -> list[str]:

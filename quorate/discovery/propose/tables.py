@@ -261,6 +261,8 @@ class TableSearch:
         free = {i: level for i, level in enumerate(levels) if level.pattern is None}
         roles = {i: role(level, None) for i, level in free.items() if not _has_classes(level, rows)}
         layout = layout_of(levels, {i: name for i, name in roles.items() if name not in recipe.roles})
+        if _crosses_folders(rows, layout):
+            layout = layout.replace("{split}", "{part}")
         is_exact = all(row.is_exact for row in rows)
         if PathPattern(layout).fields or (levels and not is_exact and not all(row.is_unique for row in rows)):
             return replace(with_root, layout=(layout,))
@@ -285,6 +287,17 @@ def without_side_files(paths: Sequence[str], tree: FileTree) -> list[str]:
 
 def _stem(path: str) -> str:
     return splitext(basename(path))[0]
+
+
+def _crosses_folders(rows: Sequence[Row], layout: str) -> bool:
+    """Whether the table of one part names images in the folder of another, and no row needs that folder to find its.
+
+    The folder `val2014` of COCO has images of all parts of Karpathy's split.
+    """
+    pattern = PathPattern(layout)
+    if "split" not in pattern.fields or not all(row.is_unique for row in rows):
+        return False
+    return any(row.part and row.part != part_named((pattern.match(row.path) or {}).get("split", "")) for row in rows)
 
 
 def _has_classes(level: Level, rows: Sequence[Row]) -> bool:
