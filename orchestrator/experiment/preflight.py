@@ -28,6 +28,7 @@ from quorate.infra.settings import Settings
 from quorate.infra.terminal.formatting import counted
 from quorate.infra.terminal.status_line import LOADING_S, Status
 from quorate.learning import training_device
+from quorate.learning.caption_texts import caption_warnings
 from quorate.learning.class_texts import ClassCheck, check_classes
 from quorate.learning.privacy.units import check_units
 from quorate.learning.setting import agree
@@ -153,11 +154,12 @@ def check_locally(plan: Plan, environment: Settings, console: Console, *, begun:
             return []
         if refused := judge_classes(plan, owners.classes, environment).refused:
             raise refused
+        of_captions = judge_captions(plan.experiment, owners)
         fit = capacity.of_simulation(plan, owners, environment)
     if fit.problems:
         raise fit.problems[0]
     owned = chain.from_iterable(owner.images.paths for owner in (owners.clients | owners.held_out).values())
-    return [*fit.warnings, *(public_warnings(public, owned) if public else ())]
+    return [*of_captions, *fit.warnings, *(public_warnings(public, owned) if public else ())]
 
 
 def public_images(plan: Plan, environment: Settings) -> tuple[Path, ...]:
@@ -298,6 +300,14 @@ def judge_classes(plan: Plan, classes: tuple[str, ...], environment: Settings) -
         if experiment.start_from:
             starting_model.with_model(state, starting_model.read(experiment.start_from), agreed, plan.method)
     return check_classes(setting, plan.method, features.backbone)
+
+
+def judge_captions(experiment: Experiment, owners: Owners) -> list[str]:
+    """A warning if the backbone cannot tell the captions apart. Raises PluginError, ConfigError."""
+    if owners.objective != "captions":
+        return []
+    captions = (text for owner in owners.clients.values() for own in owner.images.texts for text in own)
+    return list(caption_warnings(captions, load("quorate.models", experiment.model.backbone)))
 
 
 def data_problems(experiment: Experiment, owners: Owners) -> Iterator[ConfigError]:

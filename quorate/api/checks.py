@@ -115,6 +115,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
     with findings.step("looking at the shapes of the images"):
         _check_shapes(paths, plan.backbone if is_loaded else None, findings)
     if is_loaded and owners and not findings.problems:
+        findings.warnings += preflight.judge_captions(experiment, owners)
         _check_size(plan, owners, environment, findings)
     if not findings.problems:
         _check_time(plan, owners if is_loaded else None, paths, environment, findings)

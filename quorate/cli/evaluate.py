@@ -5,7 +5,7 @@ import sys
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -20,12 +20,11 @@ from quorate.infra.terminal import formatting
 from quorate.infra.terminal.formatting import print_error, print_warning
 from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.model_lookup import Wanted
-from quorate.reports._evaluation_text import next_step, print_ending, print_evaluation, result
+from quorate.reports import retrieval_evaluation
+from quorate.reports._evaluation_text import AnyEvaluation, next_step, print_ending, print_evaluation, result
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.short_names import shortened
-
-if TYPE_CHECKING:
-    from quorate.schemas.scores._scored import Evaluation
+from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
 
 _MOST_NAMED = 10
 """How many unreadable files are named. With --json all are."""
@@ -62,6 +61,8 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
 
     IMAGES is a folder or a table that `quorate init` reads, an experiment, or a site.yaml.
     To score a single class, put its images in a folder named after it.
+    A model that was trained on captions gets its recalls, if the images have captions. --role class=FIELD scores it
+    on their classes instead.
     The exit code is 1 if an image cannot be read, or if a site sends no scores.
 
     --by also takes domain, split and group. A column with more than 12 different numbers is cut into quartiles, unless
@@ -85,7 +86,7 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
     if as_json:
         click.echo(found.model_dump_json(indent=2))
     else:
-        print_evaluation(found, formatting.stdout())
+        _print_tables(found)
     for reason in found.unreadable[:_MOST_NAMED]:
         print_error(reason)
     if page:
@@ -93,10 +94,24 @@ def evaluate(model: str, images: Path | None, html: str | None, as_json: bool, *
     if found.unreadable:
         print_warning(f"the scores leave out {formatting.counted(len(found.unreadable), 'unreadable file')}")
     if not as_json:
-        of_images, of_model = shlex.join(as_typed(_OF_IMAGES)), shlex.join(as_typed(_OF_MODEL))
-        print_ending(result(found), next_step(found, of_images, of_model if can_adapt else None), formatting.stdout())
+        print_ending(*_ending(found, can_adapt=can_adapt), formatting.stdout())
     if found.unreadable:
         sys.exit(1)
+
+
+def _print_tables(found: AnyEvaluation) -> None:
+    if isinstance(found, RetrievalEvaluation):
+        retrieval_evaluation.print_evaluation(found, formatting.stdout())
+    else:
+        print_evaluation(found, formatting.stdout())
+
+
+def _ending(found: AnyEvaluation, *, can_adapt: bool) -> tuple[str, list[str]]:
+    """The result, and the next step."""
+    of_images, of_model = shlex.join(as_typed(_OF_IMAGES)), shlex.join(as_typed(_OF_MODEL))
+    if isinstance(found, RetrievalEvaluation):
+        return retrieval_evaluation.result(found), retrieval_evaluation.next_step(found, of_model)
+    return result(found), next_step(found, of_images, of_model if can_adapt else None)
 
 
 def _check_options(
@@ -118,7 +133,7 @@ def _check_options(
 
 def _evaluated(
     model: str, images: Path, options: dict[str, Any], page: Path | None, *, as_json: bool
-) -> tuple["Evaluation", bool]:
+) -> tuple[AnyEvaluation, bool]:
     """The scores, and whether `quorate adapt` takes the model."""
     from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
     from quorate.use.scoring import evaluation  # noqa: PLC0415

@@ -36,9 +36,14 @@ def search(
 ) -> None:
     """Print the images below FOLDER that match a TEXT best, by a MODEL (a run, an export or a file).
 
-    Put the TEXT in quotes. A model that was trained on classes searches with its untuned backbone.
+    Put the TEXT in quotes. If it is the path of an image, it counts as --like. A model that was trained on classes
+    searches with its untuned backbone.
     Images that cannot be read are skipped, and the exit code is then 1.
     """
+    from quorate.use.predicting.queries import image_meant_by  # noqa: PLC0415
+
+    if not like and (like := image_meant_by(text)):
+        text = ""
     _check_options(text, like, html)
     print_starting(None, quiet=as_json)
     logs.setup("error")

@@ -11,6 +11,7 @@ from quorate.orchestrator.outcome.confidence_intervals import span
 from quorate.reports._tables import Table
 from quorate.schemas import early_model
 from quorate.schemas.scores._scored import Estimate, Evaluation, EvaluationAtSites, Gain, Scores, ScoresOfClass
+from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
 from quorate.schemas.scores.review import Review
 
 MOST_ROWS = 30
@@ -18,6 +19,8 @@ MOST_ROWS = 30
 RISK = 0.05
 _WIDEST = 0.9
 """An interval that covers so much of the scale says nothing."""
+
+AnyEvaluation = Evaluation | RetrievalEvaluation
 
 _CELLS: dict[str, Callable[[ScoresOfClass], str]] = {
     "images": lambda c: f"{c.images:,}",
@@ -109,11 +112,7 @@ def result(evaluation: Evaluation) -> str:
     if scores.mean_auc:
         auc, precision = (interval(score, " %") for score in (scores.mean_auc, scores.average_precision))
         said = f"Result: {model} has a mean AUC of {auc} and an mAP of {precision} on {images}"
-    learner = "it or a later version" if _is_version_0(evaluation) else "it"
-    said += f", but {learner} has learned from these or their groups." if _is_all_seen(evaluation) else "."
-    if not (_is_all_seen(evaluation) or (evaluation.seen and evaluation.seen.is_complete)):
-        said += " It may have learned from some of these."
-    said += _after_review(evaluation.review)
+    said += after_result(evaluation) + _after_review(evaluation.review)
     said += _weakest_label(scores.classes) if scores.mean_auc else _weakest_class(scores.classes)
     said += " The table of classes includes the seen images, so it may differ." if evaluation.unseen else ""
     for name, parts in evaluation.by.items():
@@ -121,6 +120,14 @@ def result(evaluation: Evaluation) -> str:
         column = f"{name}, including the seen images" if evaluation.unseen else name
         said += _weakest_part(column, {value: score for value, score in found.items() if score})
     return said
+
+
+def after_result(evaluation: AnyEvaluation) -> str:
+    """The end of the result's first sentence, which says if the model may know the images."""
+    if is_all_seen(evaluation):
+        learner = "it or a later version" if _is_version_0(evaluation) else "it"
+        return f", but {learner} has learned from these or their groups."
+    return "." if evaluation.seen and evaluation.seen.is_complete else ". It may have learned from some of these."
 
 
 def next_step(evaluation: Evaluation, images: str = "IMAGES", model: str | None = "MODEL") -> list[str]:
@@ -141,7 +148,7 @@ def next_step(evaluation: Evaluation, images: str = "IMAGES", model: str | None 
 def print_evaluation(evaluation: Evaluation, console: Console) -> None:
     """Print the tables, and then the sentences."""
     tables = [overview(evaluation), *of_classes(evaluation.scores.classes, MOST_ROWS), *by_column(evaluation)]
-    _print_scores(heading(evaluation), tables, list(sentences(evaluation)), console)
+    print_scores(heading(evaluation), tables, list(sentences(evaluation)), console)
 
 
 def print_ending(verdict: str, step: Sequence[str], console: Console) -> None:
@@ -159,7 +166,7 @@ def print_at_sites(found: EvaluationAtSites, console: Console) -> None:
     tables = [Table(("owner", "images", "accuracy"), rows), *of_classes(found.classes, MOST_ROWS)]
     lines = [f"warning: {warning}" for warning in found.warnings]
     lines += [f"No scores came from {listed(found.without_scores)}."] if found.without_scores else []
-    _print_scores(f"run {found.run}", [table for table in tables if table.rows], lines, console)
+    print_scores(f"run {found.run}", [table for table in tables if table.rows], lines, console)
     if found.total:
         verdict = f"Result: the model is right on {interval(found.total.accuracy, ' %')}"
         verdict += f" of {counted(found.total.images, 'image')}.{_after_review(found.review)}"
@@ -169,7 +176,8 @@ def print_at_sites(found: EvaluationAtSites, console: Console) -> None:
         print_ending(verdict, [step, "quorate evaluate MODEL site.yaml --html"], console)
 
 
-def _print_scores(title: str, tables: Sequence[Table], lines: Sequence[str], console: Console) -> None:
+def print_scores(title: str, tables: Sequence[Table], lines: Sequence[str], console: Console) -> None:
+    """Print tables of scores below a title, and then some sentences."""
     formatting.print_lines(console, f"{title}\nin percent, with 95 % intervals\n")
     for table in tables:
         console.print(formatting.table(table.head, table.rows[:MOST_ROWS]))
@@ -187,7 +195,7 @@ def _after_review(review: Review | None) -> str:
     return "".join(f" {text[0].upper()}{text[1:]}." for text in reviews.sentences(review, "score"))
 
 
-def _is_version_0(evaluation: Evaluation) -> bool:
+def _is_version_0(evaluation: AnyEvaluation) -> bool:
     """Whether the model is from before its run's training. With `start_from`, it has still learned from images."""
     return "@0 " in f"{evaluation.model} " and not evaluation.model.endswith(" (adapted)")
 
@@ -198,14 +206,15 @@ def _score_again(evaluation: Evaluation) -> str:
     if early and not evaluation.model.endswith(" (adapted)"):
         step = "wait for the final one" if early.endswith(early_model.GOES_ON) else "look for a final one"
         return f"Next: this is an early model, so {step}. This one may miss classes that only the late sites have."
-    if _is_all_seen(evaluation):
+    if is_all_seen(evaluation):
         return "Next: score it on labelled images that it has not seen."
     if evaluation.objective == "single_label" and sum(c.images > 0 for c in evaluation.scores.classes) < 2:
         return "Next: score it on images of the other classes too."
     return ""
 
 
-def _is_all_seen(evaluation: Evaluation) -> bool:
+def is_all_seen(evaluation: AnyEvaluation) -> bool:
+    """Whether the model has learned from all images, or from their groups."""
     seen = evaluation.seen
     return bool(seen and (seen.images or seen.same_group) and not evaluation.unseen)
 
@@ -249,22 +258,31 @@ def _caveats(evaluation: Evaluation, subject: str) -> Iterator[str]:
     if lacking := evaluation.lacking:
         names = f"the class {listed(lacking)}" if len(lacking) == 1 else f"the classes {listed(lacking)}"
         yield f"{subject} lacks {names}. Images with such a label count as wrong; --rename OLD=NEW joins two classes."
+    yield about_seen(evaluation, subject, "row")
+
+
+def about_seen(evaluation: AnyEvaluation, subject: str, part: str) -> str:
+    """Which of the images a model has learned from. part: what shows the scores without them."""
     subject += " or a later version" if _is_version_0(evaluation) else ""
     seen = evaluation.seen
     if seen is None:
-        yield (
+        return (
             f"{subject} may have been trained on some of these images: the list of its training images is not here. "
             "In a run at sites, only the sites know their images."
         )
-        return
     count, related = len(seen.images), len(seen.same_group)
+    if not (seen.is_complete or count + related):
+        return (
+            f"{subject} may have been trained on some of these images, but Quorate cannot tell: an earlier run has "
+            "left no record, or `train` got images in memory, which it does not recognise once they are cropped or "
+            "its copy is gone."
+        )
     said = f"{subject} was trained or validated on {f'{count:,}' if count else 'none'} of these images"
     said += f", and on other images of the patients or groups of {related:,}{' more' if count else ''}" * bool(related)
-    said += "" if seen.is_complete else ", as far as its earlier runs are on record"
+    said += "" if seen.is_complete else ", and Quorate cannot tell for the others"
     if evaluation.unseen:
-        yield f"{said}. Only the row 'unseen' leaves them out."
-    else:
-        yield f"{said}. These scores say little about new images." if count + related else f"{said}."
+        return f"{said}. Only the {part} 'unseen' leaves them out."
+    return f"{said}. These scores say little about new images." if count + related else f"{said}."
 
 
 def _doubt(evaluation: Evaluation) -> Iterator[str]:
@@ -308,8 +326,12 @@ def _gain(gain: Gain, images: str) -> str:
 
 
 def _difference(gain: Estimate, p: float, better: str, unit: str) -> str:
+    winner = "first" if gain.value > 0 else "other"
+    verdict = f"the {winner} model is {better}" if p < RISK else "the difference may be chance"
+    return f"{verdict}: {points(gain, p, unit)}"
+
+
+def points(gain: Estimate, p: float, unit: str) -> str:
+    """A gain with its interval and its p."""
     value, low, high = (100 * number for number in (gain.value, gain.low, gain.high))
-    verdict = (
-        f"the {'first' if value > 0 else 'other'} model is {better}" if p < RISK else "the difference may be chance"
-    )
-    return f"{verdict}: {value:+.1f} {unit} ({low:+.1f} to {high:+.1f}), {'p < 0.001' if p < 0.001 else f'p = {p:.3f}'}"
+    return f"{value:+.1f} {unit} ({low:+.1f} to {high:+.1f}), {'p < 0.001' if p < 0.001 else f'p = {p:.3f}'}"

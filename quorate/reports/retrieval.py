@@ -9,6 +9,8 @@ from quorate.orchestrator.outcome.confidence_intervals import with_span
 from quorate.reports._tables import Rows, first_rows
 from quorate.schemas.scores.retrieval import RANKS, RECALLS, Recalls, RetrievalScores
 
+NAMES = (*(f"{way} recall@{rank}" for way in ("image-to-text", "text-to-image") for rank in RANKS), "mean")
+"""The words for RECALLS."""
 FEWER = "Recall is higher among fewer images"
 MEANING = (
     "Recall@K is the share of queries with a match among the first K results. Each caption counts singly, and matches "
@@ -64,8 +66,7 @@ def short_table(recalls: Recalls, model: str) -> Iterator[str]:
 
 def table(recalls: Recalls, images: str, model: str = "joint") -> Rows:
     """Return a row for each recall. images: the words for those that were searched."""
-    names = [f"{way} recall@{rank}" for way in ("image-to-text", "text-to-image") for rank in RANKS]
-    rows = [(name, *_cells(recalls, key)) for name, key in zip([*names, "mean"], RECALLS, strict=True)]
+    rows = [(name, *_cells(recalls, key)) for name, key in zip(NAMES, RECALLS, strict=True)]
     return Rows(f"recall in % {images}", ("score", *_head(model)), rows, by="direction")
 
 

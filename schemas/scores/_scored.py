@@ -104,7 +104,7 @@ class Seen(Frozen):
 
     images: tuple[str, ...] = Field(description="training and validation images, and their copies")
     same_group: tuple[str, ...] = Field(description="other images of their patients or groups")
-    is_complete: bool = Field(description="false if one of the earlier runs has left no record")
+    is_complete: bool = Field(description="false if the model may have learned from other images too")
 
 
 class Evaluation(Frozen):

@@ -42,7 +42,7 @@ class CaptionQuestions(Questions):
         """Give the first client the recalls among the test images of all, if they are simulated and share a model."""
         found = [self.clients[client] for client in self._tested]
         if len(found) > 1 and self._has_shared_model and not self.site:
-            joint, zero_shot = _pooled([own.test for own in found]), _pooled([own.zero_shot for own in found])
+            joint, zero_shot = searched([own.test for own in found]), searched([own.zero_shot for own in found])
             self._update(self._tested[0], pooled_recalls=joint.recalls(zero_shot))
 
     def ask(self, most: int) -> None:
@@ -86,7 +86,7 @@ class CaptionQuestions(Questions):
             if not self._is_in_time(first):
                 return
             scored = {host: self._scored(model, host) for host in self._tested}
-            pooled.append(_pooled(list(scored.values())).hits)
+            pooled.append(searched(list(scored.values())).hits)
             for host in visits.keys() - {owner}:
                 visits[host].append(scored[host].hits)
         for host in filter(visits.get, visits):
@@ -108,7 +108,7 @@ class CaptionQuestions(Questions):
         return [client for client in self.clients if self.results[client].recalls]
 
 
-def _pooled(parts: Sequence[Scored | None]) -> Scored:
+def searched(parts: Sequence[Scored | None]) -> Scored:
     """The images of all parts, or a sample that is the same for each model."""
     whole = joined(parts)
     assert whole and whole.captions, "each part has test images"

@@ -115,7 +115,10 @@ class Origins:
 def origins(images: Images, data: Data) -> Iterator[str]:
     """A line for each role, for a command that uses all images. Raises DataError."""
     found = Origins(images, data, recipe_of(data) or Recipe())
-    yield f"classes from {found.of_classes}: {class_counts(images)}"
+    if images.classes:
+        yield f"classes from {found.of_classes}: {class_counts(images)}"
+    else:
+        yield f"captions from {found.of_classes}"
     if without := images.texts.count(()):
         finding = "known finding" if images.unknown else "finding"
         yield f"without a label, so with no {finding}: {counted(without, 'image')}"

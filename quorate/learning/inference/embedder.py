@@ -29,7 +29,7 @@ class Embedder:
         self.facts, self.is_zero_shot = model.facts, model.facts.objective != "captions"
         if self.is_zero_shot:
             print_note(f"run {model.facts.run} was trained on classes, so this uses only its backbone, untuned")
-        self._model, self._scale = _zero_shot(model) if self.is_zero_shot else model, model.features.scale()
+        self._model, self._scale = zero_shot_of(model) if self.is_zero_shot else model, model.features.scale()
         self.dim = self._model.embed_texts([]).shape[1]
 
     def images(self, paths: Iterable[Path]) -> Iterator[Vectors | Unreadable]:
@@ -49,7 +49,8 @@ class Embedder:
         return self._model.embed_texts(texts).numpy()
 
 
-def _zero_shot(model: Classifier) -> Classifier:
+def zero_shot_of(model: Classifier) -> Classifier:
+    """The untuned backbone of a model, as one that gives embeddings."""
     features, facts = model.features, model.facts.model_copy(update={"inner_blocks": False})
     embedding = Cosine(torch.eye(features.backbone.dim), features.scale())
     return Classifier(facts, features, Probabilities(embedding, objective="captions"))

@@ -7,12 +7,14 @@ from markupsafe import Markup
 from matplotlib.axes import Axes
 
 from quorate.reports import _evaluation_text as text
+from quorate.reports import retrieval_evaluation
 from quorate.reports.html.confusion import matrix
 from quorate.reports.html.drawing import GREY, HALF, PALETTE, is_informative, svg
 from quorate.reports.html.pictures import _thumbnail_or_none
 from quorate.reports.html.templates import template
 from quorate.schemas.scores._scored import Evaluation
 from quorate.schemas.scores.class_scores import ClassScores
+from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
 
 MISTAKES = 24
 """Pictures on the page."""
@@ -31,6 +33,11 @@ def render(evaluation: Evaluation) -> str:
         reliability=Markup(plot),  # safe: it has no text of users
         mistakes=[(m, Path(m.image), _thumbnail_or_none(Path(m.image))) for m in evaluation.mistakes[:MISTAKES]],
     )
+
+
+def render_retrieval(evaluation: RetrievalEvaluation) -> str:
+    """The page for images with captions."""
+    return template("retrieval_evaluation.html").render(evaluation=evaluation, text=retrieval_evaluation)
 
 
 def _draw_reliability(evaluation: Evaluation, axes: Axes) -> None:

@@ -17,6 +17,7 @@ from quorate.orchestrator.storage.journal import read_beginning
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import StartedEvent, first
 from quorate.schemas.experiment import Data
+from quorate.use.labelled.captioned import CaptionChoice, choose_captions
 from quorate.use.labelled.source import NO_FINDING, Labelled, model_names
 from quorate.use.labelled.trained_reading import Trained, TrainedReading
 from quorate.use.open_model import Opened
@@ -26,21 +27,26 @@ from quorate.workers.governance.site_file import SITE_FILE, site_here
 
 
 def labelled_for(
-    models: Sequence[Opened], source: Path, choices: Choices, site: Path | None
+    models: Sequence[Opened], source: Path, choices: Choices, site: Path | None, *, takes_captions: bool = False
 ) -> tuple[Labelled, Option]:
     """The images, and the options that were taken over from the first model's run. Raises ConfigError, DataError.
 
     A class that only a second model has, or that was added by adapting, keeps its name.
+    takes_captions: a model that has learned from captions gets those of the images, if they have any.
     """
     facts, trained = models[0].adapter.facts, _trained(models[0], site)
+    cache = settings.read().cache
+    takes_captions = takes_captions and facts.objective == "captions"
+    captions = choose_captions(source, choices, cache, trained.recipe) if takes_captions else CaptionChoice()
     further = {name for model in models for name in model.adapter.facts.classes} - set(facts.classes_of_run)
     renames = {**trained.recipe.classes, **model_names(trained.recipe.classes, list(further))}
     trained = replace(trained, recipe=replace(trained.recipe, classes=renames), is_final=not facts.adaptations)
     reading = TrainedReading(
-        source, choices, settings.read().cache, trained=trained, known=facts.classes, objective=facts.objective
-    )
+        source, captions.option.added_to(choices), cache,
+        trained=trained, known=facts.classes, objective=facts.objective, takes_captions=takes_captions,
+    )  # fmt: skip
     found = reading.read()
-    found = replace(found, notes=(*found.notes, *unused_corrections(found, source)))
+    found = replace(found, notes=(*found.notes, *captions.notes, *unused_corrections(found, source)))
     return _without_word_for_none(found, facts.classes), reading.added
 
 

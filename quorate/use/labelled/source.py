@@ -121,20 +121,22 @@ class Labelled:
 
 
 def read_labelled(
-    source: Path, choices: Choices, cache: Path, known: Sequence[str] = (), objective: Objective | None = None
-) -> Labelled:
+    source: Path, choices: Choices, cache: Path, known: Sequence[str] = (), objective: Objective | None = None,
+    *, takes_captions: bool = False,
+) -> Labelled:  # fmt: skip
     """The images of a source. Raises ConfigError, and DataError, also with the question that `init` would ask.
 
     known, objective: those of a model. They help to read a folder with a single class, and a table's empty cells.
+    takes_captions: the images need no classes.
     """
     source = Path(os.path.abspath(source.expanduser()))
-    is_yaml = source.suffix.lower() in (".yaml", ".yml") and not is_dir(source)
+    is_yaml = is_yaml_file(source)
     try:
         found = _of_file(source, choices, cache) if is_yaml else _discovered(source, choices, cache, known, objective)
     except Question as question:
         raise _refusal(question) from None
     images = found.images
-    if images.objective == "captions":
+    if images.objective == "captions" and not takes_captions:
         raise DataError(f"the images of {source} have captions", hint="this command needs images with classes")
     shown = (own for own in images.findings if own.level != "note" or own.kind in SHOWN_NOTES)
     findings = [own.line(has_options=not is_yaml) for own in sorted(shown, key=lambda own: own.level == "warning")]
@@ -147,6 +149,11 @@ def read_labelled(
         notes=(*origins(images, found.data), *unused, *found.notes, *findings, *gaps),
         unreadable=tuple(map(why_unreadable, images.skipped)),
     )
+
+
+def is_yaml_file(source: Path) -> bool:
+    """Whether a source is an experiment or a site's file."""
+    return source.suffix.lower() in (".yaml", ".yml") and not is_dir(source)
 
 
 def model_names(names: Iterable[str], known: Sequence[str]) -> dict[str, str]:

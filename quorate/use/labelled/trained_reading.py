@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from quorate.data._opened_once import remembering_files
@@ -51,9 +52,9 @@ class Trained:
 
 
 class TrainedReading:
-    """Reads a source for a model. trained: what its run has chosen. known, objective: as in `read_labelled`.
+    """Reads a source for a model. trained: what its run has chosen.
 
-    added: the options that were taken over from the run.
+    known, objective, takes_captions: as in `read_labelled`. added: the options that were taken over from the run.
     """
 
     def __init__(
@@ -65,8 +66,10 @@ class TrainedReading:
         trained: Trained,
         known: Sequence[str],
         objective: Objective,
+        takes_captions: bool = False,
     ) -> None:
-        self._source, self._choices, self._cache, self._objective = source, choices, cache, objective
+        self._choices, self._objective = choices, objective
+        self._read = partial(read_labelled, source, cache=cache, objective=objective, takes_captions=takes_captions)
         roles = (role for role in ("class", "owner", "group") if not _is_named(role, choices))
         self._options = {role: option for role in roles if (option := option_for(trained.recipe, role))}
         self._renames = {old: new for old, new in trained.recipe.classes.items() if new in known}
@@ -103,7 +106,7 @@ class TrainedReading:
             yield f"warning: {self._trained.had('groups')}; if these images have some too, add --role group=FIELD"
         is_numbered = recipe.main_column(recipe.target).isdecimal() and "class" not in self._options
         is_known = self._choices.names_classes or (self._trained.is_known and not is_numbered)
-        if not is_known and found.unused_columns and not _is_reviewed(found):
+        if not is_known and found.images.classes and found.unused_columns and not _is_reviewed(found):
             yield "the run's column of labels is not on record here; if it was another one, add --role class=NAME"
 
     def _with(self, option: Option) -> Labelled:
@@ -111,10 +114,10 @@ class TrainedReading:
         choices = self.added.then(option).added_to(self._choices)
         if self._renames:
             with suppress(DataError):
-                found = read_labelled(self._source, choices, self._cache, self._known, self._objective)
+                found = self._read(choices, known=self._known)
                 if model_names(found.images.classes, self._old_and_new):
                     return found
-        return read_labelled(self._source, choices, self._cache, self._old_and_new, self._objective)
+        return self._read(choices, known=self._old_and_new)
 
     def _with_role(self, found: Labelled, role: str, option: Option) -> Labelled:
         """The images with the run's field for a role, if their own table has it. Otherwise warns if it may matter."""

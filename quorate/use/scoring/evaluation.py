@@ -8,7 +8,6 @@ from pathlib import Path
 import numpy as np
 
 from quorate.data.label_matrix import label_matrix
-from quorate.data.splitting._scoring_split import learned_from
 from quorate.data.splitting.split_gaps import review_of
 from quorate.discovery.options import Option
 from quorate.discovery.reading import Choices
@@ -18,15 +17,17 @@ from quorate.reports.html.file import _write
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import THRESHOLD, UNKNOWN
-from quorate.schemas.scores._scored import Evaluation, Gain, Seen
+from quorate.schemas.scores._scored import Evaluation, Gain
+from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
 from quorate.use.labelled.for_model import labelled_for
 from quorate.use.labelled.source import Labelled, model_names
 from quorate.use.open_model import Opened
 from quorate.use.scoring import intervals
 from quorate.use.scoring.columns import split_by
 from quorate.use.scoring.intervals import Mask
+from quorate.use.scoring.learned import seen_by
+from quorate.use.scoring.retrieval import evaluate_pairs
 from quorate.use.scoring.scores import Answers, calibration, confusion, mistakes, scores
-from quorate.use.scoring.seen import record_of
 from quorate.use.scoring.shared_names import Translated, asked_of, with_shared_names
 
 
@@ -41,12 +42,14 @@ class _Scored:
 
 def evaluate(
     models: Sequence[Opened], source: Path, choices: Choices, by: Sequence[str] = (), site: Path | None = None
-) -> Evaluation:
+) -> Evaluation | RetrievalEvaluation:
     """The scores of the first model, with those of the second if there are two. Raises ConfigError, DataError.
 
     by: columns to split the scores by. site: the site.yaml whose records tell what was trained on.
     """
     labelled, added = _read(models, source, choices, site)
+    if labelled.images.objective == "captions":
+        return evaluate_pairs(models, labelled, by, site)
     labelled, renames = with_shared_names(models, labelled, choices.classes)
     classifiers = [_fitting(model.classifier, own, labelled) for model, own in zip(models, renames, strict=True)]
     labelled = _with_known_labels(labelled, classifiers)
@@ -66,7 +69,7 @@ def evaluate(
 def _read(models: Sequence[Opened], source: Path, choices: Choices, site: Path | None) -> tuple[Labelled, Option]:
     """The images. In a comparison, `--rename` may name a class that only a model has."""
     try:
-        return labelled_for(models, source, choices, site)
+        return labelled_for(models, source, choices, site, takes_captions=True)
     except (ConfigError, DataError):
         of_models = [old for model in models for old in asked_of(model, choices.classes, models)]
         if not (models[1:] and (unused := model_names(choices.classes, of_models))):
@@ -78,11 +81,14 @@ def _read(models: Sequence[Opened], source: Path, choices: Choices, site: Path |
         return labelled, added
 
 
-def write_page(evaluation: Evaluation, path: Path) -> None:
+def write_page(evaluation: Evaluation | RetrievalEvaluation, path: Path) -> None:
     """Write the page of an evaluation. Raises ConfigError."""
     from quorate.reports.html import _evaluation_page  # noqa: PLC0415 (matplotlib takes a second)
 
-    _write(_evaluation_page.render(evaluation), path)
+    if isinstance(evaluation, RetrievalEvaluation):
+        _write(_evaluation_page.render_retrieval(evaluation), path)
+    else:
+        _write(_evaluation_page.render(evaluation), path)
 
 
 def _fitting(model: Classifier, renamed: Mapping[str, str], labelled: Labelled) -> Translated:
@@ -166,11 +172,7 @@ def _scored(
 ) -> _Scored:  # fmt: skip
     facts = Translated(opened.classifier, renamed).facts if renamed else opened.adapter.facts
     paths = list(map(path_text, labelled.images.paths))
-    seen, is_seen = None, np.zeros(len(paths), dtype=bool)
-    if record := record_of(opened, labelled, site):
-        same, related = learned_from(labelled.images, record)
-        images, same_group = tuple(compress(paths, same)), tuple(compress(paths, related))
-        seen, is_seen = Seen(images=images, same_group=same_group, is_complete=record.is_complete), same | related
+    seen, is_seen = seen_by(opened, labelled, site)
     evaluation = Evaluation(
         model=opened.name,
         sha256=facts.sha256,
