@@ -65,6 +65,8 @@ class Data(Frozen):
     split: how each owner's images are split 60/20/20: `stratified` by class, or by one `permutation`, as in FedCLIP's
     code. hold_out: domains that are only evaluated. partition: divides the images among owners; null is one owner.
     corrections: the table of `quorate review`, which changes the labels of some images and leaves others out.
+    test: the central test set, as a second data set by name and params. No owner has its images, and the shared model
+    is scored on all of them that it has not learned from. The report lists it as the held-out `central-test`.
     """
 
     name: str = "folder"
@@ -73,6 +75,7 @@ class Data(Frozen):
     hold_out: tuple[Label, ...] = ()
     partition: Choice | None = None
     corrections: str | None = Field(default=None, exclude_if=operator.not_)
+    test: Choice | None = Field(default=None, exclude_if=operator.not_)
 
     @field_validator("corrections", mode="before")
     @classmethod

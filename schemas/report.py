@@ -16,6 +16,7 @@ from quorate.schemas.run_records import LedgerEntry
 from quorate.schemas.scores._doubt import Reliability
 from quorate.schemas.scores._trust import Trust
 from quorate.schemas.scores.benefit import Benefit, Change, Question
+from quorate.schemas.scores.central_test import CentralTest
 from quorate.schemas.scores.class_scores import Cell, ClassScores, Scores
 from quorate.schemas.scores.noisy import NoisyScores
 from quorate.schemas.scores.overall import Overall
@@ -168,6 +169,7 @@ class Report(Frozen):
     overall: Overall | None = Field(None, exclude_if=operator.not_, description="accuracy over all test images")
     ranking: Ranking | None = Field(None, exclude_if=operator.not_, description="if multi-label: the AUC")
     retrieval: RetrievalScores | None = Field(None, exclude_if=operator.not_, description="with captions: the recalls")
+    central_test: CentralTest | None = Field(None, exclude_if=operator.not_, description="the score on `data.test`")
     long_captions: NonNegativeInt = Field(
         0, exclude_if=operator.not_, description="number of captions that the text encoder cut off, if owners tell it"
     )

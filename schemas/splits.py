@@ -64,12 +64,22 @@ class EarlierRun(Frozen):
     classes: tuple[str, ...] = Field(default=(), exclude_if=lambda classes: not classes)
 
 
+def shared_tests_warning(images: int) -> str:
+    """Return the sentence on test images that the data give to several owners."""
+    return (
+        f"several owners have the same test images ({images:,}); each is counted once, at one of them, so an owner's "
+        "score and its gain from joining cover only its share (for one score on all of them, make them the central "
+        "test set: `test` of init and train)"
+    )
+
+
 class SplitChanges(Frozen):
     """How the split of a run relates to that of the run that it starts from, and what weakens its test.
 
     new: images that no earlier run had. not_tested: images that the data set aside for testing, but that a model
     learns or has learned from. is_complete: as in SplitRecord.
     copied, grouped: test images with a copy, or with an image of their group, in training. Only the pool tells them.
+    shared: test images that the data give to several owners. Only the pool tells them too.
     relabelled: the classes that were renamed, merged or split; None if that is unknown or withheld.
     """
 
@@ -78,4 +88,5 @@ class SplitChanges(Frozen):
     is_complete: bool
     copied: int = Field(default=0, ge=0, le=2**53, exclude_if=lambda count: not count)
     grouped: int = Field(default=0, ge=0, le=2**53, exclude_if=lambda count: not count)
+    shared: int = Field(default=0, ge=0, le=2**53, exclude_if=lambda count: not count)
     relabelled: Relabelled | None = Field(default=None, exclude_if=lambda relabelled: relabelled is None)

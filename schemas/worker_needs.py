@@ -66,6 +66,7 @@ def _of_backbone(setting: Setting) -> dict[str, object]:
 
 
 NEEDS = (
+    Need("data.test", Since("0.39"), lambda s: s.experiment.data and s.experiment.data.test, "leave that key out"),
     Need(
         "method cca", Since("0.38"), lambda s: s.experiment.method_profile.sums_validation_images, "use method fedavg"
     ),

@@ -118,6 +118,8 @@ def with_params(experiment: Experiment, change: Callable[[type[Any], Choice, Loc
     if (data := experiment.data) is not None:
         changes["data.params"] = changed("dataset", dataset_of(data), "data").params
         changes["data.partition"] = data.partition and changed("partition", data.partition, "data", "partition")
+        if data.test:
+            changes["data.test"] = changed("dataset", data.test, "data", "test")
     if experiment.public is not None:
         changes["public"] = changed("dataset", experiment.public, "public")
     if experiment.simulate is not None:

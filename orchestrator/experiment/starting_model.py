@@ -19,6 +19,7 @@ from quorate.learning.inference.adapter_file import Adapter, by_group, of_group
 from quorate.learning.linear.folds import left_out_name, next_fold
 from quorate.learning.linear.model_tensors import ModelTensors, needs_statistics
 from quorate.learning.method import INNER, Method, State
+from quorate.orchestrator.experiment.earlier_images import with_recognised
 from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.model_lookup import Wanted, find_model
 from quorate.schemas.errors import ConfigError
@@ -27,7 +28,7 @@ from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.names import reading, unknown_names
 from quorate.schemas.scores.class_changes import EarlierClasses
-from quorate.schemas.splits import FOLDS, EarlierRun, SplitChanges, SplitRecord
+from quorate.schemas.splits import FOLDS, EarlierRun, SplitChanges, SplitRecord, shared_tests_warning
 
 NO_RENAMES: Mapping[str, str] = MappingProxyType({})
 
@@ -94,7 +95,9 @@ def earlier_run(experiment: Experiment) -> EarlierRun | None:
     if experiment.start_from is None:
         return None
     adapter = read(experiment.start_from)
-    split = None if experiment.sites else split_of(adapter, run_folder.find_adapter(Path(experiment.start_from)))
+    file = run_folder.find_adapter(Path(experiment.start_from))
+    split = None if experiment.sites else split_of(adapter, file)
+    split = split and with_recognised(split, folder_of(adapter, file), experiment.data)
     facts = adapter.facts
     classes = () if experiment.sites or (split and split.labels) else facts.classes
     has_folds = _has_folds(adapter, experiment)
@@ -199,8 +202,9 @@ def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Ite
     where = f" at {site}" if site else ""
     if not changes.is_complete:
         yield (
-            f"start_from: the split of an earlier run is not on record{where}; if it had some of these images, and "
-            "it used all labels or the data have changed since, the model may have trained on this run's test images"
+            f"start_from: Quorate cannot tell which images an earlier run had{where}, because its split is not on "
+            "record, or images passed in memory may have been cropped; if it had some of these, the model may have "
+            "trained on this run's test images"
         )
     elif changes.new:
         yield (
@@ -212,6 +216,8 @@ def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Ite
             f"the test{where} leaves out {changes.not_tested:,} of the images, "
             "because the model learns or has learned from the same images or groups"
         )
+    if changes.shared:
+        yield shared_tests_warning(changes.shared)
     for count, relation in ((changes.copied, "a copy"), (changes.grouped, "an image of the same group")):
         if count:
             yield (

@@ -6,6 +6,7 @@ from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome.confidence_intervals import share_interval
 from quorate.orchestrator.outcome.retrieval import retrieval_at
 from quorate.schemas.from_events.evaluations import Evaluations
+from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.schemas.scores.class_scores import _units
 from quorate.schemas.scores.overall import FEWEST_OF_OWNER
 
@@ -25,7 +26,7 @@ def warnings(evaluations: Evaluations, version: int) -> Iterator[str]:
     harmed = [
         f"{owner} ({percent(accuracy)} against {percent(evaluations.zero_shot[owner])})"
         for owner, accuracy in evaluations.at(version).held_out.items()
-        if _is_below_zero_shot(evaluations, version, owner, accuracy)
+        if owner != CENTRAL_TEST and _is_below_zero_shot(evaluations, version, owner, accuracy)
     ]
     if harmed:
         mixing = "raise model.zero_shot_for_visitors" if share else "set model.zero_shot_for_visitors: 0.5"
@@ -39,7 +40,7 @@ def _lower_recalls(evaluations: Evaluations, version: int) -> Iterator[str]:
     harmed = [
         f"{owner} (mean recall {percent(own.final['mean'].value)} against {percent(own.zero_shot['mean'])})"
         for owner, own in (found.held_out.items() if found else ())
-        if own.zero_shot.get("mean", 0.0) > own.final["mean"].high
+        if owner != CENTRAL_TEST and own.zero_shot.get("mean", 0.0) > own.final["mean"].high
     ]
     if harmed:
         yield _HARMED.format(listed(harmed, MOST_NAMED), "start a new run in which it takes part")

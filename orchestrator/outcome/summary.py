@@ -6,6 +6,7 @@ from typing import Any
 
 from quorate.orchestrator.outcome import absences, new_owners, pace, stored_folds, tuning
 from quorate.orchestrator.outcome._trust import trust_at
+from quorate.orchestrator.outcome.central_test import central_test_at
 from quorate.orchestrator.outcome.overall import overall_at
 from quorate.orchestrator.outcome.private_scores import noisy_scores_at
 from quorate.orchestrator.outcome.ranking import ranking_at
@@ -91,6 +92,7 @@ def scores_at(evaluations: Evaluations, version: int) -> dict[str, Any]:
         "overall": overall_at(evaluations, version),
         "ranking": ranking_at(evaluations, version),
         "retrieval": retrieval_at(evaluations, version),
+        "central_test": central_test_at(evaluations, version),
         "long_captions": long_captions_in(evaluations),
         "cross_validated": evaluations.cross_validated,
         "benefit": answers.benefit(),

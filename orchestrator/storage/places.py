@@ -23,6 +23,7 @@ def places_of(experiment: Experiment, *sections: str) -> Places:
     """Return the paths in an experiment. sections: only those whose keys begin like this."""
     data, latency = experiment.data, experiment.simulate and experiment.simulate.latency
     choices = {DATA: data, BACKBONE: experiment.model.backbone, PUBLIC: experiment.public, "simulate.latency.": latency}
+    choices[f"{DATA}test."] = data.test if data else None
     values = {f"{at}params.{name}": value for at, c in choices.items() if c for name, value in c.params.items()}
     values |= {"data.corrections": data and data.corrections, START: experiment.start_from}
     return {key: str(value) for key, value in values.items() if key.startswith(sections or "") and _is_place(value)}

@@ -61,6 +61,7 @@ identical files, and among up to 3,000 images or 200 MB also pictures that were 
 @click.option("--backbone", metavar="NAME", help="OWNER/NAME on the hub, open_clip's MODEL:TAG, or small for icons.")
 @click.option("--epsilon", type=float, help="Write a run with differential privacy per patient or image, such as 3.")
 @click.option("--public", type=FILE, metavar="FOLDER", help="Unlabelled images of no owner, for methods that distil.")
+@click.option("--test", type=FILE, metavar="IMAGES", help="One central test set for all owners: a folder or a table.")
 def init(
     images: Path | None, to: Path | None, *, force: bool, site: bool, choose: bool, fields: bool, **options: Any
 ) -> None:
@@ -73,8 +74,8 @@ def init(
 
     In the folder of a coordinator, leave out IMAGES: joint.yaml is then written for the sites that have joined.
     """
-    named = {name: options.pop(name) for name in ("method", "backbone", "epsilon", "public")}
-    if images is None and any((site, choose, fields, *options.values())):
+    named = {name: options.pop(name) for name in ("method", "backbone", "epsilon", "public", "test")}
+    if images is None and any((site, choose, fields, named["test"], *options.values())):
         raise ConfigError("IMAGES is missing", hint="name a folder of images, or a table of labels")
     training = _training(**named, site=site, choose=choose)
     if images is None:
@@ -101,22 +102,27 @@ def init(
 
 
 def _training(
-    method: str | None, backbone: str | None, epsilon: float | None, public: Path | None, *, site: bool, choose: bool
-) -> "Training":
+    method: str | None, backbone: str | None, epsilon: float | None, public: Path | None, test: Path | None,
+    *, site: bool, choose: bool,
+) -> "Training":  # fmt: skip
     """Refuse options that do not go together, before the slow imports."""
     if site and (method or backbone):
         raise ConfigError("the coordinator chooses the method and the backbone", hint="leave them out with --site")
     if site and public:
         raise ConfigError("the coordinator has the public images", hint="leave out --public with --site")
+    if site and test:
+        raise ConfigError("only a simulation has a central test set", hint="leave out --test with --site")
     if site and epsilon is not None:
         hint = f"for the budget of all runs, add `policy: {{epsilon: {epsilon:g}, accounting: exact}}` to site.yaml"
         raise ConfigError("the coordinator chooses the epsilon of a run", hint=hint)
     if choose and not choosing.is_terminal():
         raise ConfigError("--choose needs a terminal", hint="give the roles with --role ROLE=FIELD")
     print_starting(None)
+    from quorate.discovery.show.central_test import CentralSource  # noqa: PLC0415
     from quorate.discovery.show.new_experiment import Training  # noqa: PLC0415
 
-    return Training(method, backbone, epsilon, public and Path(os.path.expanduser(public)))
+    central = CentralSource(Path(os.path.expanduser(test))) if test else None
+    return Training(method, backbone, epsilon, public and Path(os.path.expanduser(public)), central)
 
 
 def _check_target(target: Path, *, force: bool, is_site: bool = False) -> None:

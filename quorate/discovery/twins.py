@@ -5,7 +5,8 @@ import hashlib
 import os
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from itertools import chain
+from copy import copy
+from itertools import chain, filterfalse
 from pathlib import Path
 
 from quorate.data._opened_once import remembered
@@ -41,6 +42,13 @@ class Twins:
             budget -= size * len(read)
             self.sets += proven
             self.unknown += len(likely) - len(read)
+
+    def without(self, is_explained: Callable[[Sequence[int]], bool]) -> "Twins":
+        """The twins without some of their sets, whose files then count as unknown."""
+        rest = copy(self)
+        rest.sets = list(filterfalse(is_explained, self.sets))
+        rest.unknown += sum(map(len, self.sets)) - sum(map(len, rest.sets))
+        return rest
 
     def are_across(self, names: Sequence[str]) -> bool:
         """Whether most files have a twin under another name. names: one for each file, such as its owner."""

@@ -31,7 +31,9 @@ from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Accuracies, Report
 from quorate.schemas.run_records import Event
+from quorate.schemas.scores._scored import Estimate
 from quorate.schemas.scores.benefit import Question
+from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.schemas.scores.class_scores import ranking_scores
 
 _UNCLEAR = "unclear"
@@ -79,6 +81,7 @@ def result(report: Report, method: str = "") -> Iterator[str]:
         if not (report.retrieval and report.retrieval.pooled):
             yield from _owners(accuracy, "AUC at" if report.ranking else "Mean of")
         yield from _over_all_images(report)
+    yield from central_test(report, method)
     yield from _held_out(report, _model_of_held_out(report, method))
     yield from _chosen(report) if _scored_with(report, method) != "personal" else ()
     if after is not None and (said := " ".join(meaning(report))):
@@ -105,7 +108,12 @@ def _model_of_held_out(report: Report, method: str) -> str:
 def opening(report: Report, method: str = "") -> list[str]:
     """What a full report begins with: the answer, and the counts of a review that has shaped it."""
     warned = reviews.warning(report.review, measure_of(report))
-    return [next(result(report, method)), *_over_all_images(report), *map(_sentence, warned)]
+    return [
+        next(result(report, method)),
+        *_over_all_images(report),
+        *central_test(report, method),
+        *map(_sentence, warned),
+    ]
 
 
 def _sentence(text: str) -> str:
@@ -244,6 +252,16 @@ def _owners(accuracy: Accuracies, start: str) -> Iterator[str]:
         yield f"{start} {len(known):,} owners, {ends}."
 
 
+def central_test(report: Report, method: str = "") -> Iterator[str]:
+    """The sentence on the central test set, if the run has a score on one."""
+    if found := report.central_test:
+        measure = {"accuracy": "an accuracy", "AUC": "a mean AUC", "recall": "a mean recall"}[found.measure]
+        bounds = span(Estimate(value=found.value, low=found.low, high=found.high))
+        before = "" if found.zero_shot is None else f"; {percent(found.zero_shot)} without training"
+        images = f"the central test set of {counted(found.images, 'image')}{_model_of_held_out(report, method)}"
+        yield f"On {images}, it has {measure} of {percent(found.value)} ({bounds}{before})."
+
+
 def _held_out(report: Report, model: str) -> Iterator[str]:
     accuracy, searched = owner_scores(report), report.retrieval.held_out if report.retrieval else {}
     among = {name: f" among {counted(own.images, 'image')}" for name, own in searched.items()}
@@ -251,6 +269,7 @@ def _held_out(report: Report, model: str) -> Iterator[str]:
     each = [
         f"{name} {percent(final)}{among.get(name, '')}{_zero_shot(accuracy.held_out[name].zero_shot)}"
         for final, name in known
+        if not (name == CENTRAL_TEST and report.central_test)
     ]
     if each:
         yield f"Held out of the training{model}: {listed(each, MOST_NAMED // 2)}."

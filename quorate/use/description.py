@@ -29,6 +29,7 @@ from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.messages import ALL, VISITORS
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.report import Report
+from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.use.client_model import CLIENTS, has_personal_models
 
 CONFIG, KEY = "config.json", "description"
@@ -164,6 +165,7 @@ def _of_held_out(report: Report | None) -> str:
     if report is None:
         return "no owner that trained was scored with it"
     known = {owner: own.final for owner, own in owner_scores(report).held_out.items() if own.final is not None}
+    known.pop(CENTRAL_TEST, None)  # the main model was scored on it
     return _mean(report, known, "the held-out")
 
 

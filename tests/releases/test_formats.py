@@ -26,6 +26,7 @@ from quorate.schemas.from_events.comparison import Comparison
 from quorate.schemas.from_events.timeline import RunTimeline, TimelineRound
 from quorate.schemas.report import Report
 from quorate.schemas.scores._scored import Evaluation, EvaluationAtSites
+from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
 from quorate.schemas.site_records import SentRecord
 from tests.support.format_runs import printed, runs
 from tests.support.formats import assert_recorded, assert_written_by, read_records, shape_of, shape_of_model
@@ -34,8 +35,8 @@ from tests.support.site_federation import TOY, Federation
 __all__ = ["runs"]
 
 MODELS = (
-    AdapterFacts, AuditResult, Cache, Comparison, Evaluation, EvaluationAtSites, Report, RunTimeline,
-    SentRecord, SiteStatus, TimelineRound,
+    AdapterFacts, AuditResult, Cache, Comparison, Evaluation, EvaluationAtSites, Report, RetrievalEvaluation,
+    RunTimeline, SentRecord, SiteStatus, TimelineRound,
 )  # fmt: skip
 SMALL = (
     f'--set model="{TOY}" --set data={{"name":"csv","params":{{"file":"few.csv"}},"partition":"by_domain"}} '

@@ -16,6 +16,7 @@ from quorate.data.splitting._scoring_split import ScoringSplitter
 from quorate.data.splitting.label_records import with_labels, with_relabelled
 from quorate.data.splitting.owners import Owners, read_images
 from quorate.data.splitting.run_split import SiteRecords, Splitter, as_in_0_3
+from quorate.data.splitting.shared_tests import shared_tests
 from quorate.data.splitting.split_records import require_known
 from quorate.data.splitting.train_test_overlap import find_overlap, find_shared_groups
 from quorate.infra.disk.files import store_errors
@@ -91,7 +92,9 @@ class RunData:
                 at_site=True
             ):
                 log.warning("some images have less privacy", run=self._run, reason=warning)
-        if found and found != changes:  # these numbers stay at the site
+        if found and found.shared:
+            log.warning("owners share test images, and each counts once", images=found.shared)
+        if found and found != changes and (found.copied or found.grouped or found.not_tested):  # these stay here
             counts = found.model_dump(include={"copied", "grouped", "not_tested"})
             log.warning("test images have copies or groups in training; `quorate check FILE` says more", **counts)
         return None, changes
@@ -174,6 +177,8 @@ def split_fields(record: SplitRecord | None, changes: SplitChanges | None, sende
     if not releases.RELABELLED.is_known_to(sender):
         record = record and record.without_labels()
         changes = changes and changes.model_copy(update={"relabelled": None})
+    if not releases.SHARED_TESTS.is_known_to(sender):
+        changes = changes and changes.model_copy(update={"shared": 0})
     return {"split": record if releases.SPLIT_RECORD.is_known_to(sender) else None, "split_changes": changes}
 
 
@@ -181,6 +186,7 @@ def _with_leaks(changes: SplitChanges | None, owners: Owners) -> SplitChanges | 
     """The changes with what copies and groups mean for the test; still None in a first run that has nothing to say."""
     everyone = (owners.clients | owners.held_out).values()
     counts = {"copied": len(list(find_overlap(everyone))), "grouped": len(list(find_shared_groups(everyone)))}
+    counts["shared"] = len(shared_tests(owners))
     if changes:
         return changes.model_copy(update=counts)
     counts["not_tested"] = sum(len(owner.images) - len(owner.parts.test) for owner in owners.held_out.values())

@@ -55,6 +55,9 @@ def read_site(path: Path) -> SiteData:
     document = Document(path)
     site, folder = parse_site(document, path), path.absolute().parent
     _check_policy(site.policy, document)
+    if site.data.test:
+        message = f"{document.place(('data', 'test'))}: only a simulation has a central test set"
+        raise ConfigError(message, hint="leave out data.test, and evaluate the finished model on these images")
     dataset = plugin_class("quorate.data.datasets", site.data.name, allowed=site.plugins)
     params = typed_params(dataset, site.data.name, site.data.params, *document.below("data", "params"))
     params = absolute_paths(dataset, params, folder)

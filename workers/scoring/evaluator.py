@@ -26,6 +26,7 @@ from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ClientResult, ClientSlot
 from quorate.schemas.scores._paired import Asked, Paired
+from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.schemas.scores.noisy import NoisyCounts
 from quorate.workers.execution._ready import finite
 from quorate.workers.execution.failures import failure_code, public_message, redact_urls
@@ -85,7 +86,8 @@ class Evaluator:
         private, metrics = inputs.read_private(slot)
         activity.report("scoring")
         model = scorer.model(on_device(of_method(private), inputs.device))
-        if is_scored_as_visitor(inputs.setting, is_held_out=slot.client in inputs.owners.held_out):
+        is_new_owner = slot.client in inputs.owners.held_out and slot.client != CENTRAL_TEST
+        if is_scored_as_visitor(inputs.setting, is_held_out=is_new_owner):
             model, metrics = scorer.for_visitor(owner, examples, metrics)
         start = self._earlier if slot.client in inputs.owners.clients else None
         with _counting_queries([model, start and start.model({})], metrics):

@@ -41,6 +41,8 @@ def split_options(options: str) -> tuple[dict[str, str], list[str]]:
         name, equals, value = word.partition("=")
         if name == "--public":
             raise ConfigError("INIT_OPTIONS: a stack of sites has no pool to distil", hint="choose another method")
+        if name == "--test":
+            raise ConfigError("INIT_OPTIONS: a stack of sites has no central test set", hint="leave out --test")
         if name not in TRAINING:
             reading.append(word)
         elif value := value if equals else next(words, ""):

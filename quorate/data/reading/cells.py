@@ -13,6 +13,7 @@ from quorate.data.images import Part
 from quorate.data.reading.name_words import words
 from quorate.data.reading.part_names import part_named
 from quorate.infra.formats.workbooks import SAVE_FORMULAS, UNSAVED
+from quorate.schemas.advice import Flag
 from quorate.schemas.base import Label, Shown
 from quorate.schemas.errors import DataError
 from quorate.schemas.validation_errors import shorten
@@ -63,6 +64,8 @@ EMPTY = {cell.lower() for cell in NO_LABEL | MAYBE_MISSING}
 SLIPS = 0.05
 """A column keeps its role if up to this share of its cells are not understood."""
 
+
+TEST_OF_ALL = "a test set for all owners needs a table of its own, for " + Flag("test")
 
 MAX_CAPTION = 10_000
 """Characters. CLIP reads about 300."""
@@ -117,7 +120,8 @@ def parse_cell(column: str, text: str, at: str) -> Any:
         return ""
     if not text:
         extras = "; a table has one header row, and no totals or notes" if column == "path" else ""
-        raise DataError(f"{at}no {column}", hint=f"fill it in, or leave the row out{extras}")
+        extras = "; " + TEST_OF_ALL if column == "client" else extras
+        raise DataError(f"{at}no {column}", hint="fill it in, or leave the row out" + extras)
     if text == UNSAVED:
         raise DataError(f"{at}no {column}: its formula has no saved value", hint=SAVE_FORMULAS)
     if text in MISSING and column != "path":

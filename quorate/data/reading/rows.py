@@ -9,7 +9,7 @@ from itertools import chain, compress
 
 from quorate.data.findings import Finding, examples, left_out
 from quorate.data.images import NO_DOMAIN, Part
-from quorate.data.reading.cells import NO_LABEL, SEPARATORS, whole_numbers
+from quorate.data.reading.cells import NO_LABEL, SEPARATORS, TEST_OF_ALL, whole_numbers
 from quorate.data.reading.field_values import find_images
 from quorate.data.reading.fields import MAIN, Column, Placeholder, Source
 from quorate.data.reading.group_ids import group_ids
@@ -279,6 +279,8 @@ class ImageRows:
         hint = "keep one row for it, or name the column as `labels` if it has several"
         if role != "class":
             hint = "all rows of an image must agree on its group, domain, owner and split"
+        if role == "owner":
+            hint += "; " + TEST_OF_ALL
         for row in rows:
             error = DataError(f"{self.fields.index.root / row.path} is listed twice", hint=hint)
             self._values.errors.append((self.fields.table(MAIN).rows[row.path][-1], error))

@@ -9,6 +9,7 @@ from typing import Any
 
 import numpy as np
 
+from quorate.data.central_test import with_central_test
 from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
 from quorate.data.images import NO_DOMAIN, Images, Indices
@@ -41,6 +42,7 @@ from quorate.schemas.experiment import Data
 from quorate.schemas.from_events.short_names import short_names
 from quorate.schemas.names import matching_name
 from quorate.schemas.objective import IN_WORDS, Objective
+from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.schemas.validation_errors import suggestion
 
 
@@ -164,11 +166,18 @@ def read_owners(data: Data, *, seed: int, cache: Path, site: str | None = None) 
 
 def read_images(data: Data, cache: Path) -> Images:
     """Read the images that a data set holds now, and apply its corrections. Raises DataError, PluginError."""
-    images: Images = load("quorate.data.datasets", Choice(name=data.name, params=data.params)).images(cache)
-    if not len(images):
-        raise DataError(f"data set {data.name} is empty")
+    images = _images_of(Choice(name=data.name, params=data.params), cache)
     images = with_listed_review(images, data).with_findings(*unlisted_images(data, images.paths))
+    if data.test:
+        images = with_central_test(images, _images_of(data.test, cache))
     return Corrections(images, data, Path(data.corrections)).applied() if data.corrections else images
+
+
+def _images_of(dataset: Choice, cache: Path) -> Images:
+    images: Images = load("quorate.data.datasets", dataset).images(cache)
+    if not len(images):
+        raise DataError(f"data set {dataset.name} is empty")
+    return images
 
 
 def owners_of(
@@ -185,6 +194,8 @@ def owners_of(
     secret: takes the place of the seed there. test_share: as in `evaluate`. Raises DataError, PluginError.
     """
     hold_out = _held_out_domains(data.hold_out, images)
+    if data.test and CENTRAL_TEST in images.domains:
+        hold_out = list(dict.fromkeys([*hold_out, CENTRAL_TEST]))
     images = _with_split_or_domains(images, hold_out)
     has_given_split = bool(images.parts)
     if independent:
@@ -244,7 +255,7 @@ def _with_split_or_domains(images: Images, hold_out: Collection[str]) -> Images:
     """
     if set(images.splits) & set(hold_out):
         return replace(images, parts=(), notes=())
-    if images.parts or len(set(images.domains)) == 1:  # a single folder `train` is not a domain either
+    if images.parts or len(set(images.domains) - {CENTRAL_TEST}) == 1:  # a single folder `train` is no domain either
         return replace(images, domains=tuple(NO_DOMAIN if d in images.splits else d for d in images.domains))
     if images.splits:
         name, domains = images.splits[0], ", ".join(sorted(set(images.domains)))

@@ -13,6 +13,7 @@ from quorate.data.image_contents import with_contents
 from quorate.data.images import Images
 from quorate.data.splitting.fold_records import drawn_folds, with_folds, with_more_training
 from quorate.data.splitting.owners import Owners, owners_of
+from quorate.data.splitting.shared_tests import with_tests_once
 from quorate.data.splitting.split_records import as_recorded, first_record, next_record, recorded_images
 from quorate.infra.disk.files import read_whole, write_whole
 from quorate.schemas.base import canonical, derive
@@ -105,8 +106,10 @@ class Splitter:
         drawn = self._drawn(images)
         recorded = as_recorded(drawn, record)
         if self.independent:
-            return replace(recorded, clients=drawn.clients)
-        return with_folds(recorded, record) if record.folds else recorded
+            recorded = replace(recorded, clients=drawn.clients)
+        elif record.folds:
+            recorded = with_folds(recorded, record)
+        return with_tests_once(recorded, independent=self.independent)
 
     def _drawn(self, images: Images) -> Owners:
         owners = owners_of(

@@ -10,7 +10,7 @@ from quorate.data.images import Images, why_unreadable
 from quorate.data.reading.recipe import Recipe
 from quorate.discovery.check.data_warnings import data_findings
 from quorate.discovery.check.group_advice import alike_images
-from quorate.discovery.check.leak_checks import identical_files, shared_groups
+from quorate.discovery.check.leak_checks import identical_files, identical_tests, shared_groups
 from quorate.discovery.check.role_advice import role_advice
 from quorate.discovery.check.trial import Trial
 from quorate.discovery.check.unused_tables import table_findings
@@ -40,6 +40,7 @@ def all_findings(trial: Trial, files: Files, pairs: Sequence[Pair]) -> list[Find
         *name_findings(images.classes),
         *role_advice(trial, files),
         *([] if are_most_copies else identical_files(images, trial.twins)),
+        *identical_tests(trial.owners, images, trial.twins),
         *alike_images(pairs, trial, files),
     ]
     return sorted(findings, key=lambda finding: finding.level == "warning")

@@ -47,6 +47,7 @@ MOST_COMPARED = 300
 def doubts_of(images: Images, owners: Owners, twins: Twins) -> list[Finding]:
     """Return the doubts about these images and their owners. Opens a few files."""
     found, labels, names = list[Finding](), _labels(images), images.clients or images.domains
+    twins = twins.without(lambda same: _is_shared_test(images, names, same))
     if labels:
         found += _too_many_classes(Counter(labels))
         found += _storage(images, labels, "class", twins)
@@ -60,6 +61,11 @@ def doubts_of(images: Images, owners: Owners, twins: Twins) -> list[Finding]:
         fix = f"{'a class' if images.classes else 'an owner'} needs several images, and several groups if there are any"
         found.append(Finding("untested", "no image is left for the test", fix, is_grave=len(images) >= ENOUGH))
     return found
+
+
+def _is_shared_test(images: Images, owners: Sequence[str], same: Sequence[int]) -> bool:
+    """Whether identical files are a test image that several owners were given. A run counts it once."""
+    return bool(images.parts) and all(images.parts[i] != "train" for i in same) and len({owners[i] for i in same}) > 1
 
 
 def _labels(images: Images) -> list[str]:

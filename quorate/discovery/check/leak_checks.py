@@ -11,12 +11,14 @@ import numpy as np
 from quorate.data.findings import Finding
 from quorate.data.images import Images
 from quorate.data.splitting.owners import Owner, Owners
+from quorate.data.splitting.shared_tests import shared_tests
 from quorate.data.splitting.train_test_overlap import copy_keys, find_overlap, find_shared_groups
 from quorate.data.train_test_split import predefined
 from quorate.discovery.check.unused_tables import short_path
 from quorate.discovery.propose.groups import named_rules
 from quorate.discovery.twins import Twins
 from quorate.infra.terminal.formatting import counted
+from quorate.schemas.splits import shared_tests_warning
 
 FLATTERS = "the accuracy will look better than it is"
 NEW_SPLIT = "for a split that keeps them together, add --role split="
@@ -25,7 +27,7 @@ NEW_SPLIT = "for a split that keeps them together, add --role split="
 def leak_warnings(owners: Owners) -> Iterator[str]:
     """The warnings for these owners and their split. They name files, so they must stay on this machine."""
     everyone = list((owners.clients | owners.held_out).values())
-    findings = list(_tested_copies(everyone))
+    findings = [*_tested_copies(everyone), *_shared_tests(len(shared_tests(owners)))]
     if not any(owner.images.is_pinned for owner in everyone):
         findings += [*shared_groups(everyone), *_missed_groups(everyone), *_untested(owners), *_two_classes(everyone)]
     return map(str, findings)
@@ -38,6 +40,22 @@ def identical_files(images: Images, twins: Twins) -> list[Finding]:
     images = replace(images, paths=list(map(Path, images.names)) or images.paths)
     owners, bound = [Owner("all", images, predefined(images.parts))], "at least " if twins.unknown else ""
     return [*_tested_copies(owners, bound), *_two_classes(owners, bound)]
+
+
+def identical_tests(owners: Owners, images: Images, twins: Twins) -> list[Finding]:
+    """Warn of identical files that a given split makes test images of several owners."""
+    keys = {images.paths[i]: str(own[0]) for own in twins.sets for i in own}
+
+    def keyed(owner: Owner) -> Owner:
+        contents = tuple(keys.get(path, str(path)) for path in owner.images.paths)
+        return replace(owner, images=replace(owner.images, contents=contents))
+
+    clients = {name: keyed(owner) for name, owner in owners.clients.items()} if keys else {}
+    return _shared_tests(len(shared_tests(replace(owners, clients=clients))))
+
+
+def _shared_tests(images: int) -> list[Finding]:
+    return [Finding("shared tests", shared_tests_warning(images))] if images else []
 
 
 def _tested_copies(owners: Sequence[Owner], bound: str = "") -> Iterator[Finding]:

@@ -26,6 +26,7 @@ from quorate.discovery.check.image_shapes import choose_fit
 from quorate.discovery.decision import Decision, DoubtfulReading, decide
 from quorate.discovery.options import Option
 from quorate.discovery.reading import Choices
+from quorate.discovery.show.central_test import CentralSource, read_central_test
 from quorate.discovery.show.confirmation import Confirmation
 from quorate.discovery.show.private_run import PrivateRun, training_owners
 from quorate.discovery.show.public_folder import public_lines, public_text, without_public
@@ -58,7 +59,7 @@ name: {name}
   # {classes}
   partition: {partition}
   # {owners}
-  {hold_out}
+  {hold_out}{test}
 model:
   backbone: {backbone}
   # {reason}{fit}
@@ -84,12 +85,16 @@ CLASSES_COMMENT = re.compile(r"(?m)^  # (captions\r?\n|[\d,]+ class(es)?: .*\n( 
 
 @dataclass(frozen=True)
 class Training:
-    """What the user has named. public: a folder of public images. Raises ConfigError if `init` cannot write it."""
+    """What the user has named. Raises ConfigError if `init` cannot write it.
+
+    public: a folder of public images. test: the central test set.
+    """
 
     method: str | None = None
     backbone: str | None = None
     epsilon: float | None = None
     public: Path | None = None
+    test: CentralSource | None = None
 
     def __post_init__(self) -> None:
         if self.epsilon is not None and not (isinstance(self.epsilon, int | float) and 0.01 <= self.epsilon <= 10_000):
@@ -149,6 +154,7 @@ class Proposal:
 
     backbone: a sentence on which one it names, and why. found: lines on what was found and what was left out.
     confirmation: what its page shows. privacy: lines on what a private run protects.
+    of_test: lines on the central test set.
     """
 
     text: str
@@ -157,6 +163,7 @@ class Proposal:
     found: tuple[str, ...] = ()
     confirmation: Confirmation | None = None
     privacy: tuple[str, ...] = ()
+    of_test: tuple[str, ...] = ()
 
     @property
     def findings(self) -> list[Finding]:
@@ -165,7 +172,8 @@ class Proposal:
 
     def lines(self, *, fields: bool) -> tuple[str, ...]:
         """Return what to print. fields: list them even if nothing is in doubt."""
-        return self.confirmation.with_fields if fields and self.confirmation else self.found
+        found = self.confirmation.with_fields if fields and self.confirmation else self.found
+        return (*found, *self.of_test)
 
 
 @remembering_files()
@@ -177,7 +185,9 @@ def propose(
     training = training or Training()
     choices = replace(choices or Choices(), split=training.split)
     choices = without_public(choices, images, training.public) if training.public else choices
+    choices = without_public(choices, images, training.test.path, "the central test set") if training.test else choices
     decision = decide(source := Path(os.path.abspath(images)), choices, cache)
+    test = read_central_test(training.test, decision, cache) if training.test else None
     data, found, owners, note = decision.trial.data, decision.trial.images, decision.trial.owners, decision.trial.note
     method = training.method_for(found.objective)
     backbone, reason = (training.backbone, _origin(training.backbone)) if training.backbone else _backbone(owners)
@@ -190,6 +200,7 @@ def propose(
         partition=_partition_text(data.partition),
         owners=f"{counted(len(owners.clients), 'owner')}: {listed(list(owners.for_display(data).clients))} ({note})",
         hold_out=f"{_hold_out_text(data)}  # only tests on a domain, and never trains on it",
+        test=_test_text(test.dataset, source, root) if test else "",
         reason=reason,
         fit=f"\n  fit: {fit}  # {why}" if fit else "",
         public=public_text(_as_named(Path(os.path.abspath(training.public)), source, root)) if training.public else "",
@@ -208,7 +219,7 @@ def propose(
         _check(text, data, owners.classes)
     chosen = f"backbone {backbone}: {reason}" + (f"\nfit {fit}: {why}" if fit else "")
     confirmation = Confirmation(decision)
-    return Proposal(text, owners, chosen, confirmation.found, confirmation, notes)
+    return Proposal(text, owners, chosen, confirmation.found, confirmation, notes, test.lines if test else ())
 
 
 @remembering_files()
@@ -294,6 +305,12 @@ def _data_text(data: Data, source: Path, root: str) -> str:
     lines = [f"    {key}: {_value_text(value, source, root)}" for key, value in data.params.items()]
     params = f" {{{lines[0].strip()}}}" if len(lines) == 1 else "\n".join(["", *lines])
     return f"data:\n  name: {data.name}\n  params:{params}"
+
+
+def _test_text(dataset: Choice, source: Path, root: str) -> str:
+    """The key `data.test`, with the line break before it."""
+    text = _data_text(Data(name=dataset.name, params=dataset.params), source, root)
+    return "\n" + textwrap.indent(text.replace("data:", "test:  # the central test set, which no owner has", 1), "  ")
 
 
 def _as_named(path: Path, source: Path, root: str) -> str:

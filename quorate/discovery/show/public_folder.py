@@ -31,16 +31,16 @@ def public_text(root: str) -> str:
     return f"\npublic: {{name: folder, params: {{root: {json.dumps(root, ensure_ascii=False)}}}}}  # without labels"
 
 
-def without_public(choices: Choices, images: Path, public: Path) -> Choices:
-    """Exclude a public folder that is among the owners' images, where it would become a class. Raises ConfigError."""
+def without_public(choices: Choices, images: Path, public: Path, what: str = "the public folder") -> Choices:
+    """Exclude images of no owner if they are among the owners', where they would become a class. Raises ConfigError."""
     if not is_dir(images):
         return choices
-    outer, inner, hint = resolve(images), resolve(public), "keep the public images in a folder of their own"
+    outer, inner, hint = resolve(images), resolve(public), "keep its images in a folder of their own"
     if outer.is_relative_to(inner):
-        raise ConfigError(f"the public folder {public} contains the owners' images", hint=hint)
+        raise ConfigError(f"{what} {public} contains the owners' images", hint=hint)
     if not inner.is_relative_to(outer):
         return choices
     below = os.path.relpath(inner, outer).replace(os.sep, "/")
     if set(below) & set("*{}\\"):  # a pattern cannot name it
-        raise ConfigError(f"the public folder {public} is among the owners' images", hint="move it beside them")
+        raise ConfigError(f"{what} {public} is among the owners' images", hint="move it beside them")
     return replace(choices, exclude=(*choices.exclude, f"./{below}"))

@@ -9,9 +9,9 @@ from statistics import fmean
 from typing import Any
 
 from quorate.orchestrator.outcome import summary
+from quorate.orchestrator.outcome.owner_intervals import owner_interval
 from quorate.orchestrator.outcome.ranking import ranking_at
 from quorate.orchestrator.outcome.retrieval import retrieval_at
-from quorate.reports.owner_intervals import owner_interval
 from quorate.schemas.early_model import EarlyModel
 from quorate.schemas.events import AskedEvent, ClosedEvent, Problem, facts_of, of_type
 from quorate.schemas.from_events.evaluations import Evaluation, Evaluations

@@ -15,11 +15,11 @@ from quorate.infra.terminal.formatting import percent, size
 from quorate.orchestrator.outcome import reviews, summary, untested
 from quorate.orchestrator.outcome.absences import not_counting
 from quorate.orchestrator.outcome.confidence_intervals import _grouped_wilson
+from quorate.orchestrator.outcome.owner_intervals import owner_interval
 from quorate.orchestrator.storage import personal_models
 from quorate.orchestrator.storage._lineage import ancestors
 from quorate.reports import _sections
 from quorate.reports._tables import Rows
-from quorate.reports.owner_intervals import owner_interval
 from quorate.schemas.adapter import AdapterFacts
 from quorate.schemas.events import ContinuedEvent, StartedEvent, first
 from quorate.schemas.experiment import Fit

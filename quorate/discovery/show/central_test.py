@@ -1,0 +1,123 @@
+"""Finds out how the central test set of `init --test` is read, and says what it holds."""
+
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from quorate.data.central_test import doubts_about, in_terms_of
+from quorate.data.findings import Finding
+from quorate.data.images import Images
+from quorate.discovery.check.trial import Trial, read, read_with_groups
+from quorate.discovery.check.unused_tables import short_path
+from quorate.discovery.decision import Decision, confirming_option
+from quorate.discovery.options import Question
+from quorate.discovery.propose.files import Files
+from quorate.discovery.propose.search import readings_of
+from quorate.discovery.reading import Choices, Reading
+from quorate.discovery.twins import Twins
+from quorate.infra.terminal.formatting import counted, plain
+from quorate.schemas.base import Choice
+from quorate.schemas.errors import ConfigError, DataError
+
+BY_LAST_FOLDER = Choices(layout=("**/{class}/*",))
+LEAVES_OUT = "the test leaves out those that the model learns from"
+
+
+@dataclass(frozen=True)
+class CentralSource:
+    """A folder or a table of test images. choices: how to read it; None reads it like the owners' images."""
+
+    path: Path
+    choices: Choices | None = None
+
+
+@dataclass(frozen=True)
+class CentralReading:
+    """dataset: the value of `data.test`. lines: what to print about it."""
+
+    dataset: Choice
+    lines: tuple[str, ...]
+
+
+def read_central_test(source: CentralSource, owned: Decision, cache: Path) -> CentralReading:
+    """Take the first reading that fits the owners' images. Raises DataError, ConfigError."""
+    path = Path(os.path.abspath(source.path))
+    errors = []
+    for choices in [source.choices] if source.choices else _likely_choices(owned):
+        try:
+            return _read(Files(path, choices), owned.trial, cache)
+        except (ConfigError, DataError) as e:
+            errors.append((choices, e))
+    error = next((e for choices, e in errors if choices == _plain_choices(owned)), errors[0][1])
+    if isinstance(error, Question):  # its answers would change how the owners' images are read
+        raise DataError(error.message, hint="lay the central test set out like the owners' images")
+    raise error
+
+
+def _plain_choices(owned: Decision) -> Choices:
+    chosen = owned.files.choices
+    return Choices(encoding=chosen.encoding, unknown_labels=chosen.unknown_labels)
+
+
+def _likely_choices(owned: Decision) -> Iterator[Choices]:
+    """First the fields that the owners' images have, and then what `init` would guess."""
+    chosen, guessed = owned.files.choices, _plain_choices(owned)
+    # A level of the folders may mean something else where there are no owners.
+    roles = {role: names for role, names in chosen.roles.items() if not any("folder" in name for name in names)}
+    same = confirming_option(owned.trial.reading).added_to(guessed)
+    if "class" in roles:
+        same = replace(guessed, roles={"class": roles["class"]})
+    grouped = replace(
+        same,
+        roles={**same.roles, **{role: names for role, names in roles.items() if role == "group"}},
+        columns={**same.columns, **{key: name for key, name in chosen.columns.items() if key in ("group", "path")}},
+    )
+    yield from (replace(grouped, root=chosen.root), grouped) if chosen.root else (grouped,)
+    yield from (same, guessed, BY_LAST_FOLDER)
+
+
+def _read(files: Files, owned: Trial, cache: Path) -> CentralReading:
+    reading = _without_owners_and_split(readings_of(files, cache)[0])
+    reading, data, images = read_with_groups(reading, files, cache)
+    renames = {old: new for old, new in owned.reading.recipe.classes.items() if old in images.classes}
+    if renames and not reading.huggingface:
+        data, images = read(reading.with_recipe(classes={**reading.recipe.classes, **renames}), cache)
+    images = in_terms_of(owned.images, images)
+    findings = [*doubts_about(images), *_unreadable(images), *_overlaps(owned.images, images)]
+    groups = f" in {counted(len(set(images.groups) - {''}), 'group')}" if images.groups else ""
+    lines = [f"central test set: {counted(len(images), 'image')}{groups}, only tested on"]
+    lines += (finding.line() for finding in findings)
+    return CentralReading(Choice(name=data.name, params=data.params), tuple(map(plain, lines)))
+
+
+def _without_owners_and_split(reading: Reading) -> Reading:
+    recipe = reading.recipe
+    for role in ("owner", "split"):
+        recipe = recipe.with_role(role)
+    layout = tuple(text.replace("{split}", "{part}") for text in recipe.layout)
+    return replace(reading, recipe=replace(recipe, layout=layout, split_lists=None))
+
+
+def _unreadable(test: Images) -> Iterator[Finding]:
+    if test.skipped:
+        count = counted(len(test.skipped), "unreadable file")
+        yield Finding("unreadable", f"the central test set leaves out {count}, such as {short_path(test.skipped[0])}")
+
+
+def _overlaps(owned: Images, test: Images) -> Iterator[Finding]:
+    """Warn of test images that the owners have too, as identical files or by their groups."""
+    paths, first = [*owned.paths, *test.paths], len(owned)
+    copies = {i for same in Twins(paths).sets if min(same) < first for i in same if i >= first}
+    if copies:
+        count, example = counted(len(copies), "image"), short_path(paths[min(copies)])
+        yield Finding(
+            "owned test images", f"owners have {count} of the central test set, such as {example}; {LEAVES_OUT}"
+        )
+    groups = set(owned.groups) - {""}
+    if related := {i for i, group in enumerate(test.groups, first) if group in groups} - copies:
+        text = f"owners have the groups of {counted(len(related), 'image')} of the central test set; {LEAVES_OUT}"
+        yield Finding("owned test groups", text)
+    if groups and not test.groups:
+        text = "the central test set names no groups, so it may have patients that the owners train on"
+        yield Finding("test without groups", text, "name its groups in the same way as theirs")
