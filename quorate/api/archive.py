@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from quorate.api.hints import python_hints
 from quorate.api.image_inputs import Images, as_file, each_image, temporary_files
 from quorate.compute.standard_settings import standard_settings
 from quorate.infra.terminal.formatting import counted, print_warning
@@ -16,6 +17,7 @@ from quorate.learning.inference.embedder import Embedder, Vectors
 from quorate.orchestrator.monitoring._encoding_status import status_line
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.use.predicting.given_images import GivenImages
+from quorate.use.predicting.queries import image_meant_by
 
 
 class Match(NamedTuple):
@@ -57,8 +59,14 @@ class Archive:
     def __repr__(self) -> str:
         return f"<quorate.Archive of {counted(len(self.paths), 'image')}>"
 
-    def search(self, text: str, *, top: int = 10) -> list[Match]:
-        """The images that match a text best. A score is the dot product of the two vectors. Raises ConfigError."""
+    @python_hints()
+    def search(self, text: str | Path, *, top: int = 10) -> list[Match]:
+        """The images that match a text best. A score is the dot product of the two vectors. Raises ConfigError.
+
+        The path of an image is no text, and gives what `like` gives.
+        """
+        if isinstance(text, str | Path) and (image := image_meant_by(text)):
+            return self.like(image, top=top)
         if not isinstance(text, str):
             hint = "call search once for each text, or like(image) for an image"
             raise ConfigError(f"a search takes one text, not a {type(text).__name__}", hint=hint)

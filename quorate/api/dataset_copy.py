@@ -71,14 +71,16 @@ def copy_datasets(owners: Any, classes: Classes, cache: Path) -> tuple[Path, Cho
     return entry / TABLE, Choices(("*/*/*",), columns=unused | {name: name for name in columns}, root=entry)
 
 
-def refuse_other_copy(run: str, table: Path, environment: Settings) -> None:
+def refuse_other_copy(run: str, tables: list[Path], environment: Settings) -> None:
     """Raise ConfigError if the run has other data. It would take a copy with further images for its own, moved."""
     runtime = connect(environment)
     if keys.experiment(keys.valid_run_name(run)) not in runtime.blobs.keys(keys.experiment(run)):
         return
     known, final = stored_experiment(runtime, run), (commits := Commits(run, runtime.blobs)).final()
-    copy = Path(str(known.data.params.get("file", ""))).parent if known.data else Path()
-    if copy.name != table.parent.name and (not final or final.status == "finished"):  # else a new run begins
+    datasets = [known.data, known.data.test] if known.data else []
+    copies = [Path(str(own.params.get("file", ""))).parent.name for own in datasets if own]
+    is_same = copies == [table.parent.name for table in tables]
+    if not is_same and (not final or final.status == "finished"):  # else a new run begins
         hint = refusal(run, known, known, spent_so_far(commits)).hint
         raise ConfigError(f"run {run} exists with other data, or with the same items in another order", hint=hint)
 

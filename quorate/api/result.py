@@ -28,6 +28,7 @@ from quorate.schemas.from_events.evaluations import Evaluations, mean
 from quorate.schemas.from_events.short_names import short_names_in, shortened
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event, LedgerEntry
+from quorate.schemas.scores.central_test import CentralTest
 from quorate.schemas.scores.class_scores import ClassScores
 
 if TYPE_CHECKING:
@@ -145,6 +146,11 @@ class Result:
     def auc(self) -> float | None:
         """With multi-label data: their mean AUC on all test images. `details.ranking` has its interval, and more."""
         return self.details.ranking.auc.value if self.details.ranking else None
+
+    @property
+    def test(self) -> CentralTest | None:
+        """The score on the central test set, with `value`, `low`, `high`, `zero_shot` and `images`."""
+        return self.details.central_test
 
     @property
     def zero_shot(self) -> float | None:

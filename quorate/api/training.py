@@ -3,6 +3,7 @@
 import os
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 def train(
     owners: Mapping[str, Any],
     *,
+    test: Any = None,
     classes: Sequence[str] | Mapping[Any, str] | None = None,
     method: str | Mapping[str, Any] | None = None,
     backbone: str | None = None,
@@ -40,6 +42,7 @@ def train(
     owners: by name, a dataset of torch or Hugging Face, or any iterable; or a dict of these by split. An item is
     `(image, label)`, or a dict with `image`, `label` or `caption`, and optionally `group` and `split`. An image is as
     in `Result.predict`, but floats must be from 0 to 1. A label is a name, an integer, or a list of these.
+    test: one central test set for all owners, as a dataset without splits. `Result.test` has its score.
     classes: the names of integer labels. If the dataset has the same names in another order, its own order counts.
     A dict renames classes: `{"n01": "tench"}`. Any disagreement with the dataset gives a warning.
     method, backbone, epsilon, public: as in `init`. name, callback, verbose, changes: as in `run`.
@@ -47,6 +50,7 @@ def train(
     The images are copied to `python/` in QUORATE_CACHE, and stay there. Raises what `init` and `run` raise.
     """
     logs.set_up_library()
+    from quorate.api.central_test import copied_test  # noqa: PLC0415
     from quorate.api.dataset_copy import copy_datasets, refuse_other_copy  # noqa: PLC0415
     from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
 
@@ -56,8 +60,9 @@ def train(
         raise ConfigError("classes is neither a list nor a dict", hint="pass names, as in classes=['cat', 'dog']")
     training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
     table, choices = copy_datasets(owners, classes, settings.read().cache)
+    training = replace(training, test=copied_test(test, classes, settings.read().cache))
     if name is not None:
-        refuse_other_copy(str(name), table, settings.read())
+        refuse_other_copy(str(name), [table, *([training.test.path] if training.test else [])], settings.read())
     proposal = _propose(table, None, choices, training, fields=False, verbose=bool(verbose), edit=for_datasets)
     experiment = experiment_dict.as_dict(proposal) | {"name": "python"}
     for warning in _replaced_arguments(training, changes):
@@ -81,6 +86,7 @@ def init(
     backbone: str | None = None,
     epsilon: float | None = None,
     public: str | Path | None = None,
+    test: str | Path | None = None,
     defaults: str = "0.4",
     html: str | Path | None = None,
     fields: bool = False,
@@ -94,15 +100,18 @@ def init(
     unknown: what [unknown labels](../data.md#unknown-labels) mean: "absent", or `{"uncertain": "present"}`.
     method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
     public: a folder of unlabelled images of no owner, for "fedmd", "feddf" and "perada".
+    test: a folder or a table with one [central test set](../data.md#one-test-set-for-all) for all owners.
     defaults: "0.38" gives what `quorate init` writes, and "0.4" spells the settings out. epsilon: a privacy budget,
     which implies "0.38". verbose: print what was found on stderr. fields: list them too. Raises DataError, ConfigError.
     """
     logs.set_up_library()
+    from quorate.api.central_test import named_test  # noqa: PLC0415
     from quorate.discovery.reading import Choices  # noqa: PLC0415
     from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
 
     choices = Choices.checked(layout, exclude, columns, root, encoding, classes=rename, roles=roles, unknown=unknown)
     training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
+    training = replace(training, test=named_test(test))
     proposal = _propose(images, html, choices, training, fields=fields, verbose=verbose)
     for warning in _replaced_arguments(training, {}):
         print_warning(warning)
