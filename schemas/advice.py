@@ -8,7 +8,7 @@ A terminal shows `--name`, and Python shows `name`. The surfaces are the termina
 
 import json
 import shlex
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from itertools import chain
@@ -75,7 +75,7 @@ class Command(Advice):
     """A call of `quorate`, such as `Command("site invite", name)` or `Command("run", Flag("resume", run))`."""
 
     def __new__(cls, name: str, *arguments: object) -> Self:
-        """arguments: flags, and other words, which are quoted for the shell where they need it. "" is left out."""
+        """arguments: flags and other words. Words are quoted for the shell, unless they are `Advice`."""
         words = (word.parts if isinstance(word, Flags) else (word,) for word in arguments if word != "")
         return super().__new__(cls, name, *chain.from_iterable(words))
 
@@ -177,6 +177,15 @@ def has_flag(text: str) -> bool:
     """Whether a text names a flag."""
     parts = text.parts if isinstance(text, Advice) else ()
     return isinstance(text, Flag) or any(has_flag(part) for part in parts if isinstance(part, str))
+
+
+def edited(text: str, edit: Callable[[str], str]) -> str:
+    """Apply a function to a text. In advice, it gets only the words between the values."""
+    if not isinstance(text, Advice):
+        return edit(text)
+    if isinstance(text, Flag | Flags | Command):
+        return text
+    return type(text)(*(edited(part, edit) for part in text.parts))
 
 
 def joined(separator: str, texts: Iterable[str]) -> str:

@@ -6,7 +6,7 @@ A worker's invalid input is not an error: it is recorded as `quorate.schemas.mes
 from collections.abc import Iterable
 from typing import Self
 
-from quorate.schemas.advice import Advice, joined
+from quorate.schemas.advice import edited, joined
 
 
 class QuorateError(Exception):
@@ -28,10 +28,12 @@ class QuorateError(Exception):
 
 def _encodable(text: str) -> str:
     """A file name may contain bytes that are not text, and a message must fit into JSON and on a terminal."""
-    escaped = text.encode(errors="backslashreplace").decode()
-    if escaped == text:
-        return text
-    return Advice(*map(_encodable, text.parts)) if type(text) is Advice else escaped
+    kept = edited(text, _escaped)
+    return kept if _escaped(kept) == kept else _escaped(text)  # a flag itself may name such a file
+
+
+def _escaped(text: str) -> str:
+    return text.encode(errors="backslashreplace").decode()
 
 
 class ConfigError(QuorateError):

@@ -23,10 +23,11 @@ MOST_NAMES = 12
 _WORD = r"(?:(?<![\w'])'[^']*'(?!\w)|\S)+"
 """A word, or what the shell takes as one."""
 _ARGUMENT = re.compile(rf"(?:--[\w-]+ +(?!-))?{_WORD}")
-_PROGRAM = r"(?:quorate|(?:[A-Z]+=\S+ )?docker compose) [a-z-]"
-_COMMAND = rf"\(?{_PROGRAM}(?:'[^']*'|.)*?(?:[;,.:)](?= )|(?= or | \()|$)"
+_COMPOSE = "docker compose"
+"""A command of Compose is never broken, because its logs put a prefix before each line."""
+_COMMAND = rf"\(?(?:quorate|(?:[A-Z]+=\S+ )?{_COMPOSE}) [a-z-](?:'[^']*'|.)*?(?:[;,.:)](?= )|(?= or | \()|$)"
 _PIECE = re.compile(rf"\(?`[^`]*`\S*|{_COMMAND}|\(?--[\w-]+ {_WORD}|\S+(?: [±=<] \S+| %\S*)*")
-_LONG_COMMAND = re.compile(rf" *{_PROGRAM}")
+_LONG_COMMAND = re.compile(r" *quorate [a-z]")
 
 
 def percent(value: float | None, unit: str = " %") -> str:
@@ -125,7 +126,7 @@ def _pieces(text: str, room: int) -> list[str]:
     pieces: list[str] = []
     for piece in _PIECE.findall(text):
         is_command = _LONG_COMMAND.match(piece) and pieces and pieces[-1].endswith(":")
-        pieces += [piece] if is_command or cell_len(piece) <= room else piece.split()
+        pieces += [piece] if is_command or _COMPOSE in piece or cell_len(piece) <= room else piece.split()
     return pieces
 
 

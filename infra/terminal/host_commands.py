@@ -15,6 +15,8 @@ import re
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 
+import click
+
 from quorate.schemas.advice import TERMINAL, Surface, caller, render
 from quorate.schemas.errors import SettingsError
 
@@ -95,3 +97,14 @@ def spelled(text: object) -> str:
     """A text or an error as its reader needs it: for the Python function that is running, or else for this host."""
     surface = _host if caller() is TERMINAL else caller()
     return render(text if isinstance(text, str) else str(text), surface)
+
+
+def spell_help(command: click.Command) -> None:
+    """Give the help of a command and of its subcommands the host's commands. Docstrings cannot hold values."""
+    command.help = command.help and render(command.help, _host)
+    command.epilog = command.epilog and render(command.epilog, _host)
+    for option in command.params:
+        if isinstance(option, click.Option):
+            option.help = option.help and render(option.help, _host)
+    for inner in getattr(command, "commands", {}).values():
+        spell_help(inner)

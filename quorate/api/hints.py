@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from quorate.schemas.advice import TERMINAL, Flag, Surface, called_from, caller, render
+from quorate.schemas.advice import Advice, Flag, Surface, called_from, caller, render
 from quorate.schemas.errors import QuorateError
 
 ARGUMENTS = {"column": "columns", "role": "roles", "share": "shares", "data": "site", "text": "texts"}
@@ -41,7 +41,11 @@ class Python(Surface):
     def command(self, name: str, arguments: tuple[object, ...]) -> str:
         """Spell a command as a call."""
         flags = _flags(arguments)
-        words = [str(word) for word in arguments if not isinstance(word, Flag)]
+        words = [
+            render(word, self) if isinstance(word, Advice) else str(word)
+            for word in arguments
+            if not isinstance(word, Flag)
+        ]
         if name == "run" and (run := flags.get("resume") or flags.get("name")):
             return f"the same call with name={run!r}"
         if name in METHODS and words and flags.keys() <= METHODS[name] | OF_LOAD:
@@ -73,10 +77,8 @@ class Datasets(Python):
         self._items = items
 
     def flag(self, name: str, value: object) -> str:
-        """Spell a flag as an argument of `train`, or as a key of the items."""
-        if name == "rename":
-            return _argument("classes", value)
-        return super().flag(name, value)
+        """Spell a flag as an argument of `train`."""
+        return _argument("classes", value) if name == "rename" else super().flag(name, value)
 
     def choose(self, terminal: str, python: str, datasets: str) -> str:
         """Pick the wording for datasets."""
@@ -89,9 +91,6 @@ class Datasets(Python):
         folder = "|".join(map(re.escape, self._folders))
         text = re.sub(rf"(?:{folder})?([\w.-]+/\w\w/[\w-]+\.\w+)", lambda path: self._items.get(path[1], path[0]), text)
         return re.sub(rf"(?:{folder})?{re.escape(self._table)}(: row \d+)?", "the data", text)
-
-
-PYTHON = Python()
 
 
 def _flags(arguments: tuple[object, ...]) -> dict[str, Any]:
@@ -193,19 +192,27 @@ FOR_DATASETS = {
 
 
 @contextmanager
-def python_hints(surface: Surface = PYTHON) -> Iterator[None]:
-    """Spell for Python what the block prints, and the error that it raises. In nested blocks, the outer one counts."""
-    if caller() is not TERMINAL:
+def python_hints(kind: type[Python] = Python) -> Iterator[None]:
+    """Spell for Python what the block prints, and the error that it raises. `run` within `train` keeps its surface."""
+    if isinstance(caller(), kind):
         yield
         return
+    surface = kind()
     with called_from(surface):
         try:
             yield
         except QuorateError as error:
-            error.message = render(error.message, surface)
-            error.hint = for_python(render(error.hint, surface))
-            error.args = (error.message,)
+            for own in (error, *getattr(error, "others", ())):
+                own.message = render(own.message, surface)
+                own.hint = for_python(render(own.hint, surface))
+                own.args = (own.message,)
             raise
+
+
+def name_items(table: Path, items: Mapping[str, str]) -> None:
+    """Let `train` name its items from now on, in place of the files of their copy. See `Datasets.learn`."""
+    if isinstance(surface := caller(), Datasets):
+        surface.learn(table, items)
 
 
 def for_python(text: str) -> str:

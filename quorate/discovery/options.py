@@ -1,6 +1,5 @@
 """What a user may add to `quorate init` to choose a reading, and the error that asks for it."""
 
-import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -8,14 +7,19 @@ from typing import Self, TypeVar
 
 from quorate.data.reading.unknown_labels import short_form
 from quorate.discovery.reading import Choices, Reading
+from quorate.schemas.advice import Advice, Command, Flag, Flags, joined
 from quorate.schemas.errors import DataError
 
 C = TypeVar("C", bound=Choices)
 
+GIVE_GROUPS = "give the items of one patient or scene the same `group`"
+NO_SPLIT = "pass the items without a split, and Quorate makes one"
+"""The advice on groups and splits for a caller who has passed datasets, and so cannot give roles."""
+
 
 @dataclass(frozen=True)
 class Option(Choices):
-    """Further choices, which print as a command line. table: what to read in place of the folder."""
+    """Further choices, which print as flags or arguments. table: what to read in place of the folder."""
 
     table: Path | None = None
 
@@ -41,19 +45,26 @@ class Option(Choices):
             unknown_labels={**choices.unknown_labels, **self.unknown_labels},
         )
 
+    @property
+    def advice(self) -> Advice:
+        """The flags, and the command if it names a table."""
+        values = {
+            "layout": self.layout,
+            "column": self.columns,
+            "rename": self.classes,
+            "exclude": self.exclude,
+            "role": self.roles,
+            "encoding": self.encoding,
+            "unknown": short_form(self.unknown_labels),
+        }
+        flags = [Flag(name, value) for name, value in values.items() if value]
+        return Command("init", self.table, *flags) if self.table else Flags(*flags)
+
     def __str__(self) -> str:
-        words = ["quorate", "init", str(self.table)] if self.table else []
-        words += [word for text in self.layout for word in ("--layout", text)]
-        words += [word for role, name in self.columns.items() for word in ("--column", f"{role}={name or ''}")]
-        words += [word for old, new in self.classes.items() for word in ("--rename", f"{old}={new}")]
-        words += [word for text in self.exclude for word in ("--exclude", text)]
-        roles = (f"{role}={name}" for role, names in self.roles.items() for name in names or [""])
-        words += [word for text in roles for word in ("--role", text)]
-        words += ["--encoding", self.encoding] if self.encoding else []
-        meanings = short_form(self.unknown_labels)
-        texts = [meanings] if isinstance(meanings, str) else [f"{kind}={own}" for kind, own in meanings.items()]
-        words += [word for text in texts for word in ("--unknown", text)]
-        return shlex.join(words)
+        return str(self.advice)
+
+    def __format__(self, spec: str) -> str:
+        return format(self.advice, spec)
 
 
 Answer = tuple[Option, str]
@@ -70,4 +81,4 @@ class Question(DataError):
 
 def either(answers: Sequence[Answer]) -> str:
     """The answers as the hint of an error."""
-    return " or ".join(f"{option} ({gives})" if gives else str(option) for option, gives in answers)
+    return joined(" or ", (option.advice + (f" ({gives})" if gives else "") for option, gives in answers))

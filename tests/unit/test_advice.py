@@ -6,7 +6,7 @@ import pickle
 
 import pytest
 
-from quorate.api.hints import PYTHON, Datasets, python_hints
+from quorate.api.hints import Datasets, Python, python_hints
 from quorate.infra.terminal.host_commands import HostCommands
 from quorate.schemas.advice import Command, Either, Flag, Flags, Wording, joined, render
 from quorate.schemas.errors import ConfigError
@@ -29,7 +29,7 @@ HOST = HostCommands.parse(RULES, ["run", "runs"])
     ],
 )
 def test_a_value_is_spelled_for_the_terminal_and_for_python(advice, terminal, python):
-    assert ("add " + advice + ".", render("add " + advice + ".", PYTHON)) == (f"add {terminal}.", f"add {python}.")
+    assert ("add " + advice + ".", render("add " + advice + ".", Python())) == (f"add {terminal}.", f"add {python}.")
 
 
 @pytest.mark.parametrize(
@@ -47,18 +47,18 @@ def test_a_host_spells_a_command_by_the_first_rule_that_fits(advice, shown):
 
 def test_a_wording_falls_back_to_the_one_before_it():
     advice = joined("; ", [Wording("a", python="b"), Wording(Flag("root"), datasets="c")])
-    assert [advice, render(advice, PYTHON), render(advice, Datasets())] == ["a; --root", "b; root=", "b; c"]
+    assert [advice, render(advice, Python()), render(advice, Datasets())] == ["a; --root", "b; root=", "b; c"]
 
 
 def test_copies_keep_the_values_and_json_gets_the_spelling_of_the_terminal():
     advice = "add " + Flag("onnx")
     for twin in (copy.deepcopy(advice), pickle.loads(pickle.dumps(advice))):
-        assert render(twin, PYTHON) == "add onnx=True"
+        assert render(twin, Python()) == "add onnx=True"
     with python_hints():
         assert json.dumps(advice) == '"add --onnx"'
 
 
 def test_an_error_that_leaves_python_has_plain_strings_and_the_outer_call_spells_them():
-    with pytest.raises(ConfigError) as caught, python_hints(Datasets()), python_hints():
+    with pytest.raises(ConfigError) as caught, python_hints(Datasets), python_hints():
         raise ConfigError("a\udcfc " + Flag("onnx"), hint=Wording("a", "b", "c"))
     assert type(caught.value.hint) is str and str(caught.value) == "a\\udcfc onnx=True (c)"
