@@ -24,6 +24,7 @@ from quorate.orchestrator.experiment.starting_model import split_warnings
 from quorate.orchestrator.service.follower import obstacle
 from quorate.orchestrator.service.spool import Ending, Spool, Submission
 from quorate.orchestrator.service.supervisor import Supervisor
+from quorate.schemas.advice import TERMINAL
 from quorate.schemas.errors import ConfigError, DataError, SettingsError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.splits import SplitChanges
@@ -72,6 +73,8 @@ def test_a_name_of_the_user_is_no_command(text, escape):
 def test_data_and_the_folder_of_the_user_are_printed_as_they_are(words, folder, monkeypatch, capsys):
     monkeypatch.setenv("QUORATE_COMMANDS", RULES)
     monkeypatch.setenv("HOST_FOLDER", folder)
+    monkeypatch.setattr("quorate.infra.terminal.host_commands._host", TERMINAL)  # these two are restored afterwards
+    monkeypatch.setattr("quorate.cli.app.quorate.epilog", None)
     with monkeypatch.context() as patch:
         for name, value in (("argv", ["quorate", *words]), ("stdout", sys.stdout), ("stderr", sys.stderr)):
             patch.setattr(sys, name, value)
