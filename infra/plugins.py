@@ -17,6 +17,7 @@ from pydantic_core import PydanticSerializationError
 
 from quorate.old_folders import former_names
 from quorate.old_paths import old_folders, renamed
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import PluginError, QuorateError
 from quorate.schemas.input_parsing import Location, Spelling, parse_input
@@ -50,7 +51,11 @@ def load(package: str, choice: Choice, *, allowed: Collection[str] | None = None
     for name in getattr(created, "needs_consent", ()):
         if allowed is not None and name not in allowed:
             action, key = ("sends images to", "endpoints") if "://" in name else ("loads", "plugins")
-            hint = f"if you trust it, list it under `{key}:` in site.yaml, or pass it to the command with --plugin"
+            hint = advise(
+                "if you trust it, list it under `{}:` in site.yaml, or pass it to the command with {}",
+                key,
+                Flag("plugin"),
+            )
             raise PluginError(f"{choice.name} {action} {name[:300]!r} and has no consent for that here", hint=hint)
     return created
 

@@ -20,9 +20,10 @@ from quorate.infra.settings import REDIS, Settings
 from quorate.infra.state_store.redis_sentinel import primary_of
 from quorate.infra.state_store.redis_state import client, connect, key, store_errors
 from quorate.infra.state_store.state import claim_name
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import SettingsError, StoreUnavailable
 
-BY_HAND = "`quorate site acl` prints the users for its configuration"
+BY_HAND = Command("site acl").quoted + " prints the users for its configuration"
 
 
 class RedisUsers:
@@ -31,7 +32,7 @@ class RedisUsers:
     def __init__(self, settings: Settings, notify: Notify) -> None:
         """Raises SettingsError, StoreError; so do the methods."""
         if urlsplit(settings.state).scheme not in REDIS:
-            hint = "set them as for `quorate run`"
+            hint = "set them as for " + Command("run").quoted
             raise SettingsError("this command needs Redis URLs in QUORATE_BUS and QUORATE_STATE", hint=hint)
         self.notify = notify
         self._bus, self._state = connect(settings.bus_url, variable="QUORATE_BUS"), connect(settings.state_url)

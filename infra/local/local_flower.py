@@ -13,6 +13,7 @@ import urllib3
 
 from quorate.infra import flower_settings
 from quorate.infra.local.child_process import Child, start, wait_for
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import SettingsError, StoreError
 
 USER, PORT = "ops", 5555
@@ -32,8 +33,8 @@ def prepare(folder: Path) -> tuple[int, str]:
     given = flower_settings.variables()
     flower_settings.check(given)
     if given.get("unix_socket"):
-        hint = "unset FLOWER_UNIX_SOCKET, or start a second one with `quorate flower`"
-        raise SettingsError("`quorate up` serves Celery Flower only on a port", hint=hint)
+        hint = "unset FLOWER_UNIX_SOCKET, or start a second one with " + Command("flower").quoted
+        raise SettingsError(Command("up").quoted + " serves Celery Flower only on a port", hint=hint)
     flower_settings.is_new_setup(folder / DATABASE)  # only now can that be seen
     is_protected = flower_settings.protects_metrics(_metrics_choice(), folder / DATABASE)
     return given.get("port", PORT), flower_settings.OPEN_METRICS if is_protected is None else ""

@@ -14,6 +14,7 @@ from quorate.infra.disk.file_status import exists, matching
 from quorate.infra.local.weed_volumes import BUCKET, RunningWeed, erase_deleted
 from quorate.infra.settings import Settings
 from quorate.infra.site_access import UP_FOLDER, read_environment
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import StoreError
 
 
@@ -61,7 +62,9 @@ class OwnServers:
 
         file = self.folder / WEED_FILE
         if not exists(file):
-            raise StoreError("the `quorate up` that runs is of an earlier release, and must be started again")
+            raise StoreError(
+                advise("the `{}` that runs is of an earlier release, and must be started again", Command("up"))
+            )
         return RunningWeed.model_validate_json(file.read_bytes())
 
 

@@ -22,6 +22,7 @@ from typing import BinaryIO
 from quorate.infra.disk.file_status import exists, matching
 from quorate.infra.network.server_readiness import Notify, ignore
 from quorate.infra.queues.bus import LONGEST_S
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import StoreError
 
@@ -70,7 +71,9 @@ def erase_deleted(data: Path, weed: RunningWeed, *, has_writers: bool, now: floa
         for number, file in volumes.items():
             _compact(shell, number, file)
     if not is_marked and has_writers:
-        hint = "repeat this command when that upload has ended; if none is under way, restart `quorate up` first"
+        hint = advise(
+            "repeat this command when that upload has ended; if none is under way, restart `{}` first", Command("up")
+        )
         raise StoreError(
             "some chunks belong to no object, and an unfinished run may still be uploading them", hint=hint
         )
@@ -90,7 +93,14 @@ def repair_volumes(data: Path, notify: Notify = ignore) -> None:
             _cut_unanswered_write(volume)
     lost = {volume.name: size - volume.stat().st_size for volume, size in sizes.items()}
     if cuts := ", ".join(f"{count:,} bytes from {name}" for name, count in lost.items() if count):
-        notify(f"repaired unfinished writes in {data}: cut {cuts}. After a power cut, check runs with `quorate audit`.")
+        notify(
+            advise(
+                "repaired unfinished writes in {}: cut {}. After a power cut, check runs with `{}`.",
+                data,
+                cuts,
+                Command("audit"),
+            )
+        )
 
 
 def _finish_compactions(data: Path) -> None:

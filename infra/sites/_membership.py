@@ -10,6 +10,7 @@ import structlog
 
 from quorate.infra.sites import joining
 from quorate.infra.sites.invitation import Invitation
+from quorate.schemas.advice import joined
 from quorate.schemas.errors import DataError, QuorateError
 
 EVERY_S = 10.0
@@ -36,7 +37,7 @@ def while_member(credentials: Invitation) -> Iterator[None]:
         yield
     except DataError as e:
         e.exit_code = 1
-        e.hint = "; ".join(filter(None, ("is the disk with the images mounted?", e.hint)))
+        e.hint = joined("; ", filter(None, ("is the disk with the images mounted?", e.hint)))
         raise
     finally:
         finished.set()

@@ -13,6 +13,7 @@ from quorate.infra.access.keyring import Member, read_keyring
 from quorate.infra.disk.file_status import exists
 from quorate.infra.disk.files import read_whole, write_whole
 from quorate.infra.sites.address import PublicAddress, public_address
+from quorate.schemas.advice import Command, joined
 from quorate.schemas.base import digest
 from quorate.schemas.errors import ConfigError
 
@@ -43,8 +44,8 @@ def move_warning(keys: Path) -> str:
     if not stale:
         return ""
     what = "CA" if {old.address for old in stale.values()} == {address.address} else "address"
-    commands = "".join(f"\n  quorate site invite {name}" for name in stale)
-    return f"warning: the coordinator's {what} has changed. Send a new invitation to each of these:{commands}"
+    commands = joined("", ("\n  " + Command("site invite", name) for name in stale))
+    return f"warning: the coordinator's {what} has changed. Send a new invitation to each of these:" + commands
 
 
 def _members(keys: Path) -> dict[str, Member]:

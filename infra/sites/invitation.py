@@ -13,6 +13,7 @@ from quorate.infra.disk.files import write_whole
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.network.tls import ca_certificate
 from quorate.infra.settings import Endpoint, redis_url
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.base import Frozen, Name
 from quorate.schemas.errors import ConfigError
 
@@ -60,15 +61,16 @@ class Invitation(Frozen):
 
 def join_command(site: str, role: Role) -> str:
     """What the owner of an invitation types."""
-    return f"quorate join {site}.invitation" + (" IMAGES" if role == "site" else "")
+    return Command("join", f"{site}.invitation") + (" IMAGES" if role == "site" else "")
 
 
 def read_invitation(path: Path) -> Invitation:
     """The invitation in a file. Raises ConfigError, which shows nothing of the content."""
     if not is_file(path):
-        raise ConfigError(f"there is no file {path}", hint="name the invitation first: quorate join INVITATION IMAGES")
+        hint = "name the invitation first: " + Command("join", "INVITATION", "IMAGES")
+        raise ConfigError(f"there is no file {path}", hint=hint)
     try:
         return Invitation.model_validate(read_mapping(path))
     except (ValidationError, ConfigError):
-        hint = "copy it from the coordinator again; `quorate site invite NAME` writes one there"
+        hint = advise("copy it from the coordinator again; `{}` writes one there", Command("site invite", "NAME"))
         raise ConfigError(f"{path} is not a complete invitation", hint=hint) from None

@@ -21,6 +21,7 @@ from quorate.orchestrator.experiment import fold_rules, starting_model
 from quorate.orchestrator.experiment.estimate import Estimate, Shapes, Tower, estimate
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy.key_holder_client import invited_limit
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import Description
@@ -103,7 +104,7 @@ def too_large_to_unmask(plan: Plan, shapes: Shapes, key_holder: str) -> ConfigEr
     smaller = _cheaper(plan.experiment) or ("name fewer candidates" if shapes.targets else "train a smaller adapter")
     return ConfigError(
         f"a masked update has {-(-size >> 20)} MiB, but an invited key holder takes at most {limit >> 20} MiB",
-        hint=f"{smaller}, or use `quorate key-holder serve`",
+        hint=f"{smaller}, or use " + Command("key-holder serve").quoted,
     )
 
 

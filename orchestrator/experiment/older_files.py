@@ -9,6 +9,7 @@ from math import ceil
 from quorate.learning.method import Traits
 from quorate.orchestrator.experiment.draft import Change, Draft, with_rounds
 from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
+from quorate.schemas.advice import Flag, Wording, advise
 from quorate.schemas.base import without_params
 from quorate.schemas.experiment import Experiment, with_default, with_values
 from quorate.schemas.rounds import COUNTS, FLOOR, Rounds, counts_for
@@ -37,7 +38,8 @@ def drop_backbone_params(draft: Draft) -> Iterator[Change]:
     of_init = (name for name, value in backbone.params.items() if value in WRITTEN_BY_INIT.get(name, ()))
     dropped = (name for name in of_init if not draft.is_overridden(f"model.backbone.params.{name}"))
     changed = with_values(e, {"model.backbone": without_params(backbone, *dropped)})
-    yield Change(changed, "it was written for another backbone", "leave it out, or pass it with --set too")
+    cure = advise("leave it out, or pass it {} too", Wording("with " + Flag("set"), python="as an argument"))
+    yield Change(changed, "it was written for another backbone", cure)
 
 
 def raise_protected_quorum(draft: Draft) -> Iterator[Change]:
@@ -45,7 +47,7 @@ def raise_protected_quorum(draft: Draft) -> Iterator[Change]:
     e = draft.experiment
     if not (e.has_method_defaults or draft.is_overridden("rounds.quorum")):
         raised = with_protected_quorum(e)
-        cure = f"write {raised.rounds.quorum}, or insist with --set rounds.quorum={e.rounds.quorum}"
+        cure = f"write {raised.rounds.quorum}, or insist with " + Flag("set", {"rounds.quorum": e.rounds.quorum})
         yield Change(raised, "so few owners must all answer with masks or privacy", cure)
 
 

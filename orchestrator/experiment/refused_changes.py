@@ -7,6 +7,7 @@ from quorate.orchestrator.experiment.draft import is_within, leaves
 from quorate.orchestrator.experiment.loader import normalised
 from quorate.orchestrator.privacy.budget import another_run
 from quorate.orchestrator.storage import more_versions
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.privacy import PrivacySpent
@@ -26,10 +27,11 @@ def refusal(run: str, known: Experiment, asked: Experiment, spent: PrivacySpent 
     keys = changed_keys(known, asked.continuing(known))
     message = f"run {run} exists with another experiment" + (f", which differs in {listed(keys)}" if keys else "")
     if not (privacy := known.privacy):
-        return ConfigError(message, hint="choose another --name")
+        return ConfigError(message, hint="choose another " + Flag("name"))
     used = f"has spent {spent}" if spent else f"spends up to epsilon {privacy.epsilon:g}"
     cost = another_run(privacy, asked.privacy, spent, at_sites=bool(known.sites))
-    return ConfigError(f"{message}: it {used}{_why_fixed(known, asked, keys)}", hint=f"with another --name, {cost}")
+    hint = advise("with another {}, {}", Flag("name"), cost)
+    return ConfigError(f"{message}: it {used}{_why_fixed(known, asked, keys)}", hint=hint)
 
 
 def cost_of_repeating(experiment: Experiment, spent: PrivacySpent | None) -> str:

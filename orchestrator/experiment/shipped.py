@@ -7,6 +7,7 @@ from pathlib import Path
 
 import quorate
 from quorate.infra.disk.file_status import resolve
+from quorate.schemas.advice import Command
 
 NAMES = {"pacs_hub": "pacs", "pacs": "pacs_folder"}
 """Experiments that are not called like their file."""
@@ -38,7 +39,7 @@ def as_text() -> str:
     about = {name: _first_sentence(file) for name, file in files.items()}
     current = [f"{name:13} {text}" for name, text in about.items() if text != OLDER]
     older = ", ".join(name for name, text in about.items() if text == OLDER)
-    advice = f"quorate run NAME runs one; their files are in {files['demo'].parent}"
+    advice = Command("run", "NAME") + f" runs one; their files are in {files['demo'].parent}"
     return "\n".join([*current, "", f"with older defaults: {older}", "", advice])
 
 

@@ -13,6 +13,7 @@ from quorate.learning.model_design import METHODS, designs
 from quorate.orchestrator.experiment import starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage.run_folder import present_name
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import PluginError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import ALL
@@ -45,7 +46,11 @@ class Differences:
             return f"this run lacks the inner blocks of run {facts.run}"
         if changes := "; ".join(self._of_features()):  # an evaluation has no time to encode the images both ways
             run = present_name(facts, Path(str(self.experiment.start_from)))
-            return f"the backbone's {changes} (compare on new images with `quorate evaluate --against {run}`)"
+            return advise(
+                "the backbone's {} (compare on new images with `{}`)",
+                changes,
+                Command("evaluate", Flag("against", run)),
+            )
         groups = {client: assignment.get(client) or self.method.adapter_of(client) for client in facts.groups}
         if len(by_group(self.adapter)) > 1 and not (groups and groups == facts.groups):
             return f"version 0 lacks the variants of run {facts.run}"

@@ -119,7 +119,7 @@ def _check_models(changed: Places, moved: Experiment, setting: Setting, commits:
 def _refusal(known: Experiment, moved: Experiment, commits: Commits, cause: str) -> ConfigError:
     usual = refused_changes.refusal(commits.run, known, moved, runs.spent_so_far(commits) if known.privacy else None)
     message = f"{usual.message}; at {listed(list(_changed(known, moved).values()))}, {cause}"
-    return ConfigError(message, hint=usual.hint if known.privacy else f"restore its files, or {usual.hint}")
+    return ConfigError(message, hint=usual.hint if known.privacy else "restore its files, or " + usual.hint)
 
 
 def _store(runtime: Runtime, commits: Commits, moved: Experiment) -> None:

@@ -18,6 +18,7 @@ from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.places import in_project
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report, stored_report
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError, NameClash, StoreError
 from quorate.schemas.experiment import Experiment
@@ -100,7 +101,8 @@ def refuse_renamed(runtime: Runtime, name: str) -> None:
     path = FOLDER / name / REPORT
     if exists(path) and (began_as := stored_report(path).run) != name and not runs.exists(runtime, name):
         message = f"{path.parent} is a renamed or copied result of run {began_as}, so it cannot go on under this name"
-        raise ConfigError(message, hint=f"train on from its model with another --name and --set start_from={name}")
+        hint = advise("train on from its model with another {} and {}", Flag("name"), Flag("set", {"start_from": name}))
+        raise ConfigError(message, hint=hint)
 
 
 def numbered(name: str) -> Iterator[str]:
@@ -108,7 +110,7 @@ def numbered(name: str) -> Iterator[str]:
     yield name
     for number in range(2, MAX_NUMBER):
         yield f"{name[:58]}-{number}"  # 64 characters at most
-    raise ConfigError(f"there are too many runs called {name}", hint="choose a --name")
+    raise ConfigError(f"there are too many runs called {name}", hint="choose a " + Flag("name"))
 
 
 def _is_free(runtime: Runtime, name: str) -> bool:

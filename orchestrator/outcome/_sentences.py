@@ -6,6 +6,7 @@ from math import inf, sqrt
 from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome import weak_classes
 from quorate.orchestrator.outcome._topics import Topic, earlier, topics
+from quorate.schemas.advice import Flag, for_caller
 from quorate.schemas.from_events.measure import measure_of
 from quorate.schemas.report import Report
 from quorate.schemas.scores._paired import Difference
@@ -115,7 +116,7 @@ def _hidden_by_personal_models(report: Report) -> Iterator[str]:
     if far := [name for name in _with_sign(joint, -1) if joint[name].gain <= -_FAR]:
         yield f"the joint model is far worse than the owners' own at {listed(far, MOST_NAMED)}"
         if report.scored_with == "joint":
-            yield Detail("predict and export use the joint model unless you pass --owner")
+            yield Detail(for_caller("predict and export use the joint model unless you pass " + Flag("owner")))
 
 
 def joining(report: Report) -> Iterator[str]:

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from quorate.infra.terminal.formatting import listed, percent
 from quorate.orchestrator.outcome._contradictions import contradictions
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, Detail
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.measure import Measure
 from quorate.schemas.scores import _trust
@@ -17,7 +18,9 @@ NEAR_COPIES = (
     "A near copy is a training image that is much closer to a test image than independent images are to each other, "
     "such as another frame of the same video. The model may recognise the picture instead of its content."
 )
-_COMPARE = "compare a few images of these classes between the owners; quorate review finds single wrong labels"
+_COMPARE = advise(
+    "compare a few images of these classes between the owners; {} finds single wrong labels", Command("review")
+)
 
 
 def trust_at(evaluations: Evaluations, version: int) -> Trust | None:

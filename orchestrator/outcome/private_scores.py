@@ -6,6 +6,7 @@ from math import ceil, floor
 from quorate.infra.terminal.formatting import counted, listed, percent
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, Detail
 from quorate.orchestrator.outcome.weak_classes import is_weak
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.report import Report
 from quorate.schemas.scores.noisy import NoisyCounts, NoisyScores, NoisyShare
@@ -18,7 +19,7 @@ MEANING = (
 WIDEST = 0.8
 """A share with a wider interval says nothing, and is not shown."""
 UNKNOWN = "unknown"
-ASK_SITES = "before you use it, ask each site what `quorate runs` shows there"
+ASK_SITES = advise("before you use it, ask each site what `{}` shows there", Command("runs"))
 BALANCE = "a rare class needs method.params.class_weight: balanced, or more images"
 
 

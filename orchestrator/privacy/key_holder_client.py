@@ -10,12 +10,13 @@ import urllib3
 from quorate.infra.network import tls
 from quorate.infra.settings import folder, read
 from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.base import canonical, set_to
 from quorate.schemas.errors import ConfigError, KeyHolderUnavailable, MaskRefused, SettingsError, StoreUnavailable
 from quorate.schemas.privacy import MaskRequest, Terms
 
 TIMEOUT = urllib3.Timeout(connect=3, read=120)
-HINT = "set QUORATE_KEY_HOLDER to the address that `quorate key-holder serve` prints"
+HINT = advise("set QUORATE_KEY_HOLDER to the address that `{}` prints", Command("key-holder serve"))
 
 WIDTH_QUESTION = canonical(MaskRequest(terms=Terms(run="any", length=0, threshold=2, bits=64), seeds=()))
 """A check of no seeds, which a key holder before release 0.38 cannot read."""
@@ -113,7 +114,9 @@ class InvitedKeyHolder(RemoteKeyHolder):
         limit = invited_limit(request.terms.bits)
         if request.terms.length * request.terms.bits // 8 > limit:
             message = f"an invited key holder takes updates of at most {limit >> 20} MiB"
-            hint = "train a smaller adapter, set model.inner_blocks: false, or use `quorate key-holder serve`"
+            hint = advise(
+                "train a smaller adapter, set model.inner_blocks: false, or use `{}`", Command("key-holder serve")
+            )
             raise ConfigError(message, hint=hint)
         super().check(request)
 

@@ -19,6 +19,7 @@ from quorate.infra.terminal.formatting import counted, size
 from quorate.orchestrator.monitoring.actions import COORDINATOR, Action, actions, after_failure
 from quorate.orchestrator.service.spool import Job, Spool
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
+from quorate.schemas.advice import Command, Either, advise
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import WEEK_S
@@ -32,7 +33,7 @@ def obstacle(spool: Spool, job: Job) -> str:
         return ""
     service = spool.service()
     if service is None:
-        return "the service, which does not run (quorate up or quorate service starts it)"
+        return advise("the service, which does not run ({} starts it)", Either(Command("up"), Command("service")))
     if need := service.lacks(job.submission()):
         return str(need)
     if problem := job.problem():

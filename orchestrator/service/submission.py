@@ -19,6 +19,7 @@ from quorate.orchestrator.service.spool import Job, Need, Service, Spool, Submis
 from quorate.orchestrator.storage import _used_names, more_versions
 from quorate.orchestrator.storage.places import in_project
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 
@@ -85,11 +86,11 @@ def _hand_over(job: Job, plan: Plan, need: Need | None) -> str:
 
 def _has_finished(job: Job, plan: Plan) -> str:
     """What becomes of a finished run that gets the same experiment, and how to train more."""
-    said, new_run = "has already finished and trains nothing more", "leave out --name for a new run"
+    said, new_run = "has already finished and trains nothing more", advise("leave out {} for a new run", Flag("name"))
     report = read_report(FOLDER / job.name / REPORT)
     if cost := cost_of_repeating(plan.experiment, report.privacy):
-        return f"{said}. Without --name, {cost}"
-    longer = f"add --set rounds.versions={2 * plan.experiment.rounds.versions}"
+        return advise("{}. Without {}, {}", said, Flag("name"), cost)
+    longer = "add " + Flag("set", {"rounds.versions": 2 * plan.experiment.rounds.versions})
     missing = report.missing
     if not (absent := sorted({one.site for one in missing if one.site and one.never_counted and not one.refused})):
         return f"{said}. To train more, {longer}, or {new_run}"

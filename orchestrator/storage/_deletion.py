@@ -18,6 +18,7 @@ from quorate.infra.runtime import Runtime
 from quorate.orchestrator.storage import keys, run_folder
 from quorate.orchestrator.storage.journal import FILE as JOURNAL
 from quorate.orchestrator.storage.lease import Lease, LeasedBlobs
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import BlobError, ConfigError, LeaseLost, ListingIncomplete, StoreError
 from quorate.schemas.scores._trust import examples_file
 from quorate.workers.governance import _run_files
@@ -90,7 +91,7 @@ def unfinished_runs(blobs: BlobStore) -> list[str]:
 
 def running(run: str) -> ConfigError:
     """The error for a run that a loop owns."""
-    return ConfigError(f"run {run} is running", hint=f"let it end, or stop it with: quorate cancel {run}")
+    return ConfigError(f"run {run} is running", hint="let it end, or stop it with: " + Command("cancel", run))
 
 
 @contextmanager

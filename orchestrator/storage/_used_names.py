@@ -7,6 +7,7 @@ run, and charge the new run to the old budget.
 from pathlib import Path
 
 from quorate.infra.disk.file_status import is_file
+from quorate.schemas.advice import Flag
 from quorate.schemas.errors import ConfigError
 
 FOLDER = Path(".quorate/deleted")
@@ -26,4 +27,5 @@ def has(run: str) -> bool:
 def refuse(run: str) -> None:
     """Raise ConfigError if a deleted run with sites had this name."""
     if has(run):
-        raise ConfigError(f"run {run} was deleted, but its sites still know that name", hint="choose another --name")
+        hint = "choose another " + Flag("name")
+        raise ConfigError(f"run {run} was deleted, but its sites still know that name", hint=hint)

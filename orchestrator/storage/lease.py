@@ -14,6 +14,7 @@ from quorate.infra.clock import poll
 from quorate.infra.object_store.blobs import BlobStore
 from quorate.infra.runtime import CheckedStore
 from quorate.infra.state_store.state import StateStore
+from quorate.schemas.advice import Command, Flag, Wording
 from quorate.schemas.errors import Cancelled, LeaseLost, StoreUnavailable
 from quorate.schemas.messages import BlobRef
 
@@ -39,7 +40,9 @@ class Lease:
     def acquire(self, *, wait_s: float = 0.0) -> None:
         """Take the lease, waiting at most `wait_s` seconds for it. Raises LeaseLost."""
         if not poll(lambda: self.state.acquire(self.run, self.owner, LEASE_S), wait_s, every_s=0.2):
-            raise LeaseLost(f"run {self.run} is owned by another loop", hint="quorate run --resume waits for it")
+            in_python = "wait until it has ended, or choose another name"
+            hint = Wording(Command("run", Flag("resume")) + " waits for it", in_python)
+            raise LeaseLost(f"run {self.run} is owned by another loop", hint=hint)
         self.extended, self._store_is_whole = time.monotonic(), True
 
     def renewal_due(self) -> bool:

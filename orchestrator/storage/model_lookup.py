@@ -24,6 +24,7 @@ from quorate.orchestrator.storage import kept_versions, keys, run_folder, snapsh
 from quorate.orchestrator.storage.journal import read_ends, read_journal
 from quorate.orchestrator.storage.run_folder import ADAPTER, BEST, FOLDER, adapter_in, is_of_run_folder
 from quorate.orchestrator.storage.snapshots import Snapshot, StoredRun
+from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, SettingsError
 from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.short_names import owner_id
@@ -80,7 +81,7 @@ def search(
     """As `find_model`, but None if there is no such model. places: where to look for a run that is not in `runs/`."""
     shortened = _without_suffix(wanted)
     if shortened.best and shortened.version is not None:
-        raise ConfigError("give either a version or --best")
+        raise ConfigError("give either a version or " + Flag("best"))
     run = replace(shortened, run=_run_name(shortened.run))
     for path in (wanted, shortened):
         if not (file := adapter_in(base / os.path.expanduser(path.run))):
@@ -232,7 +233,8 @@ def _at_site(wanted: Wanted) -> Snapshot | None:
     if site is None or not (results := KeptResults(site.private)).versions(wanted.run):
         return None
     if wanted.best:
-        raise ConfigError("only the coordinator knows the best version", hint="ask for its number, and use --version")
+        hint = "ask for its number, and use " + Flag("version")
+        raise ConfigError("only the coordinator knows the best version", hint=hint)
     return kept_versions.snapshot(results, wanted.run, wanted.version, wanted.client)
 
 
@@ -267,7 +269,7 @@ def _best_version(stored: StoredRun) -> int:
 
 
 def _not_found(wanted: Wanted, base: Path) -> ConfigError:
-    name, hint = _without_suffix(wanted).run, "quorate runs lists the runs"
+    name, hint = _without_suffix(wanted).run, Command("runs") + " lists the runs"
     if os.path.isdir(base / os.path.expanduser(name)):
         hint = f"that folder has no {ADAPTER}; {hint}"
     elif site := site_here(wanted.site):

@@ -25,6 +25,7 @@ from quorate.orchestrator.storage.keys import is_run_name
 from quorate.orchestrator.storage.places import BACKBONE, places_of
 from quorate.orchestrator.storage.run_listing import runs_with
 from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.events import DescribedEvent, StartedEvent, facts_of, first
@@ -87,7 +88,8 @@ def save(outcome: Outcome, experiment: Experiment, folder: Path = FOLDER) -> Pat
     if files.read_whole(target / REPORT, LARGEST) == report:
         return target
     if read_ends(target)[:1] != outcome.events[:1] and not _failed_at_start(target):
-        raise ConfigError(f"{target} holds another run of this name", hint="move it away, or choose another --name")
+        hint = "move it away, or choose another " + Flag("name")
+        raise ConfigError(f"{target} holds another run of this name", hint=hint)
     for name, data in _contents(outcome, experiment, report):
         (target / name).parent.mkdir(exist_ok=True)
         files.write_whole(target / name, data)
@@ -193,7 +195,7 @@ def stored_report(path: Path) -> Report:
     try:
         return Report.model_validate_json(files.read_whole(path, LARGEST))
     except FileNotFoundError:
-        raise ConfigError(f"there is no {path}", hint="quorate runs lists what there is") from None
+        raise ConfigError(f"there is no {path}", hint=Command("runs") + " lists what there is") from None
     except (OSError, ValidationError) as e:
         raise ConfigError(f"{path} is not a report: {str(e).splitlines()[0]}") from None
 
@@ -308,7 +310,7 @@ def find_adapter(path: Path, *, needs_run: bool = False) -> Path:
 def find_folder(run: str) -> Path:
     """The folder of a run's result. Raises ConfigError."""
     if not is_of_run_folder(file := find_adapter(Path(run), needs_run=True)):
-        hint = f"{FOLDER}/NAME holds one; quorate runs lists them"
+        hint = advise("{}/NAME holds one; {} lists them", FOLDER, Command("runs"))
         raise ConfigError(f"there is no result of run {run!r} here", hint=hint)
     return file.parent
 

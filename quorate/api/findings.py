@@ -8,6 +8,7 @@ import click
 
 from quorate.infra.terminal.formatting import (
     counted,
+    echo,
     one_line,
     plain,
     print_error,
@@ -16,8 +17,10 @@ from quorate.infra.terminal.formatting import (
     stdout,
     wrapped,
 )
+from quorate.infra.terminal.host_commands import spelled
 from quorate.infra.terminal.status_line import LONG_S, Status
 from quorate.reports.screen import HEIGHT, Step, screen
+from quorate.schemas.advice import Flag
 from quorate.schemas.collected_errors import collect_errors
 from quorate.schemas.errors import ConfigError, DataError, QuorateError
 from quorate.schemas.no_effect import NoEffect
@@ -95,7 +98,7 @@ class Findings:
         for problem in self._sorted_problems()[:MAX_PRINTED]:
             print_error(problem)
         if not self.problems:
-            click.echo(f"# {plain(ready)}")  # a wrapped command could not be copied
+            echo("# " + plain(ready))  # a wrapped command could not be copied
             return 0
         first = f", of which the first {MAX_PRINTED} are shown" if len(self.problems) > MAX_PRINTED else ""
         more = "" if self.complete else "; the check ended early, so repeat it when these are solved"
@@ -104,7 +107,7 @@ class Findings:
 
     def print_short(self, subject: str, steps: Sequence[Step], again: str) -> int:
         """Print one screen; the exit code. steps: if there is no problem. again: the command that has checked."""
-        console, everything = stdout(), f"{again} --verbose"
+        console, everything = stdout(), again + " " + Flag("verbose")
         worries = sorted(self.warnings, key=self._always_shows, reverse=True)
         kept = sum(map(self._always_shows, worries))
         if self.skipped:
@@ -155,4 +158,4 @@ class Findings:
 def _comment(text: str) -> None:
     """Print a comment of YAML. A terminal gets it wrapped."""
     width = stdout().width if sys.stdout.isatty() else sys.maxsize
-    click.echo("\n".join(f"# {line}" for line in wrapped(plain(text), width - len("# "), "  ")))
+    click.echo("\n".join(f"# {line}" for line in wrapped(plain(spelled(text)), width - len("# "), "  ")))

@@ -10,6 +10,7 @@ from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.monitoring.actions import actions
 from quorate.schemas import releases, worker_needs
 from quorate.schemas._site_classes import SiteClasses, lone_class_warnings, overview, unknown_class
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
 from quorate.schemas.experiment import Experiment, Setting
@@ -30,7 +31,7 @@ def check_sites(experiment: Experiment, findings: Findings, *, is_new_run: bool 
     known = {s.name: s for s in site_statuses(environment)}
     sites = sorted(name for name, status in known.items() if status.role == "site")
     for name in sorted(set(experiment.sites) - set(sites)):
-        hint = f"the sites are {', '.join(sites) or 'none'}; `quorate site invite {name}` adds it"
+        hint = advise("the sites are {}; `{}` adds it", ", ".join(sites) or "none", Command("site invite", name))
         findings.problems.append(ConfigError(f"there is no site {name}", hint=hint))
     holder = [environment.key_holder.removeprefix("site:")] if experiment.secure_aggregation else []
     statuses = [known[name] for name in (*experiment.sites, *holder) if name in known]

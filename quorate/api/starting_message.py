@@ -18,6 +18,7 @@ from rich.segment import ControlType
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.terminal.formatting import plain, stderr, wrapped
 from quorate.orchestrator.experiment.shipped import shipped_files
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import ConfigError
 
 
@@ -65,7 +66,10 @@ def _suggestion(path: Path) -> str:
         return f"did you mean {files[similar[0]]}?"
     if similar := get_close_matches(str(path), shipped_files(), n=1):
         return f"did you mean {similar[0]}, which comes with Quorate?"
-    return "give the path of an experiment's YAML file, e.g. mine.yaml; quorate init writes one for a folder of images"
+    return advise(
+        "give the path of an experiment's YAML file, e.g. mine.yaml; {} writes one for a folder of images",
+        Command("init"),
+    )
 
 
 def _summary(document: dict[str, Any], overrides: Iterable[str]) -> str:

@@ -19,7 +19,7 @@ from quorate.cli.compose.host_user import as_container_user, become_owner
 from quorate.cli.options import EXPERIMENT, F
 from quorate.infra import logs
 from quorate.infra.disk.file_status import exists
-from quorate.infra.terminal.formatting import counted, plain, print_warning
+from quorate.infra.terminal.formatting import counted, echo, plain, print_warning
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.run_folder import FOLDER
@@ -104,7 +104,7 @@ def submit(experiment: Path, proposed: Path, host_folder: str, owners_command: s
 
     logs.setup("error")
     copy = (proposed / COPY).read_text(encoding="utf-8") if exists(proposed / COPY) else ""
-    click.echo(runs.submit(experiment, runs.service_of(host_folder, owners_command), Path(copy or data_copy.DATA)))
+    echo(runs.submit(experiment, runs.service_of(host_folder, owners_command), Path(copy or data_copy.DATA)))
 
 
 @steps.command()
@@ -170,7 +170,7 @@ def owners(images: Path, clone: Path, *, host_folder: str, options: str, compose
             owner_folders.refuse_other_folders(images, host_folder, found)
         for owner in found:
             for line in owner_folders.check_images(images, host_folder, owner, reading):
-                click.echo(plain(f"{owner.site}: {line}"))
+                echo(plain(f"{owner.site}: {line}"))
     become_owner(clone)
     has_override = exists(clone / "compose.override.yaml")
     up = owners_file.up_command(compose_files, has_gpus=gpus, has_override=has_override)

@@ -20,6 +20,7 @@ from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.reports._evaluation_text import print_at_sites
+from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import ConfigError, RunFailed
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.messages import VISITORS
@@ -62,7 +63,7 @@ def _run(experiment: Experiment, *, quiet: bool) -> Path:
         try:
             return launcher.launch(experiment, name=None, quiet=quiet)[1]
         except launcher.Interrupted as e:
-            formatting.print_error(f"interrupted; continue with: quorate run --resume {e.run}")
+            formatting.print_error("interrupted; continue with: " + Command("run", Flag("resume", e.run)))
             sys.exit(130)
     plan = submission.checked(experiment, service)
     checked_sites(experiment)

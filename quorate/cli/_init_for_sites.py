@@ -16,10 +16,11 @@ from quorate.infra.disk.file_status import path_from
 from quorate.infra.settings import Settings
 from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced, announced_objective, announced_terms
-from quorate.infra.terminal.formatting import counted, listed, plain, print_lines, stdout
+from quorate.infra.terminal.formatting import counted, echo, listed, plain, print_lines, stdout
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.experiment.preflight import POOL_NEEDED
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.protection import why_all_wait
@@ -58,13 +59,15 @@ def write_experiment(target: Path, training: Training, only: Container[str] = ()
     left_out = [name for name, member in members.items() if name not in joined and member.invited_as != "key-holder"]
     chosen = private.notes(method, has_masks=not no_masks) if private else _method_notes(experiment, method)
     print_lines(stdout(), "\n".join([*chosen, *found, *_notes(experiment, no_masks, left_out)]), wrap=True)
-    click.echo(plain(f"next: quorate check {target}, then quorate submit {target}"))
+    echo(plain(advise("next: {}, then {}", Command("check", target), Command("submit", target))))
 
 
 def _coordinator_settings() -> Settings:
     """Raises ConfigError outside the folder of a coordinator."""
     if (environment := keyed_settings()) is None:
-        hint = "name a folder or a table; only in the folder of `quorate up --public` can it be left out"
+        hint = advise(
+            "name a folder or a table; only in the folder of `{}` can it be left out", Command("up", Flag("public"))
+        )
         raise ConfigError("IMAGES is missing", hint=hint)
     return environment
 
@@ -73,7 +76,7 @@ def _sites_among(joined: Mapping[str, Member], *, is_private: bool) -> list[str]
     """Raises ConfigError if they are too few."""
     sites = [name for name, member in joined.items() if member.invited_as != "key-holder"]
     if not sites:
-        raise ConfigError("no site has joined yet", hint="`quorate site list` shows who is invited")
+        raise ConfigError("no site has joined yet", hint=Command("site list").quoted + " shows who is invited")
     if is_private and len(sites) == 1:
         raise ConfigError(f"{sites[0]} would spend its privacy budget alone", hint="wait until another site has joined")
     return sites
@@ -92,7 +95,9 @@ def _fitted_to_terms(no_masks: str, terms: Mapping[str, SiteTerms]) -> str:
     if len(terms) > 1 and any(own.needs_masks for own in terms.values()):
         return ""
     if not no_masks and (lacking := lacking_enrolment(terms)):
-        return f"the budget of {listed(lacking)} needs an enrolment (`quorate key-holder enrol`, for every site)"
+        return advise(
+            "the budget of {} needs an enrolment (`{}`, for every site)", listed(lacking), Command("key-holder enrol")
+        )
     return no_masks
 
 
@@ -110,13 +115,13 @@ def _notes(experiment: Experiment, no_masks: str, left_out: list[str]) -> Iterat
     model = "{model}:{pretrained}".format_map(params) if "pretrained" in params else params.get("repo")
     if model:
         model = str(model).partition("@")[0]
-        yield f"backbone {model}: each site downloads it, or needs a copy from `quorate weights`"
+        yield f"backbone {model}: each site downloads it, or needs a copy from " + Command("weights").quoted
     yield f"updates are not masked, because {no_masks}" if no_masks else "updates are masked"
     if why := why_all_wait(experiment.model_dump()):
         yield why
     if "inner_blocks" in experiment.model.model_fields_set:
         yield "inner blocks are off, because the key holder would not take the updates of so many classes"
-    cure = "add --epsilon 3" if experiment.objective == "single_label" else "see `quorate list privacy`"
+    cure = "add --epsilon 3" if experiment.objective == "single_label" else "see " + Command("list", "privacy").quoted
     if experiment.method_profile.sums_validation_images:
         yield "the sums show whether an image was used, and its caption; no setting prevents that"
     elif not (experiment.privacy or experiment.public):  # privacy is refused for distillation

@@ -18,6 +18,7 @@ from quorate.infra.libraries import loading_torch
 from quorate.infra.terminal import formatting
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.run_folder import FOLDER
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import ConfigError
 
 
@@ -61,10 +62,11 @@ def adapt(model: str, images: Path, to: Path, keep_shares: bool, shares: tuple[s
     for note in adapted.notes:
         formatting.print_note(note)
     is_also_run = not to.is_absolute() and exists(FOLDER / to)
-    folder = shlex.quote(f"{'./' if is_also_run else ''}{formatting.path_text(to)}")
+    path = f"{'./' if is_also_run else ''}{formatting.path_text(to)}"
+    folder = shlex.quote(path)
     formatting.print_lines(formatting.stdout(), "\n".join([*adapting.summary(adapted), f"wrote {folder}"]), wrap=True)
-    evaluate = f"quorate evaluate {folder} OTHER_LABELLED_IMAGES {formatting.plain(adapted.options)}".rstrip()
-    formatting.print_lines(formatting.stdout(), f"next: {evaluate}\nthen: quorate serve {folder}")
+    evaluate = Command("evaluate", path, "OTHER_LABELLED_IMAGES") + f" {formatting.plain(adapted.options)}".rstrip()
+    formatting.print_lines(formatting.stdout(), advise("next: {}\nthen: {}", evaluate, Command("serve", path)))
 
 
 def _shares(texts: tuple[str, ...]) -> dict[str, float]:

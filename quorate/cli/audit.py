@@ -13,10 +13,12 @@ from quorate.infra import settings
 from quorate.infra.disk.file_status import exists
 from quorate.infra.libraries import loading_torch
 from quorate.infra.runtime import connect_blobs
+from quorate.infra.terminal.formatting import echo
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import FOLDER
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import ConfigError
 
 
@@ -32,7 +34,7 @@ def audit(name: str, as_json: bool) -> None:
     stored = next(iter(commits.blobs.keys(keys.root(name))), None) is not None
     saved = exists(FOLDER / name / "journal.jsonl")
     if not (stored or saved):
-        raise ConfigError(f"there is no run {name!r}", hint="quorate runs lists them")
+        raise ConfigError(f"there is no run {name!r}", hint=Command("runs") + " lists them")
     print_starting(None, quiet=as_json)
     with loading_torch():
         from quorate.orchestrator.audit import auditor  # noqa: PLC0415
@@ -44,6 +46,6 @@ def audit(name: str, as_json: bool) -> None:
     if as_json:
         click.echo(results[0].model_copy(update={"violations": violations}).model_dump_json(indent=2))
     else:
-        click.echo("\n".join(violations) or results[0].line)
+        echo("\n".join(violations) or results[0].line)
     if violations:
         sys.exit(1)

@@ -8,6 +8,7 @@ from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.notices import send_notices_without_loop
 from quorate.orchestrator.storage.outages import warn_once
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import ConfigError
 
 
@@ -37,7 +38,7 @@ def stores_of_open_run(name: str, *, was_submitted: bool) -> Runtime:
     runtime = connect(settings.read(), notify=warn_once)
     stored = set(runtime.blobs.keys(keys.root(name)))
     if not stored and not was_submitted:
-        raise ConfigError(f"there is no run {name!r} in the store", hint="quorate runs lists them")
+        raise ConfigError(f"there is no run {name!r} in the store", hint=Command("runs") + " lists them")
     if not stored or keys.final(name) in stored:
-        raise ConfigError(f"run {name} has already ended", hint=f"quorate report {name}")
+        raise ConfigError(f"run {name} has already ended", hint=Command("report", name))
     return runtime

@@ -28,8 +28,10 @@ from quorate.infra.runtime import connect_worker
 from quorate.infra.settings import Settings, current_worker_key
 from quorate.infra.sites import joining
 from quorate.infra.sites.invitation import Invitation
+from quorate.infra.terminal.formatting import echo
 from quorate.orchestrator.service.spool import Spool
 from quorate.reports.screen import Step
+from quorate.schemas.advice import Command, Flag, joined
 from quorate.schemas.errors import ConfigError, StoreError
 from quorate.workers.governance.site_file import SITE_FILE, is_site_file
 
@@ -64,18 +66,18 @@ def check(experiment: Path | None, overrides: tuple[str, ...], verbose: bool = F
         with loading_torch():
             importlib.import_module("quorate.api.checks")
     findings = Findings(holds_facts=True)
-    arguments = shlex.join([str(experiment), *(word for o in overrides for word in ("--set", o))])
+    arguments = [experiment, *(Flag("set", override) for override in overrides)]
     if is_site:
         _with_weights_beside(click.get_current_context(), None, experiment)
         document, step = "", _check_site(experiment, settings.read(), findings)
     else:
         document, verb = _check_experiment(experiment, overrides, settings.read(), findings)
-        step = Step("run", f"quorate {verb} {arguments}")
+        step = Step("run", Command(verb, *arguments))
     if verbose or not sys.stdout.isatty():
-        ready = f"ready to {step.purpose}: {step.command}"
+        ready = f"ready to {step.purpose}: " + step.command
         sys.exit(findings.print_all(ready, subject=str(experiment), document=document))
-    again = f"quorate check {arguments}"
-    details = Step("see all that can leave" if is_site else "see all facts and settings", f"{again} --verbose")
+    again = Command("check", *arguments)
+    details = Step("see all that can leave" if is_site else "see all facts and settings", again + " --verbose")
     sys.exit(findings.print_short(str(experiment), [step, details], again))
 
 
@@ -87,7 +89,7 @@ def _check_gpu(file: Path | None, overrides: tuple[str, ...]) -> None:
     click.echo("checking the GPU, for at most five minutes ...", err=True)
     with closing(check_gpu(file, overrides)) as lines:
         for line in lines:
-            click.echo(line)
+            echo(line)
 
 
 def _check_experiment(
@@ -126,9 +128,9 @@ def _next_step(path: Path, credentials: Invitation | None, environment: Settings
     if not credentials and not environment.bus.startswith("local:"):
         member = (current_worker_key() or "").partition(":")[0]
         name = "NAME" if member in ("", POOL) else member
-        return Step("join", f"quorate worker --site {name} --data {shlex.quote(str(path))}")
+        return Step("join", Command("worker", Flag("site", name), Flag("data", str(path))))
     steps = [] if resolve(path.parent) == Path.cwd() else [f"cd {shlex.quote(str(path.parent))}"]
-    command = " && ".join([*steps, "quorate join" if credentials else "quorate join INVITATION"])
+    command = joined(" && ", [*steps, Command("join") if credentials else Command("join", "INVITATION")])
     if path.name != SITE_FILE.name:
         command = f"rename the file to {SITE_FILE}, then {command}"
     return Step(f"work as {credentials.site}" if credentials else "join", command)

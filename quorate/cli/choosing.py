@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import click
 
 from quorate.infra.terminal.formatting import plain
+from quorate.infra.terminal.host_commands import spelled
 from quorate.schemas.errors import DataError
 
 if TYPE_CHECKING:
@@ -104,4 +105,4 @@ def _ask(answers: Sequence["Answer"], *, can_choose: bool) -> "Option | None":
 
 
 def _shown(line: str) -> str:
-    return plain(line.replace(f"{os.getcwd()}{os.sep}", ""))
+    return plain(spelled(line).replace(f"{os.getcwd()}{os.sep}", ""))

@@ -8,6 +8,7 @@ from quorate.cli.options import EXPERIMENT, FILE, SET, promise
 from quorate.infra import settings
 from quorate.infra.disk.file_status import exists, is_dir
 from quorate.infra.disk.files import write_whole
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import ConfigError
 
 PICTURES = (".png", ".svg", ".pdf")
@@ -37,7 +38,8 @@ def plot(experiment: Path, out: Path | None, overrides: tuple[str, ...]) -> None
     loader.plan(read)
     owners = preflight.read_owners(read, settings.read()).for_display(read.data)
     if not owners.classes:
-        raise ConfigError("images with captions have no classes to plot", hint="quorate check FILE counts them")
+        hint = Command("check", "FILE") + " counts them"
+        raise ConfigError("images with captions have no classes to plot", hint=hint)
     write_whole(out, label_skew.draw(owners, read.name, out.suffix.lower().removeprefix(".")))
     click.echo(f"wrote {out}: {len(owners.clients)} owners, {len(owners.classes)} classes", err=True)
     if missing := label_skew.missing_letters(owners, read.name):

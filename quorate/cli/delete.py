@@ -31,6 +31,7 @@ from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.places import START, guesses
 from quorate.reports import _descent
 from quorate.reports.run_catalog import RunCatalog
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import BlobError, ConfigError, QuorateError, SettingsError, StoreError
 from quorate.schemas.events import StartedEvent, first
 from quorate.workers.governance import _run_files
@@ -112,7 +113,8 @@ def _find(run: str, environment: Settings, site: Path | None, *, keep_result: bo
             raise
         objects = []
     if keep_result and objects and not _deletion.has_result(run):
-        raise ConfigError(f"runs/ has no result of {run} to keep", hint=f"quorate run --resume {run} writes it")
+        hint = Command("run", Flag("resume", run)) + " writes it"
+        raise ConfigError(f"runs/ has no result of {run} to keep", hint=hint)
     at_site = [p for p in _deletion.site_files(here.private, run, keep_result=keep_result) if p.files] if here else []
     job = Files.at("the service's log and events", Spool().job(run).folder)
     servers = OwnServers.of(environment)
@@ -125,7 +127,7 @@ def _find(run: str, environment: Settings, site: Path | None, *, keep_result: bo
         problem = f"run {run} has only its result here" if _deletion.has_result(run) else f"there is no run {run!r}"
         if other:
             raise ConfigError(f"{problem}, but {other.message}", hint=other.hint)
-        raise ConfigError(problem, hint="quorate runs lists what there is")
+        raise ConfigError(problem, hint=Command("runs") + " lists what there is")
     return _Found(run, parts, objects, here.private if here and at_site else None, servers, other)
 
 
@@ -138,7 +140,9 @@ def _other_store(run: str, environment: Settings, servers: OwnServers | None) ->
         hint = f"repeat this command in a new shell, with QUORATE_BLOBS={default}"
         return StoreError(f"{local} holds objects of it", hint=hint)
     if has_own_store() and not servers:
-        hint = f"start `quorate up` unless it runs, type `. {UP_FOLDER / 'env'}`, and repeat this command"
+        hint = advise(
+            "start `{}` unless it runs, type `. {}`, and repeat this command", Command("up"), UP_FOLDER / "env"
+        )
         return StoreError(f"{UP_FOLDER} may hold objects of it", hint=hint)
     return None
 
@@ -164,7 +168,7 @@ def _refuse_if_result_is_behind(run: str, runtime: Runtime) -> None:
     kept = run_folder.read_report(run_folder.FOLDER / run / run_folder.REPORT).version
     if kept < stored:
         message = f"runs/{run} has version {kept}, but the store has version {stored}, which would be lost"
-        raise ConfigError(message, hint=f"quorate run --resume {run} writes the last one")
+        raise ConfigError(message, hint=Command("run", Flag("resume", run)) + " writes the last one")
 
 
 def _had_sites(found: _Found, environment: Settings) -> bool:

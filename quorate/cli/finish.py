@@ -3,9 +3,11 @@
 import click
 
 from quorate.cli.cancel import stores_of_open_run
+from quorate.infra.terminal.formatting import echo
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.waiting import read_waiting
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import ConfigError
 
 
@@ -29,15 +31,17 @@ def finish(name: str) -> None:
         _require_model(name, version)
         waiting = read_waiting(runtime.state, name, version)
         runtime.state.flag(name, "finish")
-        when = "" if runtime.state.owner(name) else f" when it is resumed: quorate run --resume {name}"
+        when = "" if runtime.state.owner(name) else " when it is resumed: " + Command("run", Flag("resume", name))
     if waiting and waiting.blocked:
-        when += (
-            f", but it needs the key holder for that, which has not answered yet; `quorate cancel {name}` ends the run "
-            f"without it, and `quorate export {name} --version {version} --to DIR` gives you the last version"
+        when += advise(
+            ", but it needs the key holder for that, which has not answered yet; `{}` ends the run without it, "
+            "and `{}` gives you the last version",
+            Command("cancel", name),
+            Command("export", name, Flag("version", version), Flag("to", "DIR")),
         )
-    click.echo(f"run {name} will score its last version and finish{when}", err=True)
+    echo(f"run {name} will score its last version and finish" + when, err=True)
 
 
 def _require_model(name: str, version: int) -> None:
     if not version:
-        raise ConfigError(f"run {name} has not trained a version yet", hint=f"quorate cancel {name} ends it")
+        raise ConfigError(f"run {name} has not trained a version yet", hint=Command("cancel", name) + " ends it")

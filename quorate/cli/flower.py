@@ -9,6 +9,7 @@ from quorate.infra import settings
 from quorate.infra.queues import celery_flower
 from quorate.infra.site_access import keyed_settings
 from quorate.infra.terminal.host_commands import HostCommands
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import SettingsError
 from quorate.status.live_page import LivePage
 
@@ -29,7 +30,7 @@ def flower(options: tuple[str, ...]) -> None:
     """
     environment = settings.read()
     if environment.bus.startswith("local:"):
-        raise SettingsError("Celery Flower needs a broker", hint="set QUORATE_BUS, or use `quorate up`")
+        raise SettingsError("Celery Flower needs a broker", hint="set QUORATE_BUS, or use " + Command("up").quoted)
     page = LivePage(keyed_settings() or environment)
     commands = HostCommands.parse(environment.commands, COMMANDS)
 

@@ -18,6 +18,8 @@ from quorate.infra.sites._expiry import expiry_warning, served_until, validity
 from quorate.infra.sites._moves import move_warning
 from quorate.infra.sites.address import HostPort
 from quorate.infra.sites.gateway import Gateway, moving_target
+from quorate.infra.terminal.formatting import echo
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import ConfigError, SettingsError
 
 PEM = click.Path(dir_okay=False, path_type=Path)
@@ -60,8 +62,8 @@ def gateway(public: str | None, listen: str | None, certificate: Path | None, ke
     if target := moving_target(settings.state_url):
         target.follow_in_background()
     command = made.command(settings.state_url, settings.blobs, target.control if target else None)
-    click.echo(f"sites connect to {made.prepare().address}; `quorate site invite NAME` invites one")
-    click.echo(f"the certificate {certificate_state(folder.path)}")
+    echo(advise("sites connect to {}; `{}` invites one", made.prepare().address, Command("site invite", "NAME")))
+    echo(f"the certificate {certificate_state(folder.path)}")
     print_warnings(folder.path, _KNOWN_KEY if settings.s3_access_key == ACCESS_KEY else "")
     os.execv(command[0], command)
 
@@ -77,7 +79,7 @@ def print_warnings(keys: Path, *others: str) -> None:
     width = shutil.get_terminal_size().columns if sys.stderr.isatty() else sys.maxsize
     for warning in (*others, expiry_warning(keys), move_warning(keys)):
         for line in warning.splitlines():
-            click.echo(textwrap.fill(line, width, break_long_words=False, break_on_hyphens=False), err=True)
+            echo(textwrap.fill(line, width, break_long_words=False, break_on_hyphens=False), err=True)
 
 
 def _address(option: str, text: str, *default_port: int) -> HostPort:

@@ -16,6 +16,7 @@ from quorate.infra.disk.file_status import is_file
 from quorate.orchestrator.privacy.key_holder import FILE, KeyHolder
 from quorate.orchestrator.privacy.key_holder_events import KeyHolderEvents
 from quorate.orchestrator.privacy.key_holder_server import Answerer, KeyHolderServer, answer
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.privacy import Enrolment
 
@@ -81,7 +82,8 @@ def enrol(clients: tuple[str, ...], folder: Path) -> None:
     accepts only enrolled owners.
     """
     if not is_file(folder / FILE):
-        raise ConfigError(f"{folder} holds no key", hint="start `quorate key-holder serve` first, or name its --folder")
+        hint = advise("start `{}` first, or name its --folder", Command("key-holder serve"))
+        raise ConfigError(f"{folder} holds no key", hint=hint)
     holder = KeyHolder(folder)
     enrolment = Enrolment(public_key=holder.public_key(), tokens=holder.enrol(clients))
     lines = yaml.safe_dump({"key_holder": enrolment.model_dump()}, sort_keys=False)

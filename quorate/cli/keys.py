@@ -11,7 +11,9 @@ from quorate.infra.access.signatures import POOL, describe
 from quorate.infra.queues.celery_notices import renewing_notices
 from quorate.infra.settings import Settings
 from quorate.infra.site_access import keyed_settings
+from quorate.infra.terminal.formatting import echo
 from quorate.orchestrator.storage.outages import warn_once
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import SettingsError
 
 SITES = click.argument("sites", nargs=-1, type=SiteName())
@@ -28,7 +30,7 @@ def init() -> None:
     folder = key_folder()
     click.echo(f"made the keys in {folder.path}" if folder.init() else f"{folder.path} already holds keys")
     click.echo(f"Workers of the pool need QUORATE_WORKER_KEY_FILE={folder.file_of(POOL).absolute()}")
-    click.echo("`quorate site add NAME` adds a site.")
+    echo(Command("site add", "NAME").quoted + " adds a site.")
 
 
 @keys.command()
@@ -46,7 +48,7 @@ def rotate(sites: tuple[str, ...]) -> None:
         users.update(folder.sites())
     for member in members:
         click.echo(f"{describe(member)}: {folder.file_of(member)}")
-    click.echo(f"When the workers use these files, run `{' '.join(['quorate keys retire', *sites])}`.")
+    echo(advise("When the workers use these files, run `{}`.", Command("keys retire", *sites)))
 
 
 @keys.command()
@@ -65,13 +67,16 @@ def retire(sites: tuple[str, ...]) -> None:
             users.disconnect(site)
         for site in sites:
             users.clear(site)
-    click.echo(f"retired the old keys of {', '.join(map(describe, members))}" if members else "there are no old keys")
+    echo(f"retired the old keys of {', '.join(map(describe, members))}" if members else "there are no old keys")
 
 
 def operator_settings() -> Settings:
     """The `keyed_settings`. Raises SettingsError if there are none."""
     if (settings := keyed_settings()) is None:
-        hint = "set it to the folder for the keys, or run this in the folder of a running `quorate up --signed`"
+        hint = advise(
+            "set it to the folder for the keys, or run this in the folder of a running `{}`",
+            Command("up", Flag("signed")),
+        )
         raise SettingsError("QUORATE_KEYS is not set", hint=hint)
     return settings
 

@@ -11,8 +11,9 @@ from pydantic_core import to_jsonable_python
 
 from quorate.cli.options import JSON, SITE
 from quorate.infra.terminal import formatting
-from quorate.infra.terminal.formatting import counted, one_line, print_error, print_lines
+from quorate.infra.terminal.formatting import counted, echo, one_line, print_error, print_lines
 from quorate.reports import ledger_text
+from quorate.schemas.advice import Command, joined
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.policy import Policy
 from quorate.schemas.site_records import SentRecord
@@ -60,7 +61,8 @@ def _print_summary(records: Iterator[SentRecord], policy: Policy, as_json: bool)
     console.print(ledger_text.summary_table(summaries))
     lines = [remark for summary in summaries for remark in ledger_text.remarks(summary)]
     lines += _budget(spending, policy) if spending.runs or policy.epsilon else ()
-    print_lines(console, "\n".join([*lines, "`quorate ledger RUN` lists each update and answer of a run"]), wrap=True)
+    lines.append(Command("ledger", "RUN").quoted + " lists each update and answer of a run")
+    print_lines(console, joined("\n", lines), wrap=True)
 
 
 def _counted_in(spending: Spending, records: Iterator[SentRecord]) -> Iterator[SentRecord]:
@@ -83,11 +85,11 @@ def _budget(spending: Spending, policy: Policy) -> Iterator[str]:
 def _print_run(records: Iterator[SentRecord], run: str, as_json: bool) -> None:
     own, width = [record for record in records if record.run == run], formatting.stdout().width
     if not own:
-        raise ConfigError(f"nothing has left this site for a run {run!r}", hint="quorate ledger lists the runs")
+        raise ConfigError(f"nothing has left this site for a run {run!r}", hint=Command("ledger") + " lists the runs")
     if as_json:
         click.echo(json.dumps([record.model_dump(mode="json") for record in own], indent=2))
         return
     for record in own:
         click.echo(formatting.plain(ledger_text.heading(record)))
         for line in ledger_text.details(record):
-            click.echo(textwrap.fill(one_line(line, 10**6), width, initial_indent=INDENT, subsequent_indent=2 * INDENT))
+            echo(textwrap.fill(one_line(line, 10**6), width, initial_indent=INDENT, subsequent_indent=2 * INDENT))

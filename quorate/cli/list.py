@@ -3,6 +3,7 @@
 import click
 
 from quorate.cli.options import JSON
+from quorate.infra.terminal.formatting import echo
 from quorate.orchestrator.experiment import key_list, plugin_list, shipped
 from quorate.schemas.errors import ConfigError
 
@@ -22,10 +23,10 @@ def list(name: str | None, as_json: bool, markdown: bool) -> None:
     elif name is not None and (as_json or markdown):
         raise ConfigError("--json and --markdown list all plugins: leave out the name")
     elif name == "examples":
-        click.echo(shipped.as_text())
+        echo(shipped.as_text())
     elif name is not None:
-        click.echo(plugin_list.details(name))
+        echo(plugin_list.details(name))
+    elif as_json:
+        click.echo(plugin_list.as_json())
     else:
-        click.echo(
-            plugin_list.as_json() if as_json else plugin_list.as_markdown() if markdown else plugin_list.as_text()
-        )
+        echo(plugin_list.as_markdown() if markdown else plugin_list.as_text())

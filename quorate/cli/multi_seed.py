@@ -9,13 +9,11 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-import click
-
 from quorate.cli.compare import compare_runs
 from quorate.infra.disk.file_status import exists
 from quorate.infra.formats.yaml_files import read_mapping
 from quorate.infra.settings import require_extra
-from quorate.infra.terminal.formatting import listed, print_error, stdout
+from quorate.infra.terminal.formatting import echo, listed, print_error, stdout
 from quorate.orchestrator.experiment.loader import normalised, plan, resolve_file
 from quorate.orchestrator.experiment.refused_changes import refusal
 from quorate.orchestrator.launching import launcher, run_names
@@ -26,6 +24,7 @@ from quorate.orchestrator.storage.places import in_project
 from quorate.orchestrator.storage.run_folder import FOLDER, read_report
 from quorate.reports import short_report
 from quorate.reports.screen import screen
+from quorate.schemas.advice import Command, Flag
 from quorate.schemas.earlier_defaults import as_stored
 from quorate.schemas.errors import ConfigError, QuorateError
 from quorate.schemas.experiment import Experiment
@@ -79,8 +78,8 @@ def _print_worries(runs: Sequence[str]) -> None:
         for worry in short_report.worries(report):
             having[_FIGURE.sub("", worry)].setdefault(run, worry)
     worries = [_merged(own, len(runs)) for own in having.values()]
-    if lines := screen([], worries, [], stdout().width, "quorate report RUN --verbose", height=_WORRY_LINES):
-        click.echo("\n".join(["", *lines]), err=True)
+    if lines := screen([], worries, [], stdout().width, Command("report", "RUN", Flag("verbose")), height=_WORRY_LINES):
+        echo("\n".join(["", *lines]), err=True)
 
 
 def _merged(worries: Mapping[str, str], count: int) -> str:

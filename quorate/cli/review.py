@@ -1,7 +1,6 @@
 """`quorate review`: writes a page on which the likeliest wrong labels are corrected, and trains with the result."""
 
 import os
-import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -17,7 +16,8 @@ from quorate.infra import logs, settings
 from quorate.infra.disk import files
 from quorate.infra.disk.file_status import exists, is_dir, is_file
 from quorate.infra.disk.user_files import keep_copy
-from quorate.infra.terminal.formatting import counted, path_text, plain, print_note
+from quorate.infra.terminal.formatting import counted, echo, path_text, plain, print_note
+from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -179,7 +179,7 @@ def _apply_command(table: Path, *, is_absolute: bool) -> str:
     given, show = click.get_current_context().params, _absolute if is_absolute else str
     to = ["--to", show(table)] if is_absolute or given["to"] else []
     others = as_typed(given.keys() - _NOT_REPEATED, show)
-    return shlex.join(["quorate", "review", show(given["images"]), *to, *others, "--apply"])
+    return Command("review", show(given["images"]), *to, *others, Flag("apply"))
 
 
 def _absolute(value: object) -> str:
@@ -271,4 +271,4 @@ def _write(path: Path, data: bytes) -> None:
 
 
 def _say(line: str) -> None:
-    click.echo(plain(line))
+    echo(plain(line))

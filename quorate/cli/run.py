@@ -12,6 +12,7 @@ from quorate.infra.libraries import loading_torch
 from quorate.infra.terminal import formatting
 from quorate.orchestrator.storage.journal import read_short_names
 from quorate.reports import plain_text
+from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.report import Report
@@ -66,7 +67,7 @@ def run(  # noqa: PLR0917 (click names each)
                 read, name=name, resume=resume, standby=standby, quiet=as_json, verbose=verbose
             )
     except launcher.Interrupted as e:
-        formatting.print_error(f"interrupted; continue with: quorate run --resume {e.run}")
+        formatting.print_error("interrupted; continue with: " + Command("run", Flag("resume", e.run)))
         sys.exit(130)
     print_result(report, folder, as_json=as_json, verbose=verbose, file=experiment)
     if report.status != "finished":

@@ -11,11 +11,12 @@ from quorate.cli.options import JSON
 from quorate.infra import settings
 from quorate.infra.disk.disk_space import room_if_full
 from quorate.infra.terminal import formatting
-from quorate.infra.terminal.formatting import print_error, print_warning
+from quorate.infra.terminal.formatting import echo, print_error, print_warning
 from quorate.orchestrator.monitoring.actions import HERE, Action, actions
 from quorate.orchestrator.service.spool import Spool
 from quorate.reports import _descent, site_results, site_runs
 from quorate.reports.run_catalog import RunCatalog
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import QuorateError, SettingsError
 from quorate.schemas.events import Trouble
 from quorate.schemas.experiment import SiteData
@@ -28,7 +29,7 @@ from quorate.workers.governance.site_file import site_here
 FIELDS = {"run", "status", "reason", "owner", "version", "versions", "began", "last"}
 """What --json prints of each run."""
 
-NOT_ASKED = "no runs at this site: the coordinator starts them while `quorate join` runs here"
+NOT_ASKED = advise("no runs at this site: the coordinator starts them while `{}` runs here", Command("join"))
 
 
 @click.command()
@@ -92,7 +93,7 @@ def _print_runs(asking: list[site_runs.OpenRun], to_do: list[Action], *, is_site
             for line in run_rows.footnotes(rows):
                 formatting.print_lines(console, line, wrap=True)
         elif not (own or asking):
-            click.echo(NOT_ASKED if is_site else "no runs here yet: quorate run starter")
+            echo(NOT_ASKED if is_site else "no runs here yet: " + Command("run", "starter"))
     warn_if_incomplete(catalog)
 
 

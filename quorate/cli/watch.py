@@ -15,6 +15,7 @@ from quorate.orchestrator.outcome.absences import saved_report
 from quorate.orchestrator.service.follower import Follower
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.run_folder import FOLDER, REPORT
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import ConfigError
 
 
@@ -31,7 +32,7 @@ def watch(name: str, as_json: bool, verbose: bool) -> None:
         with before_summary():
             _follow(Follower(spool, job, stderr(quiet=as_json), verbose=verbose, actions=coordinator_actions))
     elif not exists(FOLDER / name / REPORT):
-        raise ConfigError(f"no run {name!r} was submitted in this folder", hint="quorate runs lists all runs")
+        raise ConfigError(f"no run {name!r} was submitted in this folder", hint=Command("runs") + " lists all runs")
     report = saved_report(FOLDER / name)
     print_result(report, FOLDER / name, as_json=as_json, verbose=verbose)
     if report.status != "finished":
@@ -44,7 +45,7 @@ def _follow(follower: Follower) -> None:
         ending = follower.follow()
     except KeyboardInterrupt:
         name = follower.job.name
-        print_note(f"run {name} goes on; follow it with: quorate watch {name}")
+        print_note(f"run {name} goes on; follow it with: " + Command("watch", name))
         sys.exit(130)
     if ending.error:
         print_error(ending.error)

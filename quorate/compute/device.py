@@ -23,6 +23,7 @@ from quorate.compute import self_test
 from quorate.compute.gpu_errors import first_line, gpu_failure, lacks_memory, may_lack_memory
 from quorate.infra import activity
 from quorate.infra.settings import forces_cpu, read
+from quorate.schemas.advice import Command, Flag, advise
 
 CPU = torch.device("cpu")
 
@@ -82,7 +83,10 @@ def give_up(error: BaseException) -> bool:
     why = gpu_failure(error)
     if not why or tested()[0] == CPU:
         return False
-    log.error("the GPU has failed, so this process goes on with the CPU", hint="run `quorate check --gpu`")
+    log.error(
+        "the GPU has failed, so this process goes on with the CPU",
+        hint=advise("run `{}`", Command("check", Flag("gpu"))),
+    )
     _GIVEN_UP.append(DeviceProblem(f"it has failed: {why}"))
     tested.cache_clear()
     return True

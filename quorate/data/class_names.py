@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 
 from quorate.data.findings import Finding
 from quorate.models._recommended import SIGLIP
+from quorate.schemas.advice import Flag, Wording
 from quorate.schemas.names import separator_variants
 
 MAX_NAMED = 6
@@ -19,7 +20,10 @@ NUMBERED = r"\W*(class|category|type|kind|group|label|cluster|id|klasse|typ|grup
 LATIN = 0x24F
 """The last letter of the Latin alphabets. In other scripts a single letter may be a word."""
 
-USE_WORDS = "use words as names, in folders or labels, or by `classes` in the params of the data"
+RENAME = Flag("rename", {"OLD": "NEW"}) + " names them"
+USE_WORDS = Wording(
+    "use words as names, in folders or labels, or by `classes` in the params of the data", datasets=RENAME
+)
 
 
 def name_warnings(classes: Sequence[str]) -> list[str]:
@@ -29,13 +33,13 @@ def name_warnings(classes: Sequence[str]) -> list[str]:
 
 def name_findings(classes: Sequence[str]) -> Iterator[Finding]:
     """Warn of class names that mean nothing to any backbone, or that are spelled in two ways."""
-    option = "--rename OLD=NEW names them"
     for names in separator_variants(classes):
         fix = "if they are one, give them one name with `classes` in the params of the data"
-        yield Finding("separators", f"{join_quoted(names)} count as different classes", fix, option)
+        text = f"{join_quoted(names)} count as different classes"
+        yield Finding("separators", text, Wording(fix, datasets=RENAME), RENAME)
     if names := names_without_words(classes):
         text = f"CLIP cannot know what the classes {join_quoted(names)} mean, because they are not words"
-        yield Finding("not words", text, USE_WORDS, option)
+        yield Finding("not words", text, USE_WORDS, RENAME)
 
 
 def names_without_words(classes: Sequence[str]) -> list[str]:

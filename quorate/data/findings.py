@@ -4,6 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal
 
+from quorate.schemas.advice import advise
+
 Level = Literal["note", "left out", "warning"]
 
 
@@ -12,6 +14,7 @@ class Finding:
     """One fact about some data. Code and tests recognise it by its `kind`, and never by its text.
 
     fix: what to change in the data or the experiment. option: the same as options of `quorate init`, if there are any.
+    These three may be `Advice`.
     paths: the files that it is about, absolute or relative to the root of the data.
     role: the role that may have the wrong field, such as `owner`. is_grave: the user should confirm the reading.
     """
@@ -26,12 +29,12 @@ class Finding:
     is_grave: bool = False
 
     def __str__(self) -> str:
-        return f"{self.text} ({self.fix})" if self.fix else self.text
+        return advise("{} ({})", self.text, self.fix) if self.fix else self.text
 
     def line(self, *, has_options: bool = False) -> str:
         """The line for a terminal. has_options: the user has named a folder or a table, and not an experiment."""
-        text = f"{self.text} ({self.option})" if has_options and self.option else str(self)
-        return f"warning: {text}" if self.level == "warning" else text
+        text = advise("{} ({})", self.text, self.option) if has_options and self.option else str(self)
+        return "warning: " + text if self.level == "warning" else text
 
 
 def note(kind: str, text: str) -> Finding:

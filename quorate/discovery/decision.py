@@ -28,6 +28,7 @@ from quorate.discovery.reading import COLUMN_OF, Choices, Reading
 from quorate.discovery.twins import signature
 from quorate.infra.formats.tables import WrongEncoding
 from quorate.infra.terminal.formatting import counted, listed
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import DataError
 
 WINDOWS = "cp1252"
@@ -73,8 +74,8 @@ def _decide(files: Files, cache: Path, *, is_site: bool) -> Decision:
         sizes = Counter(decision.trial.images.clients or decision.trial.images.domains)
         counts = listed([f"{name} has {counted(size, 'image')}" for name, size in sizes.most_common()])
         decision = _try_best(Files(files.source, option.added_to(files.choices)), cache, is_site=is_site)
-        undo = " (to keep them, add --role owner=FIELD)" if doubt.kind == "stray" else ""
-        decision = _with_note(decision, note("one owner", f"{kept} is read, because {doubt.text}; {counts}{undo}"))
+        undo = advise(" (to keep them, add {})", Flag("role", {"owner": "FIELD"})) if doubt.kind == "stray" else ""
+        decision = _with_note(decision, note("one owner", f"{kept} is read, because {doubt.text}; {counts}" + undo))
     if doubts := _open_doubts(decision):
         answers = [answer for doubt in doubts for answer in _answers_to(doubt, decision)]
         answers.append((confirming_option(decision.trial.reading), "the same reading, in spite of this"))
@@ -107,7 +108,7 @@ def _with_rivals(decision: Decision, role: str, what: str) -> Decision:
     text = (
         f"the {what} come from the column {sheet.header[place]!r}, but {' or '.join(map(repr, titles))} may have them"
     )
-    warning = Finding("other column", text, option=f"if so, add {others}", role=name)
+    warning = Finding("other column", text, option="if so, add " + others, role=name)
     return replace(_with_note(decision, warning), question=DoubtfulReading(decision, doubt, answers))
 
 
@@ -233,7 +234,7 @@ def _in_old_encoding(error: DataError, source: Path, choices: Choices, cache: Pa
     except Question as q:
         raise Question(q.message, [(encoding.then(option), gives) for option, gives in q.answers]) from None
     except DataError:
-        raise DataError(error.message, hint="save it as UTF-8, or name its encoding with --encoding") from None
+        raise DataError(error.message, hint="save it as UTF-8, or name its encoding with " + Flag("encoding")) from None
     images = decision.trial.images
     names = {*images.classes, *images.clients, *images.domains, *map(str, images.skipped), *chain(*images.texts)}
     if not all(map(str.isascii, names)):

@@ -18,6 +18,7 @@ from pydantic import Field, ValidationError
 
 from quorate.infra.disk.file_status import is_dir
 from quorate.infra.disk.files import open_regular, read_whole, whole_folder
+from quorate.schemas.advice import Command
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
 
@@ -120,5 +121,5 @@ def _described(path: Path) -> File:
 
 
 def _damaged(folder: Path, name: str) -> ConfigError:
-    hint = "delete the folder, and copy it again or write it with `quorate weights`"
+    hint = "delete the folder, and copy it again or write it with " + Command("weights").quoted
     return ConfigError(f"the copy of the weights in {folder} is damaged: {name} is missing or has changed", hint=hint)

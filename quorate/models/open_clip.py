@@ -27,14 +27,16 @@ from quorate.models._open_clip_names import architecture_of, published_config, r
 from quorate.models._siglip import CPU_BATCH
 from quorate.models._tower_shape import depth_and_width, needs_inspection
 from quorate.models._weights import HINT, one_line
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError, WeightsUnavailable
 
 LOCAL = "local-dir:"
 
-DOWNLOAD_HINT = (
-    "check the connection, bring a copy that `quorate weights` has made, or use a local file or folder: "
-    "model.backbone.params.weights"
+DOWNLOAD_HINT = advise(
+    "check the connection, bring a copy that `{}` has made, or use a local file or folder: "
+    "model.backbone.params.weights",
+    Command("weights"),
 )
 GATED_HINT = "accept the model's terms on its page of the hub, and sign in with `hf auth login`"
 

@@ -21,6 +21,7 @@ from quorate.orchestrator.outcome.confidence_intervals import mean_interval
 from quorate.orchestrator.outcome.retrieval import retrieval_at
 from quorate.orchestrator.storage.places import in_project
 from quorate.reports import retrieval
+from quorate.schemas.advice import Command
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Rounds
@@ -100,7 +101,7 @@ def round_mode(spec: Rounds) -> str:
 def _read(name: str, events: Sequence[Event]) -> _Run:
     totals = Totals(events)
     if not totals.counts["started"]:
-        raise ConfigError(f"run {name} has no version 0 yet", hint="quorate runs shows its status")
+        raise ConfigError(f"run {name} has no version 0 yet", hint=Command("runs") + " shows its status")
     try:
         experiment = in_project(Experiment.from_stored(totals.started.experiment))
     except ValidationError:

@@ -1,7 +1,6 @@
 """The commands that fit a run, with its real names. The most useful one comes first."""
 
 import json
-import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from itertools import count
@@ -16,12 +15,14 @@ from quorate.orchestrator.outcome.private_scores import is_doubtful
 from quorate.orchestrator.storage.more_versions import is_resumable
 from quorate.orchestrator.storage.run_folder import ADAPTER, REPORT, stored_report
 from quorate.reports.screen import Step
+from quorate.schemas.advice import Command, Flag, Wording, advise
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.exposure import FEW
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.report import Report
 
+_TEXT = Wording('"text"', python="text")
 _SUBMITTED = Path(".quorate/service/runs")
 """The service has a folder here for each submitted run."""
 
@@ -30,31 +31,31 @@ def after_run(report: Report, folder: Path, experiment: Mapping[str, Any], file:
     """What to do with a run that has ended. experiment: as the run has stored it. file: that it was read from."""
     run = report.run
     if report.status != "finished":
-        yield Step("see what happened", f"quorate report {run} --verbose")
+        yield Step("see what happened", Command("report", run, Flag("verbose")))
         may_go_on = experiment.get("sites") and is_resumable(report.status, report.reason, report.code)
         if may_go_on and _has_own_name(folder):
-            yield Step("try again", f"quorate run --resume {run}")
+            yield Step("try again", Command("run", Flag("resume", run)))
         return
     yield from _with_missing_sites(report, folder / "experiment.yaml", experiment)
     is_sample, has_classes = data_name(experiment) in ("icons", "shapes"), report.objective != "captions"
     uses = _uses(report, folder, experiment, is_sample=is_sample)
     if not has_classes:
         yield next(uses)
-    yield Step("plots (or --verbose)", f"quorate report {run} --html")
+    yield Step("plots" + Wording(advise(" (or {})", Flag("verbose")), python=""), Command("report", run, Flag("html")))
     if is_sample:
-        yield Step("use your own images", "quorate init YOUR_FOLDER")
+        yield Step("use your own images", Command("init", "YOUR_FOLDER"))
     elif has_classes and experiment.get("data") and (file := file or _file_of(experiment)):
-        yield Step("find wrong labels", shlex.join(["quorate", "review", str(file)]))
+        yield Step("find wrong labels", Command("review", file))
     yield from uses
 
 
 def while_running(run: RunTimeline, *, is_submitted: bool) -> Iterator[Step]:
     """What to do with a run that has no report."""
     if is_submitted:
-        yield Step("follow it", f"quorate watch {run.run}")
+        yield Step("follow it", Command("watch", run.run))
     elif run.status == "unfinished":
-        yield Step("continue it", f"quorate run --resume {run.run}")
-    yield Step("see each version", f"quorate report {run.run} --verbose")
+        yield Step("continue it", Command("run", Flag("resume", run.run)))
+    yield Step("see each version", Command("report", run.run, Flag("verbose")))
 
 
 def data_name(experiment: Mapping[str, Any]) -> str:
@@ -83,7 +84,7 @@ def owner_option(report: Report, variants: Mapping[str, str]) -> str:
         return bool(updates and updates.accepted + updates.late), report.accuracy.final[owner] is not None
 
     owner = max(report.accuracy.final, key=merit, default="")
-    return f"--variant {variants[owner]}" if owner in variants else owner and f"--owner {owner}"
+    return Flag("variant", variants[owner]) if owner in variants else owner and Flag("owner", owner)
 
 
 def _with_missing_sites(report: Report, stored: Path, experiment: Mapping[str, Any]) -> Iterator[Step]:
@@ -95,42 +96,44 @@ def _with_missing_sites(report: Report, stored: Path, experiment: Mapping[str, A
         cost = f" (comparing both runs exposes {listed(sites)})" if exposes else ""
         cost = " (spends the privacy budget again)" if report.privacy else cost
         start = "submit" if is_dir(_SUBMITTED / report.run) else "run"
-        yield Step(purpose + cost, shlex.join(["quorate", start, str(stored)]))
+        yield Step(purpose + cost, Command(start, stored))
 
 
 def _uses(report: Report, folder: Path, experiment: Mapping[str, Any], *, is_sample: bool) -> Iterator[Step]:
     run, method, facts = report.run, method_name(experiment), _adapter_facts(folder)
     backbone = _name(experiment.get("model", {}).get("backbone"))
-    plugins = "".join(f" --plugin {name}" for name in (method, backbone) if ":" in name)
+    plugins = [Flag("plugin", name) for name in (method, backbone) if ":" in name]
     variants, has_sites = _variants(facts), bool(experiment.get("sites"))
     owner = owner_option(report, variants if has_sites else {})
     is_personal = owner and (profile_of(method).has_personal_models or report.scored_with == "personal")
     if is_personal and has_sites:  # a site's personal model never leaves it
-        use = f'search {run} FOLDER "text"' if report.objective == "captions" else f"predict {run} NEW_IMAGES"
-        yield Step("at a site, use its model", f"quorate {use}{plugins} --owner OWNER")
+        use = ("search", run, "FOLDER", _TEXT) if report.objective == "captions" else ("predict", run, "NEW_IMAGES")
+        yield Step("at a site, use its model", Command(*use, *plugins, Flag("owner", "OWNER")))
         if has_untrained_shared(report, method):
             return
-    scored = f"{plugins} {owner}" if owner and (variants or (is_personal and not has_sites)) else plugins
+    scored = [*plugins, owner] if owner and (variants or (is_personal and not has_sites)) else plugins
     # An export has the personal models of all owners, and a new owner has none.
     options = scored if variants or has_untrained_shared(report, method) else plugins
     if report.objective == "captions":
-        yield Step("search by text", f'quorate search {run} FOLDER "text"{scored}')
-        yield Step("choose among texts", f"quorate predict {run} NEW_IMAGES --text 'a cat' --text 'a dog'{scored}")
+        yield Step("search by text", Command("search", run, "FOLDER", _TEXT, *scored))
+        texts = Flag("text", ["a cat", "a dog"])
+        yield Step("choose among texts", Command("predict", run, "NEW_IMAGES", texts, *scored))
     elif not is_sample:
-        yield Step("score new images", f"quorate evaluate {run} NEW_IMAGES{scored}")
-    yield Step("try it in a browser", f"quorate serve {run}{scored}")
+        yield Step("score new images", Command("evaluate", run, "NEW_IMAGES", *scored))
+    yield Step("try it in a browser", Command("serve", run, *scored))
     if ":" not in backbone and not is_doubtful(report):  # only open_clip's models can be exported
-        yield Step("export the model", f"quorate export {run} --to {_free(f'{run}-model')}{options}")
+        yield Step("export the model", Command("export", run, Flag("to", _free(f"{run}-model")), *options))
         if report.objective == "single_label" and not is_sample and not profile_of(method).tunes_tower:
-            yield Step("adapt to a new owner", f"quorate adapt {run} NEW_IMAGES --to {_free('adapted')}{options}")
+            to = Flag("to", _free("adapted"))
+            yield Step("adapt to a new owner", Command("adapt", run, "NEW_IMAGES", to, *options))
     if report.objective != "captions":
-        yield Step("classify images", f"quorate predict {run} NEW_IMAGES{scored}")
+        yield Step("classify images", Command("predict", run, "NEW_IMAGES", *scored))
         promises = report.reliability and report.reliability.error_rate  # only the joint model keeps that rate
         if is_dir(folder / "personal") and owner and not (promises or is_personal or variants):
-            yield Step("use a personal model", f"quorate predict {run} NEW_IMAGES {owner}{plugins}")
+            yield Step("use a personal model", Command("predict", run, "NEW_IMAGES", owner, *plugins))
         has_two = "zero_shot_for_visitors" in facts or ("inner_blocks" in facts and "standardised" not in facts)
         if has_two and "visitors_get" not in facts:
-            yield Step("for a new owner", f"quorate predict {run} NEW_IMAGES --variant visitors{plugins}")
+            yield Step("for a new owner", Command("predict", run, "NEW_IMAGES", Flag("variant", "visitors"), *plugins))
 
 
 def _has_own_name(folder: Path) -> bool:

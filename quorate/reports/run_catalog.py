@@ -31,6 +31,7 @@ from quorate.orchestrator.storage.run_folder import FOLDER, REPORT, read_report
 from quorate.orchestrator.storage.run_listing import runs_with
 from quorate.orchestrator.storage.waiting import read_waiting
 from quorate.reports.timeline import OpenRound, TimelineBuilder, without_delayed
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import (
     BlobError,
     BlobMissing,
@@ -200,7 +201,7 @@ class RunCatalog:
         try:
             text = self.blobs.read(keys.experiment(name), limit=LARGEST_EXPERIMENT)
         except BlobMissing:
-            raise ConfigError(f"there is no run {name!r}", hint="quorate runs lists them") from None
+            raise ConfigError(f"there is no run {name!r}", hint=Command("runs") + " lists them") from None
         try:
             return int(json.loads(text)["rounds"]["versions"])
         except (ValueError, KeyError, TypeError, RecursionError):
@@ -263,7 +264,7 @@ def _timeline(
         paces, scores = builder.pacing.paces(), [scores_of(known, version) for version in sorted(known.accuracies)]
     except ValidationError as e:
         message = f"the journal of {name} is inconsistent: {error_text(e, TimelineRound)}"
-        raise ConfigError(message, hint=f"quorate audit {name}") from None
+        raise ConfigError(message, hint=Command("audit", name)) from None
     version = report.version if report else rounds[-1].version if rounds else 0
     versions = builder.versions or experiment.get("rounds", {}).get("versions")
     return RunTimeline(

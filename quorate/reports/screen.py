@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from rich.cells import cell_len
 
 from quorate.infra.terminal.formatting import command_lines, one_line, plain, wrapped
+from quorate.infra.terminal.host_commands import spelled
+from quorate.schemas.advice import for_caller
 
 HEIGHT = 22
 """A terminal of 24 lines also shows the command and the next prompt."""
@@ -16,7 +18,7 @@ _MOST_STEPS = 6
 
 @dataclass(frozen=True)
 class Step:
-    """Something to do next. command: quoted for the shell."""
+    """Something to do next. command: a `Command`, or text that is quoted for the shell."""
 
     purpose: str
     command: str
@@ -56,7 +58,7 @@ def worry_lines(worries: Sequence[str], width: int) -> Iterator[str]:
     """A heading and a list; nothing if there are no worries."""
     yield from ["Watch out:"] if worries else []
     for worry in worries:
-        yield from wrapped(f"- {one_line(worry)}", width, "  ")
+        yield from wrapped(f"- {one_line(for_caller(worry))}", width, "  ")
 
 
 def step_lines(steps: Sequence[Step], width: int) -> Iterator[str]:
@@ -64,9 +66,11 @@ def step_lines(steps: Sequence[Step], width: int) -> Iterator[str]:
     yield from ["Next:"] if steps else []
     column = max((cell_len(step.purpose) for step in steps if cell_len(step.purpose) <= width // 2), default=0)
     for step in steps:
-        command = plain(step.command)
-        if cell_len(line := f"  {step.purpose:<{column}}  {command}") <= width:
-            yield line
+        command = plain(for_caller(step.command))
+        start = f"  {step.purpose:<{column}}  "
+        if cell_len(start + command) <= width:  # a host's longer command stays on this line too
+            yield start + plain(spelled(step.command))
         else:
             yield f"  {step.purpose}"
-            yield from command_lines(f"    {command}", width)
+            is_for_shell = command == plain(step.command)
+            yield from command_lines(f"    {command}", width) if is_for_shell else [f"    {command}"]

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.outcome._sentences import MOST_NAMED, Detail
 from quorate.reports._tables import Rows
+from quorate.schemas.advice import Command
 from quorate.schemas.scores.visitors import Reason, Visitors
 
 MEANING = (
@@ -28,7 +29,7 @@ def sentences(visitors: Visitors) -> Iterator[str]:
         return
     counts = [(name, visitors.classes[name]) for name in visitors.lost]
     if lost := [f"{name} ({own.visitors:,} against {own.main:,} of {own.images:,})" for name, own in counts]:
-        cure = "a new owner should use quorate adapt"
+        cure = "a new owner should use " + Command("adapt")
         yield f"the model for visitors finds far fewer images than the main model: {listed(lost, MOST_NAMED)}; {cure}"
     missed = (name for name, own in visitors.classes.items() if own.main > 1 and not own.visitors)
     if unclear := [name for name in missed if name not in visitors.lost]:

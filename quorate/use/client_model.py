@@ -26,6 +26,7 @@ from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.snapshots import is_snapshot
 from quorate.schemas.adapter import PERSONAL, PRIVATE
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import BlobError, CodecError, ConfigError, StoreError
 from quorate.schemas.events import DescribedEvent, FinishedEvent, first, of_type
 from quorate.schemas.experiment import with_fit
@@ -168,14 +169,16 @@ def _stored_group(adapter: Adapter, events: list[Event], client: str) -> str:
         commits = Commits(adapter.facts.run, connect_blobs(settings.read(), warn_once))
         if (commit := commits.last()) and commits.journal() == events:
             return home(client, commit.assignment, groups)
-    hint = f"set QUORATE_BLOBS to the store of the run, or name a --variant: {listed(groups, MOST_NAMED)}"
+    hint = advise(
+        "set QUORATE_BLOBS to the store of the run, or name a {}: {}", Flag("variant"), listed(groups, MOST_NAMED)
+    )
     raise ConfigError(f"this adapter of an earlier release does not name the variant of {client}", hint=hint)
 
 
 def _at_site(site: Path | None, run: str, client: str, sha256: str, version: int | None = None) -> Tensors:
     """The private state of a site's client, or what it has adapted from a version. Raises ConfigError."""
     if (here := site_here(site)) is None:
-        hint = "run this command in that site's folder, or add --data site.yaml there"
+        hint = advise("run this command in that site's folder, or add {} there", Flag("data", "site.yaml"))
         raise ConfigError(f"the personal model of {client} never leaves its site", hint=hint)
     folder = here.private
     if state := PrivateFiles(folder).find(run, client if version is None else folder_name(client, version), sha256):

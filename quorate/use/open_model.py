@@ -17,6 +17,7 @@ from quorate.orchestrator.storage.journal import read_journal
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.places import guesses, is_there
 from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.background import Background
 from quorate.schemas.errors import ConfigError, WeightsUnavailable
 from quorate.schemas.from_events._reliability import ReportedDoubt
@@ -168,13 +169,17 @@ def _with_error_rate(adapter: Adapter, error_rate: float | None, file: Path) -> 
     if not 0 < error_rate < 1:
         raise ConfigError(f"the error rate {error_rate:g} is not between 0 and 1", hint="write 0.05 for 5 %")
     if facts.objective == "multi_label":
-        hint = "leave it out; `quorate evaluate` shows the sensitivity and specificity of each label"
+        hint = advise("leave it out; `{}` shows the sensitivity and specificity of each label", Command("evaluate"))
         raise ConfigError("an error rate needs one class per image, and this model has several labels", hint=hint)
     if facts.doubt is None or facts.doubt.error_rate is None:
         hint = f"train with evaluate.error_rate: {error_rate:g}, and name neither an owner nor visitors"
         raise ConfigError("no images were set aside to certify an error rate of this model", hint=hint)
     if not (is_file(folder / run_folder.REPORT) and (events := read_journal(folder))):
-        hint = f"name the folder of run {run_folder.present_name(facts, file)}, or export it again with --error-rate"
+        hint = advise(
+            "name the folder of run {}, or export it again with {}",
+            run_folder.present_name(facts, file),
+            Flag("error-rate"),
+        )
         raise ConfigError(f"this copy of the model has only the error rate {facts.doubt.error_rate:g}", hint=hint)
     return adapter.with_facts(doubt=ReportedDoubt(Evaluations(events), facts.version).for_model(error_rate))
 
@@ -190,9 +195,9 @@ def threshold_notes(facts: AdapterFacts, wanted: Wanted) -> Iterator[str]:
         return
     cure = "a run with evaluate.thresholds: auto chooses them for its main model"
     if wanted.group == VISITORS and not facts.group:
-        cure = "leave out --variant, or train with model.inner_blocks: false"
+        cure = advise("leave out {}, or train with model.inner_blocks: false", Flag("variant"))
     elif facts.client:
-        cure = "only a joint model has them, so leave out --owner"
+        cure = "only a joint model has them, so leave out " + Flag("owner")
     yield f"this model has no thresholds, so a label needs over 50 %, which a rare one seldom reaches; {cure}"
 
 
@@ -204,7 +209,7 @@ def _notes(model: Classifier, wanted: Wanted, report: Report | None) -> Iterator
         cure = (
             "train a run with start_from"
             if facts.objective == "multi_label"
-            else "use quorate adapt or --variant visitors"
+            else advise("use {} or {}", Command("adapt"), Flag("variant", "visitors"))
         )
         whose = "for the owners that trained it"
         yield Background(f"this model is {whose}; as a new owner, {cure}", f"meant {whose}")

@@ -5,10 +5,12 @@ Seeds, stored data and JSON have ids. Output is shortened once, just before it i
 
 import re
 from collections.abc import Collection, Iterable, Mapping
+from functools import partial
 from typing import Any, TypeVar, cast
 
 from pydantic import BaseModel
 
+from quorate.schemas.advice import edited
 from quorate.schemas.events import DescribedEvent, StartedEvent, first
 from quorate.schemas.run_records import Event
 
@@ -54,7 +56,7 @@ def shortened(value: T, names: Mapping[str, str]) -> T:
     def short(part: Any) -> Any:
         match part:
             case str():
-                return _ID.sub(lambda found: names.get(found[0], found[0]), part)
+                return edited(part, partial(_ID.sub, lambda found: names.get(found[0], found[0])))
             case list() | tuple():
                 return type(part)(map(short, part))
             case dict():

@@ -23,6 +23,7 @@ from quorate.infra.settings import forces_cpu
 from quorate.infra.terminal.formatting import counted
 from quorate.models._recommended import pinned
 from quorate.orchestrator.experiment.loader import read_experiment
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import ConfigError, WorkerFault
 from quorate.schemas.experiment import Experiment
 
@@ -37,7 +38,7 @@ MORE_MEMORY = "end other programs on the GPU, choose a smaller backbone, or set 
 REPORT = "please report this output; QUORATE_DEVICE=cpu works without the GPU"
 PLAIN_KERNEL = "only lora needs it, and works with method.params.fast_attention: false; please report this output"
 SLOW_CPU = "this says nothing about the GPU; try again on an idle machine, or with a smaller backbone"
-SLOW_DOWNLOAD = "download them first with `quorate weights`, which has no time limit"
+SLOW_DOWNLOAD = advise("download them first with `{}`, which has no time limit", Command("weights"))
 
 
 def notes(folder: Path, experiment: str, overrides: Sequence[str]) -> Iterator[Note]:

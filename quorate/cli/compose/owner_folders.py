@@ -16,6 +16,7 @@ from quorate.infra import settings
 from quorate.infra.disk.file_status import resolve
 from quorate.infra.terminal.formatting import listed, path_text, print_note
 from quorate.pixels.folder_walk import SYSTEM_FILES
+from quorate.schemas.advice import joined
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.names import unknown_names
 
@@ -90,5 +91,5 @@ def check_images(data: Path, on_host: str, owner: OwnerFolder, reading: Sequence
             lines = proposal.init(str(folder), "--site", "--to", f"{scratch}/site.yaml", *reading).splitlines()
     except DataError as e:
         message, cure = e.message.replace(str(folder), shown), f"if it is no owner, move it out of {on_host}"
-        raise DataError(f"owner {owner.folder}: {message}", hint="; ".join(filter(None, (e.hint, cure)))) from None
+        raise DataError(f"owner {owner.folder}: {message}", hint=joined("; ", filter(None, (e.hint, cure)))) from None
     return [f"{lines[0]} in {shown}", *(line for line in lines[1:] if line.startswith("warning"))]

@@ -12,6 +12,7 @@ from quorate.infra.terminal.formatting import print_note, print_warning
 from quorate.orchestrator.service.spool import Need, Service, Spool
 from quorate.orchestrator.storage.outages import with_retries
 from quorate.reports.run_catalog import RunCatalog
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import ConfigError, DataError, QuorateError
 from quorate.schemas.experiment import Data, Experiment
 
@@ -103,7 +104,7 @@ def submit(file: Path, service: Service, images: Path) -> str:
         print_note(f"run {job.name} {outcome}")
     elif earlier := submission.finished_before(spool, job):
         cost = " and spends its privacy budget again" if plan.experiment.privacy else ""
-        again = f"this start trains it again as {job.name}{cost}. To stop it: quorate cancel {job.name}"
+        again = f"this start trains it again as {job.name}{cost}. To stop it: " + Command("cancel", job.name)
         print_warning(f"run {earlier.name} has already finished this experiment; {again}")
     _note_others(spool, service, job.name)
     return job.name
@@ -126,7 +127,7 @@ def _note_others(spool: Spool, service: Service, own: str) -> None:
         with suppress(ConfigError):
             if job.name != own and job.is_open() and not job.is_cancelled():
                 need = service.lacks(job.submission())
-                state = f"waits for {need}" if need else f"goes on too; follow it with: quorate watch {job.name}"
+                state = f"waits for {need}" if need else "goes on too; follow it with: " + Command("watch", job.name)
                 print_note(f"run {job.name} {state}")
                 if need and need.command.endswith(START) and "sites" in service.offers:
                     print_note("before that, run `docker compose down`, and take the owners' files out of COMPOSE_FILE")

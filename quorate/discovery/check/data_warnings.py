@@ -17,6 +17,7 @@ from quorate.discovery.propose.masks import find_masks, masks_among
 from quorate.discovery.propose.search import _UNLABELLED
 from quorate.discovery.twins import Twins
 from quorate.infra.terminal.formatting import counted, listed, path_text
+from quorate.schemas.advice import Flag, Wording
 
 
 def data_warnings(images: Images, owners: Owners, without: Collection[str] = ()) -> list[str]:
@@ -35,7 +36,8 @@ def data_findings(images: Images, owners: Owners) -> Iterator[Finding]:
         yield Finding("untested owners", f"no test image, and so no score: {listed(untested, 4)}", fix)
     for name in filter(_UNLABELLED.fullmatch, images.classes):
         text = f"the class {name!r} may hold images without a label"
-        yield Finding("unlabelled class", text, "if so, exclude its folder", "if so, leave it out with --exclude")
+        option = Wording("if so, leave it out with " + Flag("exclude"), datasets="if so, leave out its items")
+        yield Finding("unlabelled class", text, "if so, exclude its folder", option)
     if images.objective == "single_label" and images.groups and divide_alike(images.groups, images.labels.tolist()):
         text = "each class is one patient or part, and class names leave a site"
         yield Finding("groups as classes", text, "check the layout", role="class")

@@ -29,6 +29,7 @@ from quorate.discovery.propose.sheets import shape
 from quorate.discovery.propose.tables import NOT_LABELS
 from quorate.discovery.propose.titles import label_rank
 from quorate.infra.terminal.formatting import counted
+from quorate.schemas.advice import Flag, Wording, advise
 
 FEWEST_NAMES = 40
 """Fewer names that repeat are probably views or positions, such as `left`."""
@@ -52,7 +53,11 @@ def _parts_as_classes(images: Images) -> Iterator[Finding]:
     """Warn of a class such as `test`. `valid` may be a real class, and so may `train` among several."""
     for name in filter(part_named, images.classes):
         if part_named(name) == "test" or (part_named(name) == "train" and len(images.classes) == 2):
-            cure = "if so, leave its images out with --exclude, or choose other classes with --role class=FIELD"
+            others = Flag("role", {"class": "FIELD"})
+            flags = advise(
+                "if so, leave its images out with {}, or choose other classes with {}", Flag("exclude"), others
+            )
+            cure = Wording(flags, datasets="if so, leave out its items, or give them their classes")
             yield Finding("part as class", f"the class {name!r} may be a part of a split", option=cure, role="class")
 
 
@@ -67,7 +72,7 @@ def _unread_with_classes(images: Images, files: Files) -> Iterator[Finding]:
         if first and second:
             option = Option(roles={"class": tuple(dict.fromkeys([first.name, second.name])), "split": (split.name,)})
             text = f"{second.name} has these classes for {counted(len(unread), 'unread image')}"
-            yield Finding("unread part", text, option=f"to read them, add {option}", role="class")
+            yield Finding("unread part", text, option="to read them, add " + option.advice, role="class")
             return
 
 
@@ -84,7 +89,8 @@ def _with_the_same_counts(trial: Trial, files: Files) -> Iterator[Finding]:
         first = seen.setdefault(frozenset(own.items()), owner)
         if first != owner and own.total() >= FEWEST_NAMES and len(set(own.values())) > 1:
             text = f"the owners {first} and {owner} have the same number of images in each class"
-            yield Finding("same counts", text, option="if one is a resized or edited copy, leave it out with --exclude")
+            cure = "if one is a resized or edited copy, leave it out" + Wording(" with " + Flag("exclude"), datasets="")
+            yield Finding("same counts", text, option=cure)
             return
 
 
@@ -97,9 +103,11 @@ def _with_the_same_names(images: Images) -> Iterator[Finding]:
         counts = Counter(name for name, _ in set(zip(names, values, strict=True)))
         shared = [name for name in names if counts[name] > 1 and shape(name).count("0") != 1]
         if 2 * len(shared) > len(names):
-            cure = "if they are versions of the same pictures, exclude all but one, or add --role group=name"
+            cure = "if they are versions of the same pictures, exclude all but one, or add "
+            option = Wording(cure + Flag("role", {"group": "name"}), datasets="give each image to only one")
             text = f"several {role} have files with the same names, such as {shared[0]}"
-            yield Finding("same names", text, option=cure, role="group")
+            text = Wording(text, datasets=f"several {role} have the same images")
+            yield Finding("same names", text, option=option, role="group")
             return
 
 
@@ -125,7 +133,7 @@ def _other_classes(trial: Trial, files: Files) -> Iterator[Finding]:
     else:
         return
     if answers := class_answers(columns, files):
-        yield Finding("other classes", text, option=f"if so, add {either(answers)}", role="class")
+        yield Finding("other classes", text, option="if so, add " + either(answers), role="class")
 
 
 def _may_have_labels(column: ColumnField, files: Files) -> bool:
@@ -166,7 +174,8 @@ def _unused_split(trial: Trial, files: Files) -> Iterator[Finding]:
         count += sum(tables.values())
         option = Option(roles={"split": (best.name, *tables)})
         text = f"the data give a split of {counted(count, 'image')}"
-        yield Finding("unused split", text, option=f"to keep it, add {option}", role="split")
+        cure = Wording("to keep it, add " + option.advice, datasets="to keep it, give the items the key `split`")
+        yield Finding("unused split", text, option=cure, role="split")
         return
     used = {*trial.data.hold_out, *images.classes, *trial.reading.recipe.classes}
     used |= set(images.clients) if "owner" in files.choices.roles else set()
@@ -175,7 +184,9 @@ def _unused_split(trial: Trial, files: Files) -> Iterator[Finding]:
         if value := next((value for value in tests if value not in used), None):
             option = Option(roles={"test": (f"{field.name}={value}",)})
             text = f"the images in the folder {value} are trained on too"
-            yield Finding("test folder", text, option=f"exclude it, or test on them with {option}", role="split")
+            text = Wording(text, datasets=f"the items of the owner {value} are trained on too")
+            cure = Wording("exclude it, or test on them with " + option.advice, datasets="pass them as a split `test`")
+            yield Finding("test folder", text, option=cure, role="split")
             return
 
 

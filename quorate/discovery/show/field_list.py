@@ -19,6 +19,7 @@ from quorate.discovery.propose.sheets import sample, shape
 from quorate.discovery.propose.table_rows import rival_folders
 from quorate.discovery.show.folder_list import folder_lines
 from quorate.infra.terminal.formatting import counted, listed, plain
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.validation_errors import shorten
 
 WIDTH, LONGEST_NAME = 80, 24
@@ -97,7 +98,7 @@ def _without_illustrations(files: Files, trial: Trial) -> list[Field]:
 
 def list_of(rows: Sequence[Row], files: Files, *, are_numbered: bool = False) -> Iterator[str]:
     """The rows as a table for a terminal, below an example of the paths."""
-    yield "fields; --role ROLE=FIELD makes one the class, owner, group or split:"
+    yield advise("fields; {} makes one the class, owner, group or split:", Flag("role", {"ROLE": "FIELD"}))
     first, *others = map(plain, _typical_paths(files.tree.images))
     yield from (f"  in paths such as {first}", *(f"  {'or':>16} {path}" for path in others))
     names = min(LONGEST_NAME, max((len(row.title or row.name) for row in rows if row.table != LISTS), default=0))
@@ -111,7 +112,7 @@ def list_of(rows: Sequence[Row], files: Files, *, are_numbered: bool = False) ->
         yield start + row.description(WIDTH - len(start))
         if row.rare:
             yield f"      rare: {listed(row.rare, MOST_VALUES)}"
-    yield "  also name:2..3, name:chars1..4, FIELD+FIELD and more: see quorate init --help"
+    yield "  also name:2..3, name:chars1..4, FIELD+FIELD and more: see " + Command("init", Flag("help"))
 
 
 def _typical_paths(paths: Sequence[str]) -> list[str]:

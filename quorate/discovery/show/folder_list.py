@@ -7,6 +7,7 @@ from typing import NamedTuple
 from quorate.data.multimaps import lists_by_key
 from quorate.discovery.propose.fields import MOST
 from quorate.infra.terminal.formatting import counted, listed, plain
+from quorate.schemas.advice import Flag, advise
 
 MOST_LINES, MOST_NAMES, MOST_UNREAD = 10, 4, 12
 """Lines of the list; folders that one line names; and the same if the user may want to exclude them."""
@@ -33,7 +34,7 @@ def folder_lines(paths: Sequence[str], read: Collection[str] | None, *, is_doubt
         branches = [own for own in branches if own is not largest] + below
     if len(branches) < 2 or (not is_doubtful and len(_kinds(paths, read)) < 2):
         return
-    yield "folders; --exclude FOLDER leaves one out:"
+    yield advise("folders; {} leaves one out:", Flag("exclude", "FOLDER"))
     branches.sort(key=lambda own: -len(own.paths))
     yield from (_line(own, read) for own in branches[:MOST_LINES])
     if rest := sum(len(own.paths) for own in branches[MOST_LINES:]):

@@ -17,6 +17,7 @@ from quorate.orchestrator.experiment.best_settings import MASKS_FROM
 from quorate.orchestrator.experiment.capacity import too_large_to_unmask
 from quorate.orchestrator.experiment.estimate import SIGLIP_TOWER, Shapes, Tower
 from quorate.orchestrator.experiment.loader import parse_experiment, plan
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.objective import DEFAULT_METHODS, Objective
@@ -78,7 +79,8 @@ def joint_experiment(
         experiment = parse_experiment(Document(yaml.safe_load(text), name), Path())
         if private or not (masks and experiment.method_profile.sends_sums) or _fits_key_holder(experiment, classes):
             return text, experiment
-    raise ConfigError(TOO_LARGE.format(f"{classes:,}"), hint="let it serve a port with `quorate key-holder serve`")
+    hint = "let it serve a port with " + Command("key-holder serve").quoted
+    raise ConfigError(TOO_LARGE.format(f"{classes:,}"), hint=hint)
 
 
 def _suits_narrow(backbone: str | None, objective: Objective, private: PrivateRun | None) -> bool:

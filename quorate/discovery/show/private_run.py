@@ -6,8 +6,10 @@ from pathlib import Path
 from typing import Self
 
 from quorate.data.splitting.owners import Owners
+from quorate.discovery.options import GIVE_GROUPS
 from quorate.discovery.twins import file_size
 from quorate.infra.terminal.formatting import listed
+from quorate.schemas.advice import Command, Flag, Wording, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import IN_WORDS, Objective
@@ -31,10 +33,11 @@ class PrivateRun:
     def of_owners(cls, epsilon: float, owners: Owners) -> Self:
         """Return that of a simulation."""
         has_some = any(any(owner.images.groups) for owner in owners.clients.values())
+        cure = Wording("name them with " + Flag("role", {"group": "FIELD"}), datasets=GIVE_GROUPS)
         why = (
             "some images have no patient (name one for each)"
             if has_some
-            else "no patients were found (name them with --role group=FIELD)"
+            else advise("no patients were found ({})", cure)
         )
         return cls(epsilon, "" if owners.has_groups else why)
 
@@ -53,7 +56,7 @@ class PrivateRun:
         """Return its lines of the experiment. Raises ConfigError."""
         if objective != "single_label":
             message = f"privacy per image or patient does not take {IN_WORDS[objective]}"
-            raise ConfigError(message, hint="leave out --epsilon, or give each image one class")
+            raise ConfigError(message, hint=advise("leave out {}, or give each image one class", Flag("epsilon")))
         delta = "" if self.delta == DELTA else f", delta: {self.delta:.6e}"
         unit = "image" if self.why_images else "group"
         return f"privacy: {{epsilon: {self.epsilon:g}, unit: {unit}{delta}}}\n{BALANCED}"
@@ -75,7 +78,8 @@ class PrivateRun:
         promise = Promise(self.epsilon, self.delta, "image" if self.why_images else "group", has_masks)
         yield from (f"warning: {said}" for said in WeakUnits(owners, promise, cache if decodes else None).warnings())
         if not decodes:
-            yield "only identical files were compared; `quorate check` also finds pictures that were saved again"
+            finder = Wording(Command("check").quoted, datasets="the run")
+            yield advise("only identical files were compared; {} also finds pictures that were saved again", finder)
 
 
 def training_owners(owners: Owners) -> int:

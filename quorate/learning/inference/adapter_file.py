@@ -17,6 +17,7 @@ from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.learning.method import TRIAL
 from quorate.schemas.adaptation import Adaptation
 from quorate.schemas.adapter import PERSONAL, PRIVATE, AdapterFacts
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.messages import ALL, VISITORS
@@ -64,7 +65,7 @@ def _facts(fields: Mapping[str, str], path: Path) -> AdapterFacts:
         return AdapterFacts.model_validate({name: json.loads(text) for name, text in fields.items()})
     except (ValueError, RecursionError) as e:
         reason = error_text(e, AdapterFacts) if isinstance(e, ValidationError) else "its metadata are not JSON"
-        hint = "quorate run writes runs/NAME/adapter.safetensors"
+        hint = Command("run") + " writes runs/NAME/adapter.safetensors"
         raise ConfigError(f"{path} is not an adapter of Quorate: {reason}", hint=hint) from None
 
 
@@ -81,7 +82,8 @@ def of_group(adapter: Adapter, group: str | None) -> Adapter:
     if not groups and group is None:
         return adapter
     if wanted not in groups:
-        hint = f"--variant takes one of {', '.join(groups)}; or use --owner" if groups else "leave out --variant"
+        choose = advise("{} takes one of {}; or use {}", Flag("variant"), ", ".join(groups), Flag("owner"))
+        hint = choose if groups else "leave out " + Flag("variant")
         error = f"this adapter has no variant {group}" if group else "this adapter has several models"
         raise ConfigError(error, hint=hint)
     return adapter.with_tensors(models[wanted], group=wanted, groups={})

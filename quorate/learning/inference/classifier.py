@@ -37,6 +37,7 @@ from quorate.models._inner_blocks import inner_blocks
 from quorate.models._reproducible import one_by_one
 from quorate.schemas import experiment
 from quorate.schemas.adapter import PRIVATE, AdapterFacts
+from quorate.schemas.advice import Flag, Wording
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError, PluginError
 from quorate.schemas.experiment import Experiment, Model
@@ -153,7 +154,8 @@ class Classifier:
             return self
         if isinstance(texts, str) or len(set(texts)) < max(2, len(texts)):
             message = "this adapter was trained on captions, so it needs two or more different texts to choose from"
-            raise ConfigError(message, hint="--text 'a red car' --text 'a boat', or texts=[...] in Python")
+            hint = Flag("text", ["a red car", "a boat"]) + Wording(", or texts=[...] in Python", python="")
+            raise ConfigError(message, hint=hint)
         logits = nn.Sequential(self.module.logits, _TextLogits(self.embed_texts(texts)))
         facts = self.facts.model_copy(update={"classes": tuple(texts)})
         return replace(self, facts=facts, module=Probabilities(logits, cached=self.module.cached).eval())
@@ -358,7 +360,7 @@ def _form(tensors: Tensors) -> dict[str, torch.Size]:
 
 def _loaded(package: str, choice: Choice, allowed: Collection[str] | None) -> Any:
     if ":" in choice.name and allowed is not None and choice.name not in allowed:
-        hint = f"if you trust it: --plugin {shorten(choice.name)}"
+        hint = "if you trust it: " + Flag("plugin", shorten(choice.name))
         raise PluginError(f"the adapter needs {shorten(choice.name)}, which is not part of Quorate", hint=hint)
     return load(package, choice, allowed=allowed)
 

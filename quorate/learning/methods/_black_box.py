@@ -20,6 +20,7 @@ from quorate.learning.adapters._image_tower import image_tower
 from quorate.learning.black_box_queries import announce_query
 from quorate.learning.readout import Cosine
 from quorate.learning.setting import Setting
+from quorate.schemas.advice import Command
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError, PluginError
 
@@ -60,7 +61,8 @@ class BlackBox:
     def __call__(self, x: torch.Tensor) -> torch.Tensor:
         """The scores, without gradients. Raises ValueError if x requires them, and ConfigError for a wrong answer."""
         if torch.compiler.is_compiling():
-            raise ConfigError("a black box from outside cannot be part of an export", hint="use `quorate predict`")
+            hint = "use " + Command("predict").quoted
+            raise ConfigError("a black box from outside cannot be part of an export", hint=hint)
         if x.requires_grad:
             raise ValueError("a black box has no gradients, but its input requires them")
         with torch.no_grad():

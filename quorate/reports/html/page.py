@@ -6,6 +6,7 @@ from loading or running anything.
 
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 
 import yaml
@@ -159,7 +160,16 @@ def _moment(wall: float | None) -> str:
     return "–" if wall is None else f"{datetime.fromtimestamp(wall, UTC):%Y-%m-%d %H:%M} UTC"
 
 
+def _is_from_datasets(data: Mapping[str, Any]) -> bool:
+    """Whether the data are the copy that `quorate.train` has made, whose files mean nothing to its caller."""
+    table = Path(str(data.get("params", {}).get("file", "")))
+    return (table.parent.parent.name, table.name) == ("python", "items.csv")
+
+
 def _yaml(experiment: Mapping[str, Any]) -> str:
     """The experiment with its keys in the documented order. The journal sorts them."""
     known = {name: experiment[name] for name in Experiment.model_fields if name in experiment}
-    return yaml.safe_dump({**known, **experiment}, sort_keys=False, allow_unicode=True)
+    shown = {**known, **experiment}
+    if _is_from_datasets(data := experiment.get("data") or {}):
+        shown["data"] = data | {"name": "datasets of quorate.train", "params": {}}
+    return yaml.safe_dump(shown, sort_keys=False, allow_unicode=True)

@@ -9,6 +9,7 @@ from quorate.infra.terminal import formatting
 from quorate.orchestrator.experiment.starting_model import folder_of
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.adaptation import Adaptation, ClassShares, ShareSource
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import ConfigError
 from quorate.use.labelled.source import model_names
 from quorate.use.open_model import Opened
@@ -107,10 +108,10 @@ def assumption(step: Adaptation) -> str:
 def advice(step: Adaptation) -> Iterator[str]:
     """How to keep the shares, if the model does not."""
     if step.shares is None:
-        yield "If a class is rare, adapt again with its share: --share CLASS=0.05."
+        yield advise("If a class is rare, adapt again with its share: {}.", Flag("share", {"CLASS": 0.05}))
     elif not step.shares.kept:
-        yield f"To keep {_which(step, step.shares)}, adapt again with --keep-shares."
-        yield "To name other shares, use --share CLASS=0.05."
+        yield advise("To keep {}, adapt again with {}.", _which(step, step.shares), Flag("keep-shares"))
+        yield advise("To name other shares, use {}.", Flag("share", {"CLASS": 0.05}))
 
 
 def _which(step: Adaptation, shares: ClassShares) -> str:

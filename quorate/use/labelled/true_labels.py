@@ -1,7 +1,6 @@
 """Checks that a table's labels are the true ones, and reads them as one class or several labels, as a model needs."""
 
 import re
-import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -22,6 +21,7 @@ from quorate.discovery.propose.sheets import Sheet
 from quorate.discovery.propose.titles import label_rank
 from quorate.discovery.reading import COLUMN_OF
 from quorate.infra.terminal.formatting import counted
+from quorate.schemas.advice import Flag
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading as plain_name
 
@@ -81,8 +81,9 @@ def _other_columns(table: TableFile, decision: Decision, known: Sequence[str]) -
     rivals = [name for name in of_people if _has_other_classes(name, unused[name], labels, classes)]
     if has_answers(table, title):
         ways = either([answer(name) for name in of_people if name in rivals or _is_called_label(name)])
-        hint = f"name the column with the true labels: {ways or '--column label=NAME (add one if needed)'}"
-        hint += "" if decision.files.is_table else f" or leave the table out: --exclude {shlex.quote(file.name)}"
+        hint = "name the column with the true labels: "
+        hint += ways or Flag("column", {"label": "NAME"}) + " (add one if needed)"
+        hint += "" if decision.files.is_table else " or leave the table out: " + Flag("exclude", file.name)
         hint += f" or, if you have checked these answers, take them: {answer(title)[0]}"
         raise DataError(f"{file}: the column {title!r} seems to hold the answers of a model", hint=hint)
     if any(map(is_called_true, rivals)) and not is_called_true(title):

@@ -8,6 +8,7 @@ from quorate.data._opened_once import remembering_files
 from quorate.discovery.decision import decide
 from quorate.discovery.reading import Choices
 from quorate.discovery.show.new_experiment import propose, run_name
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import ConfigError
 from quorate.use.labelled.source import Labelled
 from quorate.use.review.corrections import path_cell
@@ -22,7 +23,7 @@ def experiment_text(
     """The text of the new file, still without the corrections. Raises ConfigError, DataError."""
     path = Path(os.path.abspath(source.expanduser()))
     if decide(path, choices, cache).trial.data != labelled.data:
-        hint = f"write an experiment with `quorate init {source}`, and review that"
+        hint = advise("write an experiment with `{}`, and review that", Command("init", source))
         raise ConfigError(f"a run would read {source} in another way than the review did", hint=hint)
     text = propose(path, path_cell(path, file.absolute().parent), run_name(file), cache, choices).text
     if not backbone:
