@@ -65,6 +65,7 @@ IN_OTHER_FOLDERS = (
     ("quorate.orchestrator.export", "orchestrator.use", "_backbone_copy _open_model client_model"),
     ("quorate.orchestrator.use.review", "workers.linear", "left_out_scores"),
     ("quorate.workers", "workers.inference", "adapter_file classifier onnx_model"),
+    ("quorate.reports", "orchestrator.outcome", "owner_intervals"),
     ("quorate.workers", "workers.linear", "few_labels folds own_model personal_model"),
     ("quorate.workers.data", "workers.pixels", "bit_depth decoding decoding_processes image_files image_transform"),
     ("quorate.workers.data", "workers.pixels", "dicom dicom_compression dicom_display other_formats"),
