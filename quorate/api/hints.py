@@ -64,17 +64,17 @@ class Datasets(Python):
     """`quorate.train`, whose caller has items, and has never seen the files and the table of their copy."""
 
     def __init__(self) -> None:
-        self._items: Mapping[str, str] = {}
+        self._items: dict[str, str] = {}
         self._folders: list[str] = []
         self._table = ""
 
     def learn(self, table: Path, items: Mapping[str, str]) -> None:
-        """Take note of the copy. items: such as "item 3 of owner 'north'", by the paths in the table."""
+        """Take note of a copy. items: such as "item 3 of owner 'north'", by the paths in the table."""
         folder = table.parent
         paths = (str(folder), str(folder).removeprefix(f"{os.getcwd()}{os.sep}"), folder.name)
-        self._folders = [f"{path}/" for path in paths]
+        self._folders += [f"{path}/" for path in paths]
         self._table = table.name
-        self._items = items
+        self._items.update(items)
 
     def flag(self, name: str, value: object) -> str:
         """Spell a flag as an argument of `train`."""
