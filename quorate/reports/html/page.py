@@ -160,16 +160,21 @@ def _moment(wall: float | None) -> str:
     return "–" if wall is None else f"{datetime.fromtimestamp(wall, UTC):%Y-%m-%d %H:%M} UTC"
 
 
-def _is_from_datasets(data: Mapping[str, Any]) -> bool:
-    """Whether the data are the copy that `quorate.train` has made, whose files mean nothing to its caller."""
+def _without_copies(data: Mapping[str, Any]) -> dict[str, Any]:
+    """The section `data`, without the files that `quorate.train` has written, which mean nothing to its caller."""
+    shown = dict(data)
     table = Path(str(data.get("params", {}).get("file", "")))
-    return (table.parent.parent.name, table.name) == ("python", "items.csv")
+    if (table.parent.parent.name, table.name) == ("python", "items.csv"):
+        shown |= {"name": "given to quorate.train", "params": {}}
+    if data.get("test"):
+        shown["test"] = _without_copies(data["test"])
+    return shown
 
 
 def _yaml(experiment: Mapping[str, Any]) -> str:
     """The experiment with its keys in the documented order. The journal sorts them."""
     known = {name: experiment[name] for name in Experiment.model_fields if name in experiment}
     shown = {**known, **experiment}
-    if _is_from_datasets(data := experiment.get("data") or {}):
-        shown["data"] = data | {"name": "datasets of quorate.train", "params": {}}
+    if data := experiment.get("data"):
+        shown["data"] = _without_copies(data)
     return yaml.safe_dump(shown, sort_keys=False, allow_unicode=True)
