@@ -127,6 +127,7 @@ class ClassNames:
             pairs = [(number, name) for name, number in pairs]
         self._given = {str(old): str(new) for old, new in pairs}
         self.namings: list[Naming] = []
+        self._warned: set[str] = set()
 
     def of_dataset(self, dataset: Any) -> Naming:
         """Return the naming for a dataset of torch, or any iterable."""
@@ -150,7 +151,13 @@ class ClassNames:
 
     def warnings(self) -> Iterator[str]:
         """Yield each warning once, after all items were read."""
-        yield from dict.fromkeys(filter(None, (naming.warning() for naming in self.namings)))
+        for warning in self._all_warnings():
+            if warning not in self._warned:
+                self._warned.add(warning)
+                yield warning
+
+    def _all_warnings(self) -> Iterator[str]:
+        yield from filter(None, (naming.warning() for naming in self.namings))
         labels = {str(label) for naming in self.namings for label in (*naming.used, *naming.own.values())}
         if self._given and not any(naming.used for naming in self.namings):
             yield "`classes` is not used, because no item has a label"

@@ -19,6 +19,7 @@ from typing import Any
 
 from quorate.api.dataset_classes import Classes, ClassNames
 from quorate.api.dataset_items import Item, read_items
+from quorate.api.hints import name_items
 from quorate.api.user_warnings import warn
 from quorate.data.cached_images import cached_image
 from quorate.data.python_copies import FOLDER, ORIGINALS, TABLE
@@ -41,20 +42,21 @@ from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.names import reading
 
 Row = dict[str, Any]
-NAMING = "naming"
-"""The key of a row that says which of the namings its labels have. It is no column of the table."""
+NAMING, PLACE = "naming", "place"
+"""Keys of a row that are no columns of the table: the index of its labels' naming, and its item in words."""
 
 KINDS = {"label": "one label", "labels": "a list of labels", "caption": "captions"}
 
 
-def copy_datasets(owners: Any, classes: Classes, cache: Path) -> tuple[Path, Choices]:
+def copy_datasets(owners: Any, classes: Classes | ClassNames, cache: Path) -> tuple[Path, Choices]:
     """Return the table of the copy, and how to read it. Holds one image at a time. Raises ConfigError, DataError."""
     datasets, kept = _by_owner(owners), cache.absolute() / FOLDER
+    names = classes if isinstance(classes, ClassNames) else ClassNames(classes)
     with os_errors(DataError, f"cannot copy the images to {kept}", hint="QUORATE_CACHE chooses another folder"):
         kept.mkdir(parents=True, exist_ok=True)
         building = Path(tempfile.mkdtemp(prefix=".", dir=kept))
         try:
-            columns = _write_table(rows := _Rows(datasets, ClassNames(classes), building), building / TABLE)
+            columns = _write_table(rows := _Rows(datasets, names, building), building / TABLE)
             with (building / TABLE).open("rb") as file:
                 entry = kept / hashlib.file_digest(file, "sha256").hexdigest()[:16]
             _publish(building, entry)
@@ -67,6 +69,7 @@ def copy_datasets(owners: Any, classes: Classes, cache: Path) -> tuple[Path, Cho
     for key, role in rows.likely_roles.items():
         if role not in (key, *columns):
             warn(f"the key {key!r} is not used; if it gives the {role}, rename it to `{role}`")
+    name_items(entry / TABLE, rows.places)
     unused = dict.fromkeys(("group", "split", "domain"))
     return entry / TABLE, Choices(("*/*/*",), columns=unused | {name: name for name in columns}, root=entry)
 
@@ -105,6 +108,7 @@ class _Rows:
         self.datasets, self.classes, self.folder = datasets, classes, folder
         self.first: tuple[str, Item] | None = None
         self.likely_roles: dict[str, str] = {}
+        self.places: dict[str, str] = {}
         self.has_only_originals = True
         self.list_lengths: set[int] = set()
 
@@ -119,7 +123,7 @@ class _Rows:
                 prefix = "" if item.column == "caption" else f"{number}-"
                 file = cached_image(item.image.data, self.folder / folder, _suffix(at, item), prefix)
                 row = {"path": file.relative_to(self.folder).as_posix(), "client": owner, item.column: item.texts}
-                yield row | {"group": item.group, "split": item.split, NAMING: item.naming.index}
+                yield row | {"group": item.group, "split": item.split, NAMING: item.naming.index, PLACE: at}
 
     def named(self, rows: Iterable[Row]) -> Iterator[Row]:
         """The same rows with their final cells, once all have been read. Raises DataError."""
@@ -128,6 +132,7 @@ class _Rows:
         labels = Counter[str]()
         count = 0
         for row in rows:
+            self.places.setdefault(row["path"], row[PLACE])
             texts = row[column]
             if column != "caption":
                 texts = sorted({names[row[NAMING]][label] for label in texts})
@@ -207,7 +212,7 @@ def _write_table(rows: _Rows, path: Path) -> list[str]:
     filled: dict[str, None] = {}
     with tempfile.TemporaryFile("w+", encoding="utf-8", dir=path.parent) as lines:
         for row in rows:
-            filled |= {key: None for key, cell in row.items() if cell != "" and key != NAMING}
+            filled |= {key: None for key, cell in row.items() if cell != "" and key not in (NAMING, PLACE)}
             print(json.dumps(row), file=lines)
         lines.seek(0)
         with path.open("w", encoding="utf-8", errors="replace", newline="") as file:

@@ -81,6 +81,7 @@ class Result:
             return f"<quorate.Result {self.name}: version {self.version}, without the scores of its run>"
         return f"<quorate.Result {self.name}: {self.details.status}, {in_brief(self.details)}>"
 
+    @python_hints()
     def _repr_html_(self) -> str:
         if not self._has_scores:
             return paragraph(f"{self.name}: version {self.version}, without the scores of its run")
@@ -128,6 +129,7 @@ class Result:
         return None if isinstance(self._stored, Report) else next(reversed(self._stored.adaptations), None)
 
     @property
+    @python_hints()
     def description(self) -> str:
         """Which model `predict` uses and its score, if the run has several; else empty. Raises ConfigError."""
         return str(self._opened.description or "")
@@ -168,6 +170,7 @@ class Result:
         return self.details.benefit.mean.personal if self.details.benefit else None
 
     @property
+    @python_hints()
     def verdicts(self) -> list[str]:
         """Sentences on where the model fails, where joining has helped or hurt, and what `start_from` has changed."""
         report = shortened(self.details, short_names_in(self._events))
@@ -268,6 +271,7 @@ class Result:
             matrix[true, predicted] = count
         return matrix
 
+    @python_hints()
     def predict(self, images: "Images", texts: Sequence[str] = ()) -> list[str]:
         """The likeliest class of each image. Raises DataError, ConfigError.
 
@@ -279,10 +283,12 @@ class Result:
         names = texts or self._classifier.facts.classes
         return [names[i] for i in self.predict_proba(images, texts).argmax(axis=1)]
 
+    @python_hints()
     def predict_labels(self, images: "Images") -> list[list[str]]:
         """Of each image all classes above their thresholds: 0.5, unless the run has chosen them. Raises DataError."""
         return [self._classifier.labels(row) for row in self.predict_proba(images).tolist()]
 
+    @python_hints()
     def predict_proba(
         self, images: "Images", texts: Sequence[str] = ()
     ) -> "np.ndarray[tuple[int, int], np.dtype[np.float32]]":
@@ -292,6 +298,7 @@ class Result:
         rows = [answer.probabilities for answer in self._answers(images, texts)]
         return (torch.stack(rows) if rows else torch.zeros(0, len(texts or self._classifier.facts.classes))).numpy()
 
+    @python_hints()
     def answers(self, images: "Images", texts: Sequence[str] = ()) -> list[Row]:
         """A row for each image, with the flags that say whether to trust it. Raises DataError, ConfigError.
 
@@ -305,6 +312,7 @@ class Result:
             for a in self._answers(images, texts)
         ]  # fmt: skip
 
+    @python_hints()
     def maps(self, images: "Images", texts: Sequence[str] = (), *, of: str | None = None) -> list[Row]:
         """A row for each image, with a heat map of its likeliest class, or else of the class `of`.
 

@@ -2,16 +2,17 @@
 
 import os
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from quorate.api.functions import USE_TRAIN, as_yaml_value, run
-from quorate.api.hints import for_datasets, python_hints
+from quorate.api.hints import Datasets, python_hints
 from quorate.api.result import Result
 from quorate.infra import logs, settings
 from quorate.infra.terminal.formatting import print_warning
+from quorate.infra.terminal.host_commands import spelled
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.method_profile import profile_of
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from quorate.orchestrator.launching.progress import Progress
 
 
-@python_hints()
+@python_hints(Datasets)
 def train(
     owners: Mapping[str, Any],
     *,
@@ -51,7 +52,9 @@ def train(
     """
     logs.set_up_library()
     from quorate.api.central_test import copied_test  # noqa: PLC0415
+    from quorate.api.dataset_classes import ClassNames  # noqa: PLC0415
     from quorate.api.dataset_copy import copy_datasets, refuse_other_copy  # noqa: PLC0415
+    from quorate.api.ending import print_ending  # noqa: PLC0415
     from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
 
     if isinstance(method, Mapping):
@@ -59,15 +62,19 @@ def train(
     if isinstance(classes, set) or not isinstance(classes := as_yaml_value(classes), list | dict | None):
         raise ConfigError("classes is neither a list nor a dict", hint="pass names, as in classes=['cat', 'dog']")
     training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
-    table, choices = copy_datasets(owners, classes, settings.read().cache)
-    training = replace(training, test=copied_test(test, classes, settings.read().cache))
+    names = ClassNames(classes)  # shared, so that a label has the same name in the test set
+    table, choices = copy_datasets(owners, names, settings.read().cache)
+    training = replace(training, test=copied_test(test, names, settings.read().cache))
     if name is not None:
         refuse_other_copy(str(name), [table, *([training.test.path] if training.test else [])], settings.read())
-    proposal = _propose(table, None, choices, training, fields=False, verbose=bool(verbose), edit=for_datasets)
+    proposal = _propose(table, None, choices, training, fields=False, verbose=bool(verbose))
     experiment = experiment_dict.as_dict(proposal) | {"name": "python"}
     for warning in _replaced_arguments(training, changes):
         print_warning(warning)
-    return run(experiment, name=name, callback=callback, verbose=verbose, **changes)
+    result = run(experiment, name=name, callback=callback, verbose=verbose, **changes)
+    if verbose:
+        print_ending(result)
+    return result
 
 
 @python_hints()
@@ -142,7 +149,6 @@ def _propose(
     *,
     fields: bool,
     verbose: bool,
-    edit: Callable[[Iterable[str]], Iterable[str]] = iter,
 ) -> "Proposal":
     from quorate.api.confirmation_page import propose_with_page  # noqa: PLC0415
 
@@ -152,5 +158,5 @@ def _propose(
     of_public = training.read_public()
     proposal = propose_with_page(source, choices, page, training)
     if verbose:
-        print(*edit([*proposal.lines(fields=fields), *of_public, *proposal.privacy]), sep="\n", file=sys.stderr)
+        print(*map(spelled, [*proposal.lines(fields=fields), *of_public, *proposal.privacy]), sep="\n", file=sys.stderr)
     return proposal

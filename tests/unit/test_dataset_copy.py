@@ -21,6 +21,7 @@ from torchvision import transforms
 from torchvision.datasets import ImageFolder, OxfordIIITPet
 
 import quorate
+from quorate.api.dataset_classes import ClassNames
 from quorate.api.dataset_copy import copy_datasets
 from quorate.data.images import Images
 from quorate.discovery.decision import decide
@@ -207,6 +208,13 @@ def test_classes_replace_names_that_cannot_fit_at_all_owners() -> None:
     assert [row["label"] for row in rows] == ["dog", "dog", "cat"]
     with one_warning("dataset's order counts"):
         assert labels(numbered(1, 3), ["cat", "dog"]) == ["cat", "dog"]
+
+
+def test_a_later_copy_such_as_the_test_set_keeps_the_names_that_count() -> None:
+    names = ClassNames(["cat", "dog"])
+    with one_warning("`classes` counts"):
+        assert labels(numbered(0, 1), names) == ["cat", "dog"]
+        assert labels(numbered(1), names) == ["dog"]
 
 
 def test_labels_that_use_only_the_first_few_names_are_warned_of() -> None:

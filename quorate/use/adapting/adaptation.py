@@ -20,6 +20,7 @@ from quorate.learning.training import one_thread
 from quorate.orchestrator.storage import run_folder
 from quorate.schemas.adaptation import Adaptation, AdaptationCheck, ClassShares
 from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import IN_WORDS
 from quorate.schemas.splits import SplitRecord
@@ -135,7 +136,10 @@ def _for_other_images(choices: Choices, added: Option) -> Option:
 def check_objective(facts: AdapterFacts) -> None:
     """Raises ConfigError unless the model gives one class per image."""
     if facts.objective != "single_label":
-        hint = "write an experiment for your table with `quorate init`, and run it with start_from and method: logistic"
+        hint = advise(
+            "write an experiment for your table with `{}`, and run it with start_from and method: logistic",
+            Command("init"),
+        )
         if facts.objective == "captions":
             hint = "start a new run in which the new owner takes part"
         message = f"only a model with one class per image can be adapted, and this one has {IN_WORDS[facts.objective]}"
@@ -173,7 +177,9 @@ def _classes(labelled: Labelled, known: tuple[str, ...]) -> tuple[tuple[str, ...
     if not names:
         raise DataError(
             f"the model knows none of the classes of these images: {listed(sorted(set(found)), 5)}",
-            hint=labelled.with_offers(f"add images of a class that it has, or use --rename; it has {listed(known, 5)}"),
+            hint=labelled.with_offers(
+                advise("add images of a class that it has, or use {}; it has {}", Flag("rename"), listed(known, 5))
+            ),
         )
     classes = (*known, *sorted(set(found) - names.keys()))
     return classes, [classes.index(names.get(label, label)) for label in found]
@@ -204,7 +210,12 @@ def _warnings(step: Adaptation, classes: tuple[str, ...], answers: list[str], wa
     """answers: of the adapted model, for the labelled images."""
     known = [name for name in classes if name not in step.new_classes]
     for name in step.new_classes:
-        yield f"{name!r} is a new class; if it is one of the model's, use --rename ({suggestion(name, known)})"
+        yield advise(
+            "{} is a new class; if it is one of the model's, use {} ({})",
+            repr(name),
+            Flag("rename"),
+            suggestion(name, known),
+        )
     if len(classes) - len(step.unlabelled) == 1:
         yield "images of a single class change no answer: add images of another class"
     elif step.unlabelled:
