@@ -9,9 +9,11 @@ from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.compatibility import conflicts
 from quorate.orchestrator.experiment.draft import Draft, leaves
+from quorate.orchestrator.experiment.misplaced_keys import refuse_misplaced
 from quorate.orchestrator.experiment.plan import Plan, load_plan
 from quorate.orchestrator.experiment.resolution import run_steps
 from quorate.orchestrator.experiment.spelling import refuse_fit, with_params
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import UNRESOLVED
 from quorate.schemas.errors import ConfigError, Conflicts
 from quorate.schemas.experiment import Experiment
@@ -32,10 +34,12 @@ def resolve_file(path: Path, overrides: Iterable[str] = ()) -> Resolved:
 
 def resolve_document(document: Document, folder: Path) -> Resolved:
     """The same for a document. folder: where its relative paths start. Raises ConfigError, PluginError."""
+    refuse_misplaced(document)
     experiment = parse(Experiment, document.values, document.place, document.written, UNRESOLVED)
     for key in ("privacy", "secure_aggregation"):  # to YAML this is null, which would turn the protection off
         if document.written((key,)) == "":
-            raise ConfigError(f"{document.place((key,))}: {key} has no value", hint=f"see `quorate list {key}`")
+            hint = "see " + Command("list", key).quoted
+            raise ConfigError(f"{document.place((key,))}: {key} has no value", hint=hint)
     written = frozenset(key for key, _ in leaves(experiment, only_set=True))
     return run_steps(Draft(experiment, document, folder, written))
 
@@ -70,9 +74,10 @@ def plan(experiment: Experiment) -> Plan:
 def _override(document: Document, override: str) -> None:
     path, equals, text = override.partition("=")
     if not equals or not path:
-        raise ConfigError(f"--set {override!r}", hint="write --set path=value, e.g. --set rounds.versions=5")
+        hint = advise("write {}, e.g. {}", Flag("set", {"path": "value"}), Flag("set", {"rounds.versions": 5}))
+        raise ConfigError(Flag("set", override), hint=hint)
     if path.count(".") >= DEEPEST:
-        raise ConfigError(f"--set {shorten(path)}: more than {DEEPEST} levels deep")
+        raise ConfigError(Flag("set") + f" {shorten(path)}: more than {DEEPEST} levels deep")
     document.set(path, text)
 
 

@@ -36,6 +36,7 @@ from quorate.models._base import Backbone
 from quorate.orchestrator.experiment import capacity, fold_rules, loader, masked_folds, starting_model
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.storage.places import moved_setting
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import canonical
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, Setting, with_values
@@ -46,7 +47,9 @@ from quorate.schemas.run_records import Commit
 from quorate.schemas.splits import SplitRecord
 from quorate.workers.execution.run_data import RunData
 
-POOL_NEEDED = "sites do not distil: a worker of the pool must read the public images (`quorate up --workers 1`)"
+POOL_NEEDED = advise(
+    "sites do not distil: a worker of the pool must read the public images (`{}`)", Command("up", Flag("workers", "1"))
+)
 
 
 def checked_plan(experiment: Experiment, environment: Settings) -> Plan:
@@ -131,8 +134,12 @@ def check_extension(known: Experiment, plan: Plan, run: str, version: int) -> No
     if new and version and needs_all_sites(plan):
         raise ConfigError(
             f"{new} cannot join run {run}: with masks, {experiment.method.name} takes no site after version 1",
-            hint=f"a new run with another --name and start_from can take {new}, but comparing both runs then "
-            "reveals much about the added images, such as their mean feature, so tell their owners first",
+            hint=advise(
+                "a new run with another {} and start_from can take {}, but comparing both runs then reveals much "
+                "about the added images, such as their mean feature, so tell their owners first",
+                Flag("name"),
+                new,
+            ),
         )
     for key in known.protected_counts:
         if (was := getattr(known.rounds, key)) != getattr(experiment.rounds, key):
@@ -253,7 +260,7 @@ def read_data(experiment: Experiment, environment: Settings) -> tuple[Images, Ow
     """All images, and who owns which in a first run. Raises ConfigError, DataError."""
     if experiment.data is None:
         sites = ", ".join(experiment.sites or ())
-        raise ConfigError(f"the data are at {sites} and can only be checked there", hint="quorate check site.yaml")
+        raise ConfigError(f"the data are at {sites} and can only be checked there", hint=Command("check", "site.yaml"))
     images = data_owners.read_images(experiment.data, environment.cache)
     images = with_copies(images, environment.cache) if experiment.switches.keeps_copies_together else as_in_0_3(images)
     splitter = Splitter.of(experiment, experiment.data)

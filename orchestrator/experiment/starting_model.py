@@ -22,6 +22,7 @@ from quorate.learning.method import INNER, Method, State
 from quorate.orchestrator.experiment.earlier_images import with_recognised
 from quorate.orchestrator.storage import run_folder, snapshots
 from quorate.orchestrator.storage.model_lookup import Wanted, find_model
+from quorate.schemas.advice import Wording, for_caller
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
 from quorate.schemas.messages import ALL, VISITORS
@@ -218,11 +219,13 @@ def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Ite
         )
     if changes.shared:
         yield shared_tests_warning(changes.shared)
+    check = " (to see one, run `quorate check FILE` where the images are)"
+    to_see = for_caller(Wording(check, datasets=""))  # the journal stores it
     for count, relation in ((changes.copied, "a copy"), (changes.grouped, "an image of the same group")):
         if count:
             yield (
                 f"{count:,} of the test images {'has' if count == 1 else 'have'} {relation} in training, so the "
-                "accuracy will look better than it is (to see one, run `quorate check FILE` where the images are)"
+                f"accuracy will look better than it is{to_see}"
             )
 
 

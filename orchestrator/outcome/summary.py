@@ -14,6 +14,7 @@ from quorate.orchestrator.outcome.retrieval import long_captions_in, retrieval_a
 from quorate.orchestrator.outcome.reviews import review_at
 from quorate.orchestrator.outcome.untested import untested_in
 from quorate.schemas import events as kinds
+from quorate.schemas.advice import Command, Flag
 from quorate.schemas.decisions import MEMBER_GONE, NO_SECOND_SUM
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.events import AcceptedEvent, AnsweredEvent, AskedEvent, ClosedEvent, Update, of_type
@@ -156,7 +157,7 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
     totals = Totals(events)
     started, finished, lagged = totals.started, totals.finished, totals.lags
     if not totals.counts["started"] or finished is None:
-        raise RunFailed(f"run {run} has not ended", hint=f"quorate run --resume {run}")
+        raise RunFailed(f"run {run} has not ended", hint=Command("run", Flag("resume", run)))
     of_scores = (*tuning.warnings(events, totals), *new_owners.warnings(totals.evaluations, totals.version))
     return Report(
         run=run,

@@ -28,6 +28,7 @@ from quorate.infra.disk.file_status import exists
 from quorate.orchestrator.storage.commits import LARGEST_EXPERIMENT
 from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.orchestrator.storage.run_listing import runs_with
+from quorate.schemas.advice import Command, Flag
 from quorate.schemas.base import Frozen, canonical
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import Trouble, WaitingEvent, still_waiting
@@ -162,7 +163,7 @@ class Job:
         path = self.folder / "submission.json"
         if found := _read(path, Submission):
             return found
-        raise ConfigError(f"{path} cannot be read", hint=f"remove it, and submit again with --name {self.name}")
+        raise ConfigError(f"{path} cannot be read", hint="remove it, and submit again with " + Flag("name", self.name))
 
     def progress(self) -> Progress | None:
         """How far the run is; None before its first event."""
@@ -257,7 +258,7 @@ class Spool:
         self.folder.mkdir(parents=True, exist_ok=True)
         with (self.folder / "service.lock").open("ab") as lock:
             if not locked(lock):
-                raise ConfigError("a service runs in this folder already", hint="quorate submit hands it a run")
+                raise ConfigError("a service runs in this folder already", hint=Command("submit") + " hands it a run")
             files.write_whole(self.folder / "service.json", canonical(service))
             yield
 

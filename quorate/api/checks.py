@@ -44,6 +44,7 @@ from quorate.orchestrator.experiment.unused_keys import owner_count_warnings
 from quorate.orchestrator.monitoring.progress_display import backbone_name
 from quorate.orchestrator.outcome import untested
 from quorate.pixels import image_files
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.disclosure import disclosures
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, SiteData
@@ -66,7 +67,10 @@ USUAL_EPSILON = 3
 _MOST_NAMED = 4
 """Classes that the summary names."""
 
-NO_COPY = "a run may download its backbone from the Hugging Face hub; without internet, see `quorate weights --help`"
+NO_COPY = advise(
+    "a run may download its backbone from the Hugging Face hub; without internet, see `{}`",
+    Command("weights", Flag("help")),
+)
 
 REPLACED = ("untested", "untested owners")
 """The kinds of findings of `quorate init` that say what the `untested_` functions say, without the cause."""
@@ -181,7 +185,8 @@ def _note_what_sites_send(plan: Plan, findings: Findings) -> None:
     experiment = plan.experiment
     sites = ", ".join(experiment.sites or ())
     findings.add_fact(
-        f"the data are at {sites}: each owner checks them there with `quorate check site.yaml`", is_main=True
+        advise("the data are at {}: each owner checks them there with `{}`", sites, Command("check", "site.yaml")),
+        is_main=True,
     )
     if waiting := about_slow_sites(experiment, plan.method, plan.aggregator, plan.transforms):
         findings.summary.append(waiting)

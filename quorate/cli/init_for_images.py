@@ -1,7 +1,6 @@
 """`quorate init` with images: proposes how to read them, asks if that is in doubt, and writes the file."""
 
 import os
-import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,7 +17,8 @@ from quorate.discovery.show.new_experiment import Proposal, Training, propose, p
 from quorate.discovery.show.open_question import open_question
 from quorate.infra import settings
 from quorate.infra.disk.file_status import path_from
-from quorate.infra.terminal.formatting import counted, plain, print_error
+from quorate.infra.terminal.formatting import counted, echo, plain, print_error
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.use.labelled.source import Labelled
 from quorate.use.review.checked import unused_corrections
@@ -48,7 +48,7 @@ class NewFile:
 
     def write(self, proposal: Proposal) -> None:
         """Write the file and its page, and say what comes next."""
-        page, file = confirmation_page.page_beside(self.target), plain(shlex.quote(str(self.target)))
+        page, file = confirmation_page.page_beside(self.target), plain(str(self.target))
         if proposal.confirmation:
             confirmation_page.write_confirmation(proposal.confirmation, run_name(self.images), page)
         (write_site_file if self.is_site else write_file)(self.target, proposal.text)
@@ -57,11 +57,11 @@ class NewFile:
         choosing.echo(f"look at {page}")
         choosing.echo("to correct it, repeat with --force --role; --fields lists the choices")
         if self.is_site:
-            click.echo(f"next: quorate check {file}")
+            echo("next: " + Command("check", file))
         else:
             for line in (*proposal.backbone.splitlines(), *proposal.privacy):
                 choosing.echo(line)
-            click.echo(f"next: quorate check {file}, then quorate run {file}")
+            echo(advise("next: {}, then {}", Command("check", file), Command("run", file)))
 
     def _agreed(self, choices: Choices, *, choose: bool = False) -> Proposal:
         """The proposal. In a terminal, questions are asked."""

@@ -18,6 +18,7 @@ from quorate.data.reading.unknown_labels import Meanings, parse_meanings
 from quorate.data.splitting.owners import Owners
 from quorate.data.train_test_split import PARTS
 from quorate.infra.formats.text_encoding import text_encoding
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
 from quorate.schemas.validation_errors import suggestion
@@ -154,12 +155,14 @@ def _checked_roles(roles: RoleNames, columns: Mapping[str, str | None]) -> dict[
         if role in PARTS and (roles.get("split") or not found[role]):
             raise ConfigError(
                 f"the role {role} needs a field, and replaces the role split",
-                hint=f"write only --role {role}=FIELD=VALUE",
+                hint="write only " + Flag("role", {role: "FIELD=VALUE"}),
             )
     if found.get("class") == ():
-        raise ConfigError("the role class needs a field", hint="write --role class=folder1, for example")
+        hint = advise("write {}, for example", Flag("role", {"class": "folder1"}))
+        raise ConfigError("the role class needs a field", hint=hint)
     if "caption" in found and ("class" in found or not found["caption"]):
         raise ConfigError(
-            "the role caption needs a field, and replaces the role class", hint="write only --role caption=FIELD"
+            "the role caption needs a field, and replaces the role class",
+            hint=advise("write only {}", Flag("role", {"caption": "FIELD"})),
         )
     return found

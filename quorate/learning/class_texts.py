@@ -22,6 +22,7 @@ from quorate.learning.setting import Setting
 from quorate.learning.unused_params import own_warnings, under
 from quorate.models._base import Backbone
 from quorate.models._inner_blocks import why_no_blocks
+from quorate.schemas.advice import Flag, Wording
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.messages import ALL
 
@@ -38,7 +39,7 @@ NEAR = 0.98
 SHORT = 44
 """Characters that fit into every text tower: the bundled one reads 22 tokens, and few tokens have only one letter."""
 
-REAL_CLIP = f"model: {{backbone: {PUBLISHED}}}"
+REAL_CLIP = Wording(f"model: {{backbone: {PUBLISHED}}}", datasets=Flag("backbone", PUBLISHED))
 """The line of an experiment that selects a CLIP trained on photographs."""
 
 

@@ -10,6 +10,7 @@ from quorate.orchestrator.outcome import reviews
 from quorate.orchestrator.outcome.confidence_intervals import span
 from quorate.reports._tables import Table
 from quorate.schemas import early_model
+from quorate.schemas.advice import Advice, Command, Flag, advise
 from quorate.schemas.scores._scored import Estimate, Evaluation, EvaluationAtSites, Gain, Scores, ScoresOfClass
 from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
 from quorate.schemas.scores.review import Review
@@ -135,13 +136,13 @@ def next_step(evaluation: Evaluation, images: str = "IMAGES", model: str | None 
     if step := _score_again(evaluation):
         return [step]
     if evaluation.model.endswith(" (adapted)"):
-        return ["Next: if these scores are good enough, serve the model.", f"quorate serve {model or 'MODEL'}"]
+        return ["Next: if these scores are good enough, serve the model.", Command("serve", Advice(model or "MODEL"))]
     if not evaluation.mistakes:
         return ["Next: no image is wrong, so make sure that the labels are not the answers of a model."]
-    review = f"quorate review {images} {evaluation.options_of_run}".rstrip()
+    review = Command("review", Advice(images)) + f" {evaluation.options_of_run}".rstrip()
     if model is None or evaluation.objective != "single_label":
         return ["Next: check the labels. If they are right, train on these images too, with start_from.", review]
-    adapt = f"quorate adapt {model} {images} --to adapted"
+    adapt = Command("adapt", Advice(model), Advice(images), Flag("to", "adapted"))
     return ["Next: check the labels. If they are right, adapt the model to these images.", review, adapt]
 
 
@@ -173,7 +174,7 @@ def print_at_sites(found: EvaluationAtSites, console: Console) -> None:
         verdict += _weakest_class(found.classes)
         verdict += _weakest_part("owner", {name: own.accuracy for name, own in found.owners.items()})
         step = "Next: each owner can see its mistakes at its site."
-        print_ending(verdict, [step, "quorate evaluate MODEL site.yaml --html"], console)
+        print_ending(verdict, [step, Command("evaluate", "MODEL", "site.yaml", Flag("html"))], console)
 
 
 def print_scores(title: str, tables: Sequence[Table], lines: Sequence[str], console: Console) -> None:
@@ -182,7 +183,9 @@ def print_scores(title: str, tables: Sequence[Table], lines: Sequence[str], cons
     for table in tables:
         console.print(formatting.table(table.head, table.rows[:MOST_ROWS]))
         more = len(table.rows) - MOST_ROWS
-        formatting.print_lines(console, f"and {more:,} more, which --json has\n" if more > 0 else "")
+        formatting.print_lines(
+            console, advise("and {} more, which {} has\n", f"{more:,}", Flag("json")) if more > 0 else ""
+        )
     _print_sentences(lines, console)
 
 
@@ -257,7 +260,12 @@ def _means(evaluation: Evaluation, name: str, parts: Mapping[str, Scores]) -> Ta
 def _caveats(evaluation: Evaluation, subject: str) -> Iterator[str]:
     if lacking := evaluation.lacking:
         names = f"the class {listed(lacking)}" if len(lacking) == 1 else f"the classes {listed(lacking)}"
-        yield f"{subject} lacks {names}. Images with such a label count as wrong; --rename OLD=NEW joins two classes."
+        yield advise(
+            "{} lacks {}. Images with such a label count as wrong; {} joins two classes.",
+            subject,
+            names,
+            Flag("rename", {"OLD": "NEW"}),
+        )
     yield about_seen(evaluation, subject, "row")
 
 

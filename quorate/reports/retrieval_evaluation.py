@@ -9,6 +9,7 @@ from quorate.orchestrator.outcome.confidence_intervals import with_span
 from quorate.reports import _evaluation_text as shared
 from quorate.reports._tables import Table
 from quorate.reports.retrieval import FEWER, NAMES
+from quorate.schemas.advice import Advice, Command
 from quorate.schemas.scores.retrieval import RANKS, RECALLS, Recalls
 from quorate.schemas.scores.retrieval_evaluation import RecallGain, RetrievalEvaluation
 
@@ -63,7 +64,8 @@ def next_step(evaluation: RetrievalEvaluation, model: str = "MODEL") -> list[str
         return ["Next: score it on images with captions that it has not seen."]
     if evaluation.over_zero_shot.mean.high < 0:
         return ["Next: the training has hurt on these images, so start a new run that includes some like them."]
-    return ["Next: if this recall is good enough, search your images.", f"quorate search {model} FOLDER TEXT"]
+    search = Command("search", Advice(model), "FOLDER", "TEXT")
+    return ["Next: if this recall is good enough, search your images.", search]
 
 
 def print_evaluation(evaluation: RetrievalEvaluation, console: Console) -> None:

@@ -23,6 +23,7 @@ from quorate.reports import _sections, retrieval
 from quorate.reports._tables import COLUMNS, WITHIN_OWNERS
 from quorate.reports.next_steps import has_untrained_shared
 from quorate.reports.screen import HEIGHT, Step, screen
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.events import COARSE_NUMBERS, WaitingEvent, exposures_in
 from quorate.schemas.from_events.evaluations import EarlyStart
 from quorate.schemas.from_events.measure import Measure, measure_of, owner_scores
@@ -50,7 +51,7 @@ def lines(report: Report, steps: Sequence[Step], width: int, facts: Sequence[str
     if report.retrieval:
         head += ["", *retrieval.short_table(report.retrieval.main, COLUMNS[_scored_with(report, method)])]
     joining = [*_questions(report, method), *(line for text in _legend(report) for line in wrapped(text, width, "  "))]
-    doubts, more = worries(report), f"quorate report {report.run} --verbose"
+    doubts, more = worries(report), Command("report", report.run, Flag("verbose"))
     kept = min(len(report.exposures), _MOST_EXPOSURES) + len(_about_last_bits(report)) + 1
     whole = screen([head, joining], doubts, steps, width, more, kept=kept)
     if len(whole) > HEIGHT and (report.retrieval or any(_over_all_images(report))):  # they replace the second step
@@ -283,7 +284,7 @@ def _chosen(report: Report) -> Iterator[str]:
     best = report.best
     if best and best.held_out and best.version != report.version and measure_of(report) == "accuracy":
         each = listed([f"{name} {percent(accuracy)}" for name, accuracy in best.held_out.items()], MOST_NAMED // 2)
-        chosen = f"Version {best.version} did best on the validation images, and --best uses it"
+        chosen = advise("Version {} did best on the validation images, and {} uses it", best.version, Flag("best"))
         yield f"These scores are of the last version. {chosen}: {percent(best.mean)}, and held out {each}."
 
 

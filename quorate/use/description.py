@@ -21,6 +21,7 @@ from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.orchestrator.storage.snapshots import is_snapshot
 from quorate.reports.next_steps import owner_option
 from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.advice import Flag
 from quorate.schemas.background import Background
 from quorate.schemas.base import Frozen
 from quorate.schemas.events import StartedEvent, first
@@ -202,7 +203,7 @@ def _way_to_owners(facts: AdapterFacts, source: Source) -> str:
     in_run = f"they are in run {run_folder.present_name(facts, source.file)}"
     if report is None:
         exported = matching(folder / CLIENTS, "*")
-        return f"--owner {exported[0].name} takes one" if exported else in_run
+        return Flag("owner", exported[0].name) + " takes one" if exported else in_run
     if has_personal_models(facts.method.name, source.wanted.plugins) and not _is_last(facts.version, folder):
         return "only the last version keeps them"
     if source.started.site and not any(event.event == "evaluated" for event in read_journal(folder)):
@@ -212,7 +213,7 @@ def _way_to_owners(facts: AdapterFacts, source: Source) -> str:
     if is_elsewhere and not facts.group:
         return "each site keeps its own"
     option = owner_option(report, groups if is_elsewhere else {})
-    return f"{option} takes one" if option else in_run
+    return option + " takes one" if option else in_run
 
 
 def _is_last(version: int, folder: Path) -> bool:

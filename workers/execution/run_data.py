@@ -22,6 +22,7 @@ from quorate.data.splitting.train_test_overlap import find_overlap, find_shared_
 from quorate.infra.disk.files import store_errors
 from quorate.learning.privacy.units import check_units
 from quorate.schemas import releases
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.base import canonical, digest
 from quorate.schemas.errors import ConfigError, Refused
 from quorate.schemas.experiment import Setting
@@ -96,7 +97,10 @@ class RunData:
             log.warning("owners share test images, and each counts once", images=found.shared)
         if found and found != changes and (found.copied or found.grouped or found.not_tested):  # these stay here
             counts = found.model_dump(include={"copied", "grouped", "not_tested"})
-            log.warning("test images have copies or groups in training; `quorate check FILE` says more", **counts)
+            log.warning(
+                advise("test images have copies or groups in training; `{}` says more", Command("check", "FILE")),
+                **counts,
+            )
         return None, changes
 
     def owners(self) -> tuple[Owners, ImageTracker]:

@@ -14,6 +14,8 @@ import click
 
 from quorate.cli.compose.host_user import command_to_allow
 from quorate.infra import logs
+from quorate.infra.terminal.host_commands import spelled
+from quorate.schemas.advice import has_flag
 from quorate.schemas.errors import ConfigError, DataError
 
 if TYPE_CHECKING:
@@ -22,7 +24,7 @@ if TYPE_CHECKING:
 TRAINING = ("--method", "--backbone", "--epsilon")
 """The options of `quorate init` that are the coordinator's. The others say how images are read."""
 
-_NOT_IN_COMPOSE = re.compile(r"(?m)^(next: .*|look at .*|backbone \S+\s+each\s+site[^`]*`quorate weights`)\n")
+_NOT_IN_COMPOSE = re.compile(r"(?m)^(next: .*|look at .*|backbone \S+\s+each\s+site[^`]*`[^`]*weights`)\n")
 """Compose takes the next step and downloads the backbone, and the host cannot see the page."""
 
 
@@ -79,7 +81,7 @@ def init(*words: str) -> str:
         with contextlib.redirect_stdout(said), contextlib.redirect_stderr(noted):
             command.main([*words, "--force"], "quorate init", standalone_mode=False)
     except DataError as e:
-        if "--" in e.hint:
+        if has_flag(e.hint):
             e.hint += "; put such options into INIT_OPTIONS"
         raise
     finally:
@@ -96,7 +98,7 @@ def proposing(experiment: Path, host_folder: Path) -> Iterator[None]:
     with contextlib.redirect_stdout(io.StringIO()) as said:
         yield
     found = _NOT_IN_COMPOSE.sub("", said.getvalue())
-    click.echo(found.replace("repeat with --force --role", "put --role into INIT_OPTIONS"), nl=False)
+    click.echo(spelled(found).replace("repeat with --force --role", "put --role into INIT_OPTIONS"), nl=False)
     name, text = json.dumps(run_name(host_folder)), experiment.read_text(encoding="utf-8")
     experiment.write_text(re.sub(r"(?m)^name: .*$", f"name: {name}", text, count=1), encoding="utf-8")
 

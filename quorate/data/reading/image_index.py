@@ -15,6 +15,7 @@ from quorate.data.multimaps import lists_by_key
 from quorate.data.reading.name_words import stem
 from quorate.data.reading.part_names import part_named
 from quorate.data.reading.path_patterns import Fields
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
 from quorate.schemas.validation_errors import shorten
@@ -115,7 +116,8 @@ class ImageIndex:
 def ambiguous_name(text: str, found: Sequence[str], at: str = "") -> DataError:
     """The error for a text that fits several images."""
     message = f"{at}{shorten(text)!r} may mean {found[0]} or {found[1]}"
-    return DataError(message, hint="leave the wrong ones out with `exclude` or --exclude, or write the path")
+    hint = advise("leave the wrong ones out with `exclude` or {}, or write the path", Flag("exclude"))
+    return DataError(message, hint=hint)
 
 
 @lru_cache(maxsize=4096)

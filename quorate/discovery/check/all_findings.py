@@ -18,6 +18,7 @@ from quorate.discovery.propose.captions import lines_or_reports, unused_captions
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.table_rows import images_of
 from quorate.infra.terminal.formatting import listed
+from quorate.schemas.advice import Flag
 from quorate.schemas.alike_images import Pair
 
 
@@ -56,7 +57,7 @@ def _without_a_row(recipe: Recipe, files: Files) -> list[Finding]:
 
 def _unused_meanings(recipe: Recipe, files: Files) -> Iterator[Finding]:
     if files.choices.unknown_labels and not recipe.label_columns:
-        text = "--unknown is not used: it needs several labels per image, with a column of 0 and 1 for each"
+        text = Flag("unknown") + " is not used: it needs several labels per image, with a column of 0 and 1 for each"
         yield Finding("unused meanings", text)
 
 

@@ -19,6 +19,7 @@ from quorate.discovery.propose.levels import way_to_store
 from quorate.discovery.propose.search import MOSTLY
 from quorate.discovery.twins import Twins, signature
 from quorate.infra.terminal.formatting import counted, listed, path_text
+from quorate.schemas.advice import Flag, Wording, advise
 from quorate.schemas.scores.overall import FEWEST_OF_CLASS
 
 ENOUGH = 20
@@ -78,7 +79,8 @@ def _repeated_folders(images: Images, twins: Twins) -> Iterator[Finding]:
         forks = Counter(_fork(images.paths[i], images.paths[j]) for i, *others in twins.sets for j in others)
         one, other = next(names for names, _ in forks.most_common() if names)
         text = f"several folders hold the same files, such as {one} and {other}, so pictures count more than once"
-        yield Finding("copies", text, "exclude all of these folders but one")
+        text = Wording(text, datasets="many items have the same image, so pictures count more than once")
+        yield Finding("copies", text, Wording("exclude all of these folders but one", datasets="keep one item of each"))
 
 
 def _fork(one: Path, other: Path) -> tuple[str, ...]:
@@ -143,7 +145,8 @@ def _by_owner(owners: Sequence[str], labels: Sequence[str]) -> Iterator[Finding]
     if related == {largest}:
         yield Finding("stray", text, role="owner", is_grave=True)
     else:  # there are real tiny owners, so this may be one too
-        yield Finding("odd owner", text, "unless they are a rare class, exclude their folder")
+        cure = Wording("exclude their folder", datasets="leave them out")
+        yield Finding("odd owner", text, "unless they are a rare class, " + cure)
 
 
 def _given_away(owners: Sequence[str], labels: Sequence[str]) -> Iterator[Finding]:
@@ -158,7 +161,8 @@ def _given_away(owners: Sequence[str], labels: Sequence[str]) -> Iterator[Findin
     if len(pairs) == len(classes):  # the folders are a hierarchy, whose lower level may well be the classes
         condition = "if the folders are classes with patients or parts in them"
         fix = condition + ', set `layout: "{class}/{group}/*"`'
-        option = f"{condition}, choose them with --role class=FIELD --role group=FIELD"
+        roles = advise("{}, choose them with {}", condition, Flag("role", {"class": "FIELD", "group": "FIELD"}))
+        option = Wording(roles, datasets="a model may learn to tell the owners apart instead")
         yield Finding("no shared class", "no two owners share a class", fix, option, role="owner")
     elif given:
         text = f"the owner gives the class away: {listed(given, 4)} only from owners without another class"
@@ -178,7 +182,7 @@ def _spellings(images: Images) -> Iterator[Finding]:
     if renames := other_spellings(images):
         pairs = listed([f"{old!r} for {new!r}" for old, new in sorted(renames.items())], 3)
         fix = "if so, give it one name with `classes` in data.params"
-        option = f"if so, add {Option(classes=renames)}"
+        option = "if so, add " + Option(classes=renames).advice
         yield Finding("spelling", f"a class may have several names: {pairs}", fix, option, role="class", is_grave=True)
 
 

@@ -15,13 +15,15 @@ from quorate.data.splitting.shared_tests import shared_tests
 from quorate.data.splitting.train_test_overlap import copy_keys, find_overlap, find_shared_groups
 from quorate.data.train_test_split import predefined
 from quorate.discovery.check.unused_tables import short_path
+from quorate.discovery.options import NO_SPLIT
 from quorate.discovery.propose.groups import named_rules
 from quorate.discovery.twins import Twins
 from quorate.infra.terminal.formatting import counted
+from quorate.schemas.advice import Flag, Wording
 from quorate.schemas.splits import shared_tests_warning
 
 FLATTERS = "the accuracy will look better than it is"
-NEW_SPLIT = "for a split that keeps them together, add --role split="
+NEW_SPLIT = Wording("for a split that keeps them together, add " + Flag("role", {"split": None}), datasets=NO_SPLIT)
 
 
 def leak_warnings(owners: Owners) -> Iterator[str]:

@@ -18,6 +18,7 @@ from quorate.discovery.propose.groups import count_groups, with_named_groups
 from quorate.discovery.propose.renames import rename_patterns, with_patterns_applied
 from quorate.discovery.reading import Choices, Reading, SplitOfRun
 from quorate.discovery.twins import Twins
+from quorate.schemas.advice import Wording
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import DataError
 from quorate.schemas.experiment import Data
@@ -69,8 +70,8 @@ def try_reading(reading: Reading, files: Files, cache: Path, *, is_site: bool) -
     if not is_site and len(images.classes) < FEWEST_CLASSES[images.objective]:
         where, unreadable = reading.recipe.file or reading.recipe.root, len(images.skipped)
         besides = f", besides {unreadable:,} files that cannot be read" if unreadable else ""
-        message = f"{where} has a single class, {images.classes[0]!r}{besides}"
-        raise DataError(f"{message}: a classifier needs two")
+        subject = Wording(f"{where} has", datasets="the datasets have")
+        raise DataError(subject + f" a single class, {images.classes[0]!r}{besides}: a classifier needs two")
     if is_site:
         owners, note = owners_of(images, data, seed=0, site="site"), "this site"
     else:

@@ -29,6 +29,7 @@ from quorate.data.reading.tables import ANNOTATOR, caption_series, column_indice
 from quorate.discovery.options import Answer, Option, Question
 from quorate.discovery.propose.sheets import Sheet, sample, unsaved_formulas
 from quorate.discovery.propose.titles import Fit, Title, label_rank, title_of, title_words
+from quorate.schemas.advice import Flag
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import reading
 
@@ -253,7 +254,7 @@ class Columns:
             return error
         if not answers:
             hint = "it needs two different labels, as text and not as colours, or a column for each class with 1 or x"
-            hint += "; or add --role caption=COLUMN"
+            hint += "; or add " + Flag("role", {"caption": "COLUMN"})
             return DataError(message, hint=hint)
         return Question(message, answers[:MOST_OPTIONS])
 

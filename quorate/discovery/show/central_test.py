@@ -17,6 +17,7 @@ from quorate.discovery.propose.search import readings_of
 from quorate.discovery.reading import Choices, Reading
 from quorate.discovery.twins import Twins
 from quorate.infra.terminal.formatting import counted, plain
+from quorate.schemas.advice import for_caller
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError, DataError
 
@@ -87,7 +88,7 @@ def _read(files: Files, owned: Trial, cache: Path) -> CentralReading:
     findings = [*doubts_about(images), *_unreadable(images), *_overlaps(owned.images, images)]
     groups = f" in {counted(len(set(images.groups) - {''}), 'group')}" if images.groups else ""
     lines = [f"central test set: {counted(len(images), 'image')}{groups}, only tested on"]
-    lines += (finding.line() for finding in findings)
+    lines += (for_caller(finding.line()) for finding in findings)
     return CentralReading(Choice(name=data.name, params=data.params), tuple(map(plain, lines)))
 
 

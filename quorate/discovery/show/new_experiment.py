@@ -38,6 +38,7 @@ from quorate.infra.terminal.formatting import counted, listed
 from quorate.models._recommended import pinned
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment.best_settings import MASKS_FROM, Setup, Size, best_settings
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import Choice
 from quorate.schemas.earlier_defaults import NEWEST_DEFAULTS
 from quorate.schemas.errors import ConfigError
@@ -104,13 +105,14 @@ class Training:
             raise ConfigError(f"the backbone {shorten(self.backbone)!r} is unknown", hint=hint)
         needs_public = self.method and load("quorate.learning.methods", Choice(name=self.method)).traits.needs_public
         if self.public and self.epsilon:
-            raise ConfigError("a private run uses no public images", hint="leave out --public or --epsilon")
+            hint = advise("leave out {} or {}", Flag("public"), Flag("epsilon"))
+            raise ConfigError("a private run uses no public images", hint=hint)
         if self.public and not needs_public:
             subject = f"method {self.method}" if self.method else "the default method"
-            hint = "use --method fedmd, feddf or perada; or leave out --public"
+            hint = advise("use {}, feddf or perada; or leave out {}", Flag("method", "fedmd"), Flag("public"))
             raise ConfigError(f"{subject} uses no public images", hint=hint)
         if needs_public and not (self.public or self.epsilon):
-            hint = "add --public FOLDER, with unlabelled images that are like those of the owners"
+            hint = advise("add {}, with unlabelled images that are like those of the owners", Flag("public", "FOLDER"))
             raise ConfigError(f"method {self.method} needs public images", hint=hint)
 
     def read_public(self) -> tuple[str, ...]:
@@ -297,7 +299,8 @@ def _check(text: str, data: Data, classes: tuple[str, ...]) -> None:
     plan = loader.plan(loader.parse_experiment(Document(values, "the new file"), Path()))
     is_bundled = plan.experiment.model.backbone.name in BUNDLED
     if is_bundled and (refused := preflight.judge_classes(plan, classes, settings.read()).refused):
-        raise ConfigError(refused.message, hint=f"use --backbone {PHOTOS}, or leave out --method")
+        hint = advise("use {}, or leave out {}", Flag("backbone", PHOTOS), Flag("method"))
+        raise ConfigError(refused.message, hint=hint)
 
 
 def _data_text(data: Data, source: Path, root: str) -> str:

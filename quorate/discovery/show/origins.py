@@ -19,6 +19,7 @@ from quorate.discovery.check.unused_tables import short_path
 from quorate.discovery.propose.layout_roles import field_in
 from quorate.discovery.reading import COLUMN_OF
 from quorate.infra.terminal.formatting import counted, listed
+from quorate.schemas.advice import Wording
 from quorate.schemas.experiment import Data
 
 MOST_OWNERS = 30
@@ -62,7 +63,8 @@ class Origins:
         ways += ["the DICOM tags"] if any(map(tags_of, images.paths)) else []
         alone = images.groups.count("")
         rest = f"; {counted(alone, 'image')} without a group count{'s' * (alone == 1)} as independent" if alone else ""
-        return f"{counted(count, 'group')} from {' and '.join(ways) or self._of('group')}{rest}"
+        origin = Wording(f" from {' and '.join(ways) or self._of('group')}", datasets="")
+        return counted(count, "group") + origin + rest
 
     @property
     def of_split(self) -> str:

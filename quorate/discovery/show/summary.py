@@ -12,12 +12,13 @@ from quorate.data.train_test_split import PARTS
 from quorate.discovery.check.trial import Trial
 from quorate.discovery.show.origins import MOST_OWNERS, Origins, class_counts
 from quorate.infra.terminal.formatting import counted, listed, plain
+from quorate.schemas.advice import Wording, for_caller
 
 
 def reading_lines(trial: Trial, findings: Iterable[Finding], root: Path) -> list[str]:
     """Say where each role came from, and then the findings. Paths begin at the current folder, or else at the root."""
     lines = [*_found(trial), *(finding.line(has_options=True) for finding in findings)]
-    lines = [plain(line.replace(f"{os.getcwd()}{os.sep}", "")) for line in lines]
+    lines = [plain(for_caller(line).replace(f"{os.getcwd()}{os.sep}", "")) for line in lines]
     return [line.replace(f" {root}{os.sep}", f" {root.name}{os.sep}") for line in lines]
 
 
@@ -29,29 +30,36 @@ def _found(trial: Trial) -> Iterator[str]:
         line += f" in {counted(len(set(images.groups) - {''}), 'group')}"
     if recipe.file and recipe.target != "caption":
         has_labels = recipe.flags or recipe.main_column(recipe.target)
-        line += f", {'labels' if has_labels else 'roles'} from {recipe.file}"
-    yield f"{line}, layout {' and '.join(recipe.layout)}" if recipe.layout else line
+        line += _origin(f", {'labels' if has_labels else 'roles'} from {recipe.file}")
+    yield line + _origin(f", layout {' and '.join(recipe.layout)}") if recipe.layout else line
     if images.classes:
-        yield f"{counted(len(images.classes), 'class')}: {class_counts(images)}; from {origins.of_classes}"
+        origin = _origin(f"; from {origins.of_classes}")
+        yield f"{counted(len(images.classes), 'class')}: {class_counts(images)}" + origin
         if images.objective == "multi_label":
             several, without = sum(len(own) > 1 for own in images.texts), images.texts.count(())
             none = "no known one" if images.unknown else "none"
             yield f"an image may have several labels: {several:,} have more than one, and {without:,} have {none}"
     else:
-        yield f"captions from {origins.of_classes}"
+        yield Wording(f"captions from {origins.of_classes}", datasets="the images have captions")
     sizes = [f"{name} ({len(owner.images):,})" for name, owner in trial.owners.clients.items()]
     are_real = len(sizes) > 1 and not trial.has_simulated_owners
     source = f"from {origins.of_owners}" if are_real and origins.of_owners else trial.note
-    yield f"{counted(len(sizes), 'owner')}: {listed(sizes, MOST_OWNERS)}; {source}"
+    yield f"{counted(len(sizes), 'owner')}: {listed(sizes, MOST_OWNERS)}" + _origin(f"; {source}")
     yield from _respelled(trial.owners) if are_real else ()
     if trial.owners.held_out:
         yield f"only tested on: {listed(list(trial.owners.held_out))}"
     yield from origins.domains()
     yield origins.groups()
-    yield (
-        f"split from {origins.of_split}{_parts(trial)}" if origins.of_split else "no split is given: Quorate makes one"
-    )
+    if origins.of_split:
+        yield "split" + _origin(f" from {origins.of_split}") + _parts(trial)
+    else:
+        yield "no split is given: Quorate makes one"
     yield from origins.joins()
+
+
+def _origin(words: str) -> str:
+    """Words on a table or a folder, which a caller with datasets has never seen."""
+    return Wording(words, datasets="")
 
 
 def _respelled(owners: Owners) -> list[str]:

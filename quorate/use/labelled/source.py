@@ -44,6 +44,7 @@ from quorate.discovery.show.origins import origins
 from quorate.discovery.twins import signature
 from quorate.infra.disk.file_status import is_dir
 from quorate.infra.formats.yaml_files import read_mapping
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data, Experiment, SiteData
 from quorate.schemas.names import matching_name, separator_variants
@@ -98,7 +99,7 @@ class Labelled:
 
     def with_offers(self, hint: str) -> str:
         """The hint of an error, followed by these options."""
-        return "; ".join([hint, *self.offers])
+        return joined("; ", [hint, *self.offers])
 
     @property
     def units(self) -> Indices:
@@ -182,9 +183,9 @@ def _refusal(question: Question) -> DataError:
     ways = []
     for option, gives in question.answers:
         table = f"{shlex.quote(str(option.table))} in place of the folder" if option.table else ""
-        way = " with ".join(filter(None, (table, str(replace(option, table=None)))))
-        ways.append(f"{way} ({gives})" if gives else way)
-    return DataError(question.message, hint=f"choose {' or '.join(ways)}")
+        way = joined(" with ", filter(None, (table, replace(option, table=None).advice)))
+        ways.append(way + f" ({gives})" if gives else way)
+    return DataError(question.message, hint="choose " + joined(" or ", ways))
 
 
 def _of_file(file: Path, choices: Choices, cache: Path) -> Labelled:
@@ -199,7 +200,10 @@ def _of_file(file: Path, choices: Choices, cache: Path) -> Labelled:
         return Labelled(read_images(site.data, cache), site.data, site=site)
     experiment = read_experiment(file)
     if experiment.data is None:
-        hint = "each owner runs this command with its site.yaml; `quorate evaluate MODEL --at SITE` asks for scores"
+        hint = advise(
+            "each owner runs this command with its site.yaml; `{}` asks for scores",
+            Command("evaluate", "MODEL", Flag("at", "SITE")),
+        )
         raise ConfigError(f"the images of {file.name} stay at its sites", hint=hint)
     return Labelled(read_images(experiment.data, cache), experiment.data, experiment)
 

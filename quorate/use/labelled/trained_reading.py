@@ -25,6 +25,7 @@ from quorate.data.reading.tables import plain
 from quorate.discovery.options import Option
 from quorate.discovery.propose.layout_roles import field_in
 from quorate.discovery.reading import COLUMN_OF, Choices
+from quorate.schemas.advice import Flag, advise, joined
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
 from quorate.use.labelled.source import Labelled, model_names, possibly_missing, read_labelled
@@ -84,7 +85,7 @@ class TrainedReading:
             found = self._with(Option())
         except DataError as e:
             if option := self._options.get("class"):
-                e.hint = "; ".join(filter(None, [e.hint, self._trained.had(option)]))
+                e.hint = joined("; ", filter(None, [e.hint, self._trained.had(option)]))
             raise
         if found.experiment or found.site or found.data.name == "huggingface":
             return found
@@ -103,11 +104,18 @@ class TrainedReading:
         recipe = self._trained.recipe
         is_open = not (any(found.images.groups) or "group" in self._options or _is_named("group", self._choices))
         if has_groups(recipe) and is_open:
-            yield f"warning: {self._trained.had('groups')}; if these images have some too, add --role group=FIELD"
+            yield advise(
+                "warning: {}; if these images have some too, add {}",
+                self._trained.had("groups"),
+                Flag("role", {"group": "FIELD"}),
+            )
         is_numbered = recipe.main_column(recipe.target).isdecimal() and "class" not in self._options
         is_known = self._choices.names_classes or (self._trained.is_known and not is_numbered)
         if not is_known and found.images.classes and found.unused_columns and not _is_reviewed(found):
-            yield "the run's column of labels is not on record here; if it was another one, add --role class=NAME"
+            yield advise(
+                "the run's column of labels is not on record here; if it was another one, add {}",
+                Flag("role", {"class": "NAME"}),
+            )
 
     def _with(self, option: Option) -> Labelled:
         """The model's own names come first, because `cat/1/` is a patient even if the run had a class `1`."""

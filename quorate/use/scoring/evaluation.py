@@ -15,6 +15,7 @@ from quorate.infra.terminal.formatting import counted, listed, path_text
 from quorate.learning.inference.classifier import Answer, Classifier, Unreadable
 from quorate.reports.html.file import _write
 from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import THRESHOLD, UNKNOWN
 from quorate.schemas.scores._scored import Evaluation, Gain
@@ -104,7 +105,12 @@ def _fitting(model: Classifier, renamed: Mapping[str, str], labelled: Labelled) 
         return Translated(model.among(images.classes), {})
     if not model_names(images.classes, facts.classes):
         message = f"run {facts.run} knows none of the classes of these images: {listed(images.classes, 5)}"
-        hint = f"it has {listed(facts.classes, 5)}; use --rename OLD=NEW or choose others with --role class=FIELD"
+        hint = advise(
+            "it has {}; use {} or choose others with {}",
+            listed(facts.classes, 5),
+            Flag("rename", {"OLD": "NEW"}),
+            Flag("role", {"class": "FIELD"}),
+        )
         raise ConfigError(message, hint=labelled.with_offers(hint))
     return translated
 
