@@ -8,6 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from click.testing import CliRunner
+from PIL import Image
 
 import quorate
 from quorate.cli.app import quorate as cli
@@ -34,7 +35,7 @@ def rows(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
         patch.setenv("QUORATE_CACHE", str(folder / "cache"))
-        distinct = {Path(row["path"]).read_bytes(): row for row in found}.values()
+        distinct = {Image.open(row["path"]).tobytes(): row for row in found}.values()
         yield [row | {"label": row["labels"].split("|")[0]} for row in distinct]
 
 

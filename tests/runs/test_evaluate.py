@@ -246,7 +246,7 @@ def test_several_labels_are_scored_as_by_scikit_learn(model):
 
 
 @pytest.mark.slow
-def test_a_model_of_captions_chooses_among_the_classes_and_captions_are_refused(model):
+def test_a_model_of_captions_chooses_among_the_classes_and_only_it_takes_captions(model):
     rows = [(path, f"something {path.parent.name}") for path in files("first")]
     data = {"name": "csv", "params": {"file": write_table("captions.csv", ("path", "caption"), rows)}}
     texts = quorate.run(experiment("texts", data, objective="captions", method="fedavg"), verbose=False)
@@ -255,7 +255,8 @@ def test_a_model_of_captions_chooses_among_the_classes_and_captions_are_refused(
     )
     assert quorate.evaluate(texts, "later").accuracy == expected
     with pytest.raises(DataError, match="have captions"):
-        quorate.evaluate(texts, "captions.csv")
+        quorate.evaluate(model, "captions.csv")
+    assert quorate.evaluate(texts, "captions.csv").images == len(rows)
 
 
 def test_the_page_has_the_matrix_the_calibration_and_the_worst_mistakes_and_keeps_names_text(model):

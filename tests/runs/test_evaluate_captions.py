@@ -33,9 +33,6 @@ def rows(tmp_path_factory):
     found = list(csv.DictReader(draw_scenes(folder, 144).read_text(encoding="utf-8").splitlines()))
     found = [row | {"scene": f"{n % 12}-{n // 24}"} for n, row in enumerate(found)]
     (folder / "images.csv").unlink()
-    for n, row in enumerate(found):  # by chance, some files are the same
-        with (folder / row["path"]).open("ab") as file:
-            file.write(bytes(n))
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
         patch.setenv("QUORATE_CACHE", str(folder / "cache"))

@@ -4,6 +4,7 @@ import csv
 
 import numpy as np
 from PIL import Image
+from PIL.PngImagePlugin import PngInfo
 
 from quorate.data.shapes import generator
 from quorate.data.shapes.styles import PAINTERS
@@ -20,7 +21,9 @@ def draw_scenes(folder, count=480):
         split, first = (("train", 0), ("train", 6), ("val", 12), ("test", 18))[n % 4]  # no drawing is in two parts
         things = sorted(random.choice(THINGS, random.integers(1, 3), replace=False))
         pixels = np.hstack([drawn[thing][first + random.integers(6)] for thing in things])
-        Image.fromarray(pixels).resize((64, 64)).save(folder / f"{n}.png")
+        number = PngInfo()  # a scene may come twice, and identical test files would count once
+        number.add_text("number", str(n))
+        Image.fromarray(pixels).resize((64, 64)).save(folder / f"{n}.png", pnginfo=number)
         rows.append((f"{n}.png", "|".join(things), f"a {' beside a '.join(things)}", f"owner-{n % 3}", split))
     with (folder / "images.csv").open("w", newline="", encoding="utf-8") as file:
         csv.writer(file).writerows(rows)
