@@ -54,7 +54,7 @@ def with_same_pictures(record: SplitRecord, earlier: Sequence[Data], images: Ima
         return record
     before = {content: file for data in earlier for content, file in _listed(data, cache).items() if content in known}
     twins = _twins(before, new, cache)
-    learned = key_set("".join(record.keys.get(use, "") for use in LEARNED_FROM))
+    learned = key_set("".join(keys for use, keys in record.keys.items() if use in LEARNED_FROM))
     contents = before.keys() | key_set("".join(record.labels.values()))
     is_all_found = bool(contents) and contents & learned <= now.keys() | twins.keys()
     is_sure = is_all_found or new.keys() <= set[str]().union(*twins.values())
