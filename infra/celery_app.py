@@ -8,10 +8,8 @@ consider running tasks lost and deliver them again.
 import contextlib
 import json
 import os
-import threading
 from collections.abc import Callable, Sequence
 from functools import partial
-from queue import Empty, SimpleQueue
 from typing import Any, Protocol
 from urllib.parse import parse_qs, unquote, urlsplit
 
@@ -34,7 +32,9 @@ from quorate.infra.queues.celery_consumer import Consumer
 from quorate.infra.queues.celery_pool import BEFORE_TASKS, Pool, exit_after_task, exit_child
 from quorate.infra.queues.celery_request import Request
 from quorate.infra.queues.celery_transport import ConfinedTransport, Transport
-from quorate.infra.settings import read, touch_heartbeat
+from quorate.infra.queues.celery_watcher import REPORT_EVERY_S as REPORT_EVERY_S  # noqa: PLC0414
+from quorate.infra.queues.celery_watcher import TaskWatcher
+from quorate.infra.settings import read
 from quorate.schemas.messages import TaskFailure, overdue, read_message
 
 TASK = "quorate.execute"
@@ -46,8 +46,6 @@ task of a dead worker again within seconds. Must be the same in every process, a
 SOFT_SHUTDOWN_S = 5.0
 RECONNECT_S = 4.0
 """Seconds after which the waits between attempts to reach the broker stop growing."""
-REPORT_EVERY_S = 1.0
-"""Seconds between two heartbeats for tasks that the parent has taken and no child has begun."""
 
 
 class TaskHandler(Protocol):
@@ -269,28 +267,10 @@ def _connect(handler: TaskHandler) -> None:
 
     signals.setup_logging.connect(lambda **_: handler.log(), weak=False)
     signals.worker_process_init.connect(lambda **_: handler.start(_child()) or exit_child(BEFORE_TASKS), weak=False)
-    signals.worker_ready.connect(lambda **_: _watch(handler), weak=False)
-    signals.heartbeat_sent.connect(lambda **_: touch_heartbeat(), weak=False)  # from the loop that takes the tasks
+    watcher = TaskWatcher(handler.site, handler.beat)
+    signals.worker_ready.connect(lambda sender, **_: watcher.start(sender.pool.pulses_in), weak=False)
+    signals.heartbeat_sent.connect(lambda **_: watcher.show_health(), weak=False)  # from the loop that takes the tasks
     signals.task_failure.connect(failed, weak=False)
-
-
-def _watch(handler: TaskHandler) -> None:
-    """Report the tasks that wait in this worker: a child loads for seconds before it can report them itself."""
-    fresh: SimpleQueue[str] = SimpleQueue()
-    signals.task_received.connect(lambda request, **_: fresh.put(request.id), weak=False)
-    threading.Thread(target=_report_waiting, args=(handler, fresh), name="holds", daemon=True).start()
-
-
-def _report_waiting(handler: TaskHandler, fresh: "SimpleQueue[str]") -> None:
-    while True:
-        ids = set()
-        with contextlib.suppress(Empty):
-            ids.add(fresh.get(timeout=REPORT_EVERY_S))
-        with contextlib.suppress(RuntimeError):  # a set changed during the iteration, so try again next time
-            ids |= {request.id for request in set(state.reserved_requests) - set(state.active_requests)}
-        for id in ids:
-            with contextlib.suppress(ValueError):  # not a task of Quorate
-                handler.beat(*split_id(id))
 
 
 def _child() -> int:

@@ -129,3 +129,9 @@ class SentTasks:
 
     def forget_notices(self, run: str) -> None:
         """Let the bus publish the run's notices again, as it does if an ended run is resumed. Raises StoreError."""
+
+    def tell_pause(self, run: str, is_paused: bool) -> None:
+        """Tell the run's sites and its key holder that it has paused, or goes on. Raises StoreError."""
+
+    def tell_key_holder(self, run: str, name: str) -> None:
+        """From now on, tell this invited key holder too when the run pauses or ends. Raises StoreError."""

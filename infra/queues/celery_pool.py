@@ -24,6 +24,7 @@ from celery.worker import state
 
 from quorate.infra.queues.bus import TaskFailed, stopped
 from quorate.infra.queues.celery_transport import Transport
+from quorate.infra.queues.hang_watch import send_pulses_to
 from quorate.schemas.withdrawals import REASONS
 
 AFTER_TASK, BEFORE_TASKS = 75, 69
@@ -51,10 +52,11 @@ def exit_after_task(id: str, failed: TaskFailed | None) -> NoReturn:
         exit_child(AFTER_TASK)
 
 
-def _start_child(causes_out: Connection, initializer: Callable[..., None], *arguments: Any) -> None:
-    """Give a new child the pipe, which a spawned one does not inherit, and let Celery prepare it."""
+def _start_child(causes_out: Connection, pulses_out: Connection, initializer: Callable[..., None], *rest: Any) -> None:
+    """Give a new child the pipes, which a spawned one does not inherit, and let Celery prepare it."""
     Children.causes_out = causes_out
-    initializer(*arguments)
+    send_pulses_to(pulses_out)
+    initializer(*rest)
 
 
 class Children(AsynPool):  # type: ignore[misc]
@@ -64,9 +66,10 @@ class Children(AsynPool):  # type: ignore[misc]
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         self._causes_in, causes_out = Pipe(duplex=False)
+        self.pulses_in, pulses_out = Pipe(duplex=False)
         self._causes: dict[str, str] = {}
         self._retired: set[int] = set()
-        options["initializer"] = partial(_start_child, causes_out, options["initializer"])
+        options["initializer"] = partial(_start_child, causes_out, pulses_out, options["initializer"])
         super().__init__(*arguments, **options)
 
     def ready(self) -> int:
@@ -153,6 +156,11 @@ class Pool(TaskPool):  # type: ignore[misc]
     """Celery's pool with these children."""
 
     Pool = Children
+
+    @property
+    def pulses_in(self) -> Connection:
+        """Where the pulses of the children arrive (see `hang_watch`)."""
+        return self._pool.pulses_in
 
     def on_start(self) -> None:
         """Start the children, and read the queue only while one is free."""

@@ -15,7 +15,7 @@ from redis.exceptions import NoPermissionError
 
 from quorate.infra.access.keyring import Key
 from quorate.infra.access.signatures import WorkerKey, new_private_key, public_key
-from quorate.infra.access.worker_stores import Inbox
+from quorate.infra.access.worker_stores import Inbox, SiteState
 from quorate.infra.disk.file_status import exists
 from quorate.infra.network import proxy, tls
 from quorate.infra.object_store import presigned
@@ -23,7 +23,7 @@ from quorate.infra.settings import Settings
 from quorate.infra.sites.gateway import HEALTH
 from quorate.infra.sites.invitation import Invitation, read_invitation
 from quorate.infra.state_store.redis_state import client, key, refusal, store_errors
-from quorate.infra.state_store.state import claim_name, site_beat
+from quorate.infra.state_store.state import claim_name, hung_sites, site_beat
 from quorate.schemas.base import Frozen, Sha256, digest
 from quorate.schemas.errors import ConfigError, StoreUnavailable
 
@@ -96,6 +96,11 @@ def is_online(credentials: Invitation) -> bool:
     """Whether the coordinator sees a worker of this site. Raises StoreError."""
     with store_errors("lease"), client(_url(credentials), retries=0) as connection:
         return connection.get(key(claim_name(credentials.site), "lease")) is not None
+
+
+def is_hung(credentials: Invitation) -> bool:
+    """Whether a worker of this site says that a task hangs. Raises StoreError."""
+    return bool(hung_sites(SiteState(_url(credentials), credentials.site), [credentials.site]))
 
 
 def _is_accepted(credentials: Invitation) -> bool:

@@ -35,6 +35,22 @@ def site_beat(site: str, attempt_id: str) -> str:
     return f"{site}:{attempt_id}"
 
 
+HUNG = "@hung"
+"""In the place of a run, for the heartbeats with which workers say that a task hangs."""
+
+
+def hang_beat(site: str) -> str:
+    """The id of a site's heartbeat under HUNG. It counts only with a note."""
+    return site_beat(site, "worker")
+
+
+def hung_sites(state: "StateStore", sites: Iterable[str]) -> set[str]:
+    """Return those of the sites that say so. Workers before 0.39 never do. Raises StoreError."""
+    by_beat = {hang_beat(site): site for site in sites}
+    notes = state.notes(HUNG, by_beat) if by_beat else {}
+    return {by_beat[beat] for beat, note in notes.items() if note}
+
+
 class StateStore(Protocol):
     """A lease, a value, flags and heartbeats per run. Times are in seconds."""
 

@@ -9,6 +9,7 @@ from math import inf
 import structlog
 
 from quorate.infra import activity, logs
+from quorate.infra.queues.hang_watch import pulse
 from quorate.infra.state_store.state import StateStore
 from quorate.infra.state_store.stream import Author, StreamWriter
 from quorate.schemas.errors import LedgerError, StoreError, StoreUnavailable
@@ -82,13 +83,18 @@ class StallDetector:
             self._used_s, self._advanced_at = used_s, now
         return now > self._advanced_at + self.limit_s
 
+    @property
+    def idle_s(self) -> float:
+        """The seconds since `is_stalled` has last seen the task advance."""
+        return time.monotonic() - self._advanced_at
+
 
 @contextlib.contextmanager
 def beating(
     state: StateStore, task: Task | TaskReference, stall: StallDetector, watch: Callable[[], None] = lambda: None,
     sender: str | None = None,
 ) -> Iterator[None]:  # fmt: skip
-    """While the block runs and does not stall, tell the run and the log what it is busy with.
+    """While the block runs and does not stall, tell the run and the log what it is busy with, and send pulses.
 
     watch: called as often, in the same thread, also during a stall. sender: the version of the run's loop.
     """
@@ -104,11 +110,16 @@ def beating(
             logged_at = now
             log.info("working", **logs.facts(task), **busy.model_dump(exclude_none=True), seconds=round(now - began))
         valid_s = min(HEARTBEAT_S * max(1.0, (now - sent_at) / INTERVAL_S), LONGEST_HEARTBEAT_S)
+        if stall.idle_s <= task.deadline_s:  # the tasks of the start have no other limit for a stall
+            pulse(valid_s)
         state.beat(task.run, task.attempt_id, valid_s, busy.to_heartbeat(sender) if busy else "")
         sent_at = now
 
-    with activity.tracking(), repeating(beat, INTERVAL_S):
-        yield
+    try:
+        with activity.tracking(), repeating(beat, INTERVAL_S):
+            yield
+    finally:
+        pulse(inf)
 
 
 def report(stream: StreamWriter, task: Task | TaskReference, author: Author, body: str, *, until: float) -> None:
