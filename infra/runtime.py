@@ -4,7 +4,7 @@ The client library of a server is imported only if a URL needs it.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -32,7 +32,7 @@ class Runtime:
 
     key_holder: its URL, for secure aggregation. A run in one process plays it itself, in a folder (`file:`).
     report_lost: tells Celery's monitors that a run has given up an attempt at a task, and why.
-    sent: withdraws tasks that a run no longer wants.
+    sent: withdraws tasks that a run no longer wants. removed_sites: returns those that an operator has removed.
     """
 
     blobs: BlobStore
@@ -43,6 +43,11 @@ class Runtime:
     key_holder: str = ""
     report_lost: Callable[[str, OpenTask, str], None] = lambda run, task, cause: None
     sent: SentTasks = field(default_factory=SentTasks)
+    removed_sites: Callable[[], frozenset[str]] = frozenset
+
+    def is_key_holder_removed(self) -> bool:
+        """Whether the key holder has joined like a site, and was removed."""
+        return self.key_holder in {f"site:{name}" for name in self.removed_sites()}
 
 
 class CheckedStore:
@@ -92,9 +97,10 @@ def connect(settings: Settings, make_worker: WorkerFactory | None = None, notify
     celery = CeleryBus(settings.bus_url, clock, keys, sent)
     for warning in {eviction_warning(settings.state_url), eviction_warning(settings.bus_url)} - {""}:
         notify(warning)
-    return Runtime(
+    runtime = Runtime(
         blobs, redis_state, redis_stream, celery, settings.blobs, settings.key_holder, celery.report_lost, sent
     )
+    return replace(runtime, removed_sites=keys.removed) if keys else runtime
 
 
 def connect_blobs(settings: Settings, notify: Notify = ignore) -> BlobStore:

@@ -40,7 +40,7 @@ from quorate.orchestrator.storage.outages import TRANSIENT, Backoff, OutageLog, 
 from quorate.orchestrator.storage.run_folder import Outcome, Version
 from quorate.orchestrator.storage.waiting import save_waiting
 from quorate.schemas.base import canonical
-from quorate.schemas.decisions import ON_REQUEST, SETTLED
+from quorate.schemas.causes import Stop, classify
 from quorate.schemas.errors import (
     BlobCorrupt,
     BlobError,
@@ -188,9 +188,14 @@ def store_experiment(experiment: Experiment, runtime: Runtime, run: str) -> None
     last, final = commits.last(), commits.final()
     preflight.check_extension(known, loader.plan(experiment), run, last.version if last else 0)
     is_longer = experiment.rounds.versions > known.rounds.versions
-    if final and final.status == "finished" and not is_longer and final.reason not in (SETTLED, ON_REQUEST):
+    if final and final.status == "finished" and not is_longer and not _has_ended_early(final):
         raise ConfigError(f"run {run} has finished", hint="raise rounds.versions too, or choose another --name")
     more_versions.reopen(commits, experiment)
+
+
+def _has_ended_early(final: Final) -> bool:
+    stop = classify(Stop, final.reason)
+    return stop is Stop.SETTLED or stop.is_by_operator
 
 
 def continues(known: Experiment, asked: Experiment) -> bool:
@@ -288,6 +293,7 @@ def _run_to_end(
     """Start the run or go on with it until it ends, and record how it has ended."""
     loop = Loop(plan, runtime, commits, lease, watch)
     ending = Ending("finished")
+    lacks_key_holder = runtime.is_key_holder_removed()  # if that happens later, the next attempt ends the run
     try:
         _take_up(loop, commits, lease, outages, reopened=reopened)
         loop.run_to_end()
@@ -295,7 +301,8 @@ def _run_to_end(
             loop.rounds.refinement.warn_of_failures()
         ending = Ending("finished", loop.state.stop_reason)
     except (RunFailed, KeyHolderUnavailable) as e:
-        ending = _ending(e, plan.experiment, lease)
+        is_for_good = lacks_key_holder and isinstance(e, KeyHolderUnavailable)
+        ending = _ending(_without_key_holder(lease) if is_for_good else e, plan.experiment, lease)
     _record_end(loop, commits, ending, outages)
     lost_tasks.report_at_end(runtime, commits.run, loop.state)
 
@@ -341,6 +348,12 @@ def _with_setting(final: Final, loop: Loop, last: Commit | None) -> Final:
     """Name the last setting unless the commit does. The sweep then keeps it for absent sites."""
     setting = (loop.rounds.versions.last_setting or loop.state.commit.setting) if loop.rounds else None
     return final if last and setting == last.setting else final.model_copy(update={"setting": setting})
+
+
+def _without_key_holder(lease: Lease) -> RunFailed:
+    """The error for a run that cannot even end in order, as when a sum was being unmasked."""
+    hint = f"its last model is {lease.run}@{lease.version}" if lease.version else "invite a new one"
+    return RunFailed(f"run {lease.run}: {Stop.REMOVED.words(KEY_HOLDER)}", hint=hint)
 
 
 def _ending(error: Exception, experiment: Experiment, lease: Lease) -> Ending:

@@ -31,6 +31,7 @@ class Stop(Sentence):
 
     SETTLED = "the model has settled"
     ON_REQUEST = "it was ended with `quorate finish`"
+    REMOVED = "it needs {}, which the coordinator has removed"
     ON_HOLD = "an offline site may still return"  # always taken back; it also covers a site that is not ready
     MEMBER_GONE = "an owner has not answered in all of rounds.retries, and every masked sum needs the same owners"
     NO_SECOND_SUM = "a new start would sum the constants a second time, which would expose the late sites"
@@ -40,9 +41,14 @@ class Stop(Sentence):
     OTHER = "{}"
 
     @property
+    def is_by_operator(self) -> bool:
+        """Whether a command has ended the run. It then pauses for nobody, and can be continued later."""
+        return self in (Stop.ON_REQUEST, Stop.REMOVED)
+
+    @property
     def is_final(self) -> bool:
         """Whether the run keeps no place for an absent site any more."""
-        return self in (Stop.ON_REQUEST, Stop.NO_SECOND_SUM)
+        return self.is_by_operator or self is Stop.NO_SECOND_SUM
 
 
 class Cause(Sentence):
@@ -56,6 +62,7 @@ class Cause(Sentence):
     NEVER_BEGUN = "deadline: no worker has begun it within {} s"
     NOT_BEGUN = "no worker has begun it in time"
     OFFLINE = "the site is offline"
+    REMOVED = "the site was removed"
     RUN_ON_HOLD = "the run is on hold"
     GIVEN_UP = "given up"
     TOO_STALE = "too stale"

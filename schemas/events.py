@@ -5,7 +5,6 @@ Facts have defaults, because earlier releases wrote fewer of them. Unknown facts
 
 import re
 from collections.abc import Iterable, Iterator
-from math import ceil
 from typing import Any, Literal, Self, TypeVar
 
 from pydantic import ValidationError
@@ -13,6 +12,7 @@ from pydantic import ValidationError
 from quorate.schemas import releases
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
+from quorate.schemas.event_facts import Facts as Facts  # noqa: PLC0414
 from quorate.schemas.exposure import Exposure
 from quorate.schemas.messages import ALL
 from quorate.schemas.method_profile import profile_of
@@ -22,21 +22,20 @@ from quorate.schemas.privacy import SPLIT_NUMBERS, PrivacySpent
 from quorate.schemas.run_records import Event
 from quorate.schemas.scores.class_changes import ClassChanges
 from quorate.schemas.scores.untested import SiteTest
+from quorate.schemas.waiting import KEY_HOLDER as KEY_HOLDER  # noqa: PLC0414
+from quorate.schemas.waiting import LASTING_S as LASTING_S  # noqa: PLC0414
+from quorate.schemas.waiting import TRUE_S as TRUE_S  # noqa: PLC0414
+from quorate.schemas.waiting import Trouble as Trouble  # noqa: PLC0414
+from quorate.schemas.waiting import WaitingEvent as WaitingEvent  # noqa: PLC0414
+from quorate.schemas.waiting import way_out as way_out  # noqa: PLC0414
 
 MOST_NAMED = 8
-
-KEY_HOLDER = "the key holder"
-"""Its name among the sites and the stores for which a run waits."""
 
 STARTS_ANEW = "the training starts anew with all sites that are ready"
 """The words for `ClosedEvent.starts_anew`."""
 
 COARSE_NUMBERS = "the last bits of its masked sums can show the coordinator each owner's mean feature"
 """What holds for a run whose owners round wide numbers to float32."""
-
-
-class Facts(Frozen, extra="ignore"):
-    """What an event says besides its time, version and client."""
 
 
 class Problem(Facts):
@@ -448,83 +447,6 @@ class RecoveredEvent(Facts):
     seconds: float = 0.0
 
 
-class Trouble(Facts):
-    """What keeps a site from working until a person acts. reason: of a refusal; for an absence, the way out."""
-
-    kind: Literal["absence", "approval", "disk", "refusal"]
-    reason: str = ""
-
-
-TRUE_S, LASTING_S = 5.0, 60.0
-"""How long a `waiting` event stays true, and what it says of joining sites. The loop is silent while it aggregates."""
-
-
-class WaitingEvent(Facts):
-    """The loop waits for `who` and `more` others, for `left_s` at most. The journal does not keep this event.
-
-    troubles: by site, also of those that the run can do without.
-    sites: all at which it waits for somebody.
-    simulated: in a simulation with delays, the clients that still train by its clock, although a worker may be done.
-    reasons: why the round cannot do without them; none if it only waits for its quorum or its grace period.
-    has_limit: `left_s` is known. doing: by site, what its worker does, whether the run waits for it or not.
-    joining: the sites that are not in the rounds yet. on_hold: the run has delivered an early model.
-    blocked: the loop cannot repeat the event until this wait is over. Otherwise it does so about once a second.
-    way_out: the command that ends a wait which may need a person. models: `held_versions` since the last commit.
-    """
-
-    who: tuple[str, ...] = ()
-    more: int = 0
-    left_s: float = 0.0
-    has_limit: bool = True
-    paused: bool = False
-    troubles: dict[str, Trouble] = {}
-    sites: tuple[str, ...] = ()
-    simulated: tuple[str, ...] = ()
-    reasons: tuple[str, ...] = ()
-    doing: dict[str, str] = {}
-    joining: tuple[str, ...] = ()
-    on_hold: bool = False
-    blocked: bool = False
-    way_out: str = ""
-    models: dict[str, int] = {}
-
-    @property
-    def because(self) -> str:
-        """The reasons as they follow the names, with a space in front; empty if there are none."""
-        return f" because {' and '.join(self.reasons)}" if self.reasons else ""
-
-    @property
-    def limit(self) -> str:
-        """The time left as it follows the names; empty if that is unknown or over."""
-        left = f"{self.left_s:.0f} s" if self.left_s < 7200 else f"{ceil(self.left_s / 3600)} h"
-        return f", at most {left} more{',' if self.reasons else ''}" if self.has_limit and self.left_s >= 1 else ""
-
-    @property
-    def meanwhile(self) -> str:
-        """What the sites do for which the run does not wait; empty if there are none."""
-        others = [f"{site} ({work})" for site, work in sorted(self.doing.items()) if site not in self.sites]
-        return f"{'also ' if self.who else ''}at work: {first_names(others, MOST_NAMED)}" if others else ""
-
-    def line(self, limit: str = "") -> str:
-        """For whom the run waits, how long, the way out, and what the other sites do. limit: other words for it."""
-        who = ", ".join(self.who) + (f" and {self.more} more" if self.more else "")
-        start = "the early model is ready; the run waits" if self.on_hold else "waiting"
-        waits = f"{'paused: ' if self.paused else ''}{start} for {who}{limit or self.limit}{self.because}"
-        return "; ".join(filter(None, (who and waits, self.way_out, self.meanwhile)))
-
-    def lasting(self) -> "WaitingEvent":
-        """What is still true after the round has closed."""
-        doing = {site: work for site, work in self.doing.items() if site in self.joining}
-        return WaitingEvent(troubles=self.troubles, doing=doing, joining=self.joining)
-
-    def after(self, seconds: float, *, is_closed: bool = False) -> "WaitingEvent":
-        """What is still true so much later. is_closed: the round has closed since."""
-        doing = self.doing if seconds < LASTING_S else {}
-        waiting = self.model_copy(update={"doing": doing, "left_s": max(0.0, self.left_s - seconds)})
-        is_over = seconds >= TRUE_S and not (self.blocked or self.paused)
-        return waiting.lasting() if is_closed or is_over else waiting
-
-
 class FinishedEvent(Facts):
     """The run ended. best: its best version and that one's score. private: the ids of private states at sites.
 
@@ -583,11 +505,3 @@ def held_versions(events: Iterable[Event], sites: Iterable[str]) -> dict[str, in
     names = "|".join(map(re.escape, sorted(sites, key=len, reverse=True)))
     tasks = (re.match(rf"v([1-9]\d*)-evaluate-({names})\b", facts.task) for _, facts in of_type(events, AnsweredEvent))
     return dict(sorted((task[2], int(task[1])) for task in tasks if task and task[2]))
-
-
-def way_out(run: str, version: int, first_version: int = 0) -> str:
-    """How to end a run that waits at this version. first_version: the untrained one from which it has started."""
-    if version > first_version:
-        return f"`quorate finish {run}` ends the run with version {version} and its scores"
-    model = f"whose early model is {run}@{version - 1}" if version > 1 else "which has no model yet"
-    return f"`quorate cancel {run}` ends the run, {model}"

@@ -11,12 +11,16 @@ from quorate.schemas.base import Frozen
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.policy import DELTA
 
+ENROL_AGAIN = "a new key holder must enrol every site again: run `quorate key-holder enrol` there"
+"""The cure for a site that refuses a run because it is enrolled with another key holder."""
+
 
 class SiteTerms(Frozen):
     """What a site tells its coordinator before any run.
 
     epsilon, delta, unit, same_members: as in its policy. left: the largest epsilon of a new run with that delta.
     needs_masks: it refuses runs without them. has_groups: each image has a patient; None if the site does not tell.
+    is_enrolled_elsewhere: the key holder has another key than the enrolment. The coordinator works that out.
     """
 
     epsilon: float | None = Field(default=None, gt=0)
@@ -27,6 +31,7 @@ class SiteTerms(Frozen):
     needs_masks: bool = False
     has_groups: bool | None = None
     same_members: bool = Field(default=False, exclude_if=operator.not_)
+    is_enrolled_elsewhere: bool = Field(default=False, exclude=True)
 
     @property
     def budget(self) -> str:
@@ -51,6 +56,7 @@ def remarks(sites: Mapping[str, SiteTerms]) -> Iterator[str]:
     for name, terms in sorted(sites.items()):
         said = [f"has {terms.budget}"] if terms.epsilon else []
         said += ["needs an enrolment for runs with masks"] if name in lacking else []
+        said += [_enrol_again(name)] if terms.is_enrolled_elsewhere else []
         said += ["demands the same members in every masked sum"] if terms.same_members else []
         if said:
             yield f"{name} {', and '.join(said)}"
@@ -62,7 +68,13 @@ def obstacles(experiment: Experiment, sites: Mapping[str, SiteTerms]) -> dict[st
     found = {name: list(_against(experiment, sites[name])) for name in experiment.sites or () if name in sites}
     for name in found.keys() & lacking:
         found[name].append(f"is not enrolled (at the key holder: quorate key-holder enrol {name})")
+    for name in found if experiment.secure_aggregation else ():
+        found[name] += [_enrol_again(name)] if sites[name].is_enrolled_elsewhere else []
     return {name: f"{name} {', and '.join(reasons)}" for name, reasons in found.items() if reasons}
+
+
+def _enrol_again(site: str) -> str:
+    return f"is enrolled with another key holder (enrol it again at the present one: quorate key-holder enrol {site})"
 
 
 def _against(experiment: Experiment, terms: SiteTerms) -> Iterator[str]:

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 from quorate.infra.access.keyring import (
     FILE,
     MAX_GENERATIONS,
+    REMOVED,
     Generation,
     Keyring,
     Member,
@@ -101,11 +102,13 @@ class KeyFolder:
                 self.invitation_of(site).unlink(missing_ok=True)
 
     def remove(self, site: str) -> None:
-        """Delete the keys and the file of a site."""
+        """Delete the keys and the file of a site, and note its name, so that no run waits for it."""
         with self._locked():
             keyring = read_keyring(self.path)
             removed = _chosen(keyring, [site])
             members = {name: member for name, member in keyring.members.items() if name not in removed}
+            (self.path / REMOVED).mkdir(mode=0o700, exist_ok=True)
+            (self.path / REMOVED / site).touch()
             self._save(keyring.model_copy(update={"members": members}))
             self.invitation_of(site).unlink(missing_ok=True)
             self.file_of(site).unlink(missing_ok=True)

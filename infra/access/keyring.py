@@ -7,6 +7,7 @@ with all, and answers with any of them count, until the old ones are retired.
 import hmac
 import json
 import operator
+import os
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -19,6 +20,8 @@ from quorate.schemas.base import Frozen, Name, Sha256
 from quorate.schemas.errors import SettingsError
 
 FILE = "keyring.json"
+REMOVED = "removed"
+"""The folder with an empty file for each removed site. An older loop could not read a keyring with a new field."""
 MAX_BYTES = 16 * 2**20
 MAX_GENERATIONS = 4
 Role = Literal["site", "key-holder"]
@@ -125,6 +128,14 @@ class LiveKeyring:
             except SettingsError as e:
                 self.notify(f"{e.message}; the run keeps the keys that it has")
         return self._keyring
+
+    def removed(self) -> frozenset[str]:
+        """The sites that were removed and have no new key. Runs wait for a site that has never had one."""
+        try:
+            names = frozenset(os.listdir(self.folder / REMOVED))
+        except OSError:
+            return frozenset()
+        return names.difference(self.current().members)
 
     def _file_stamp(self) -> tuple[int, ...]:
         try:

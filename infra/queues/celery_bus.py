@@ -130,7 +130,7 @@ class CeleryBus:
         try:
             waiting = self.backlog(site)
             if self.keys and site:  # its Redis user may not answer
-                return f"{waiting} waiting" if site in self.keys.current().members else _no_key(site)
+                return f"{waiting} waiting" if site in self.keys.current().members else _no_key(site, self.keys)
             answers = self._app.control.inspect(timeout=1.0).active_queues() or {}
         except (StoreError, OperationalError, OSError):
             return "the broker does not answer"
@@ -151,9 +151,11 @@ class CeleryBus:
             return {}
         if signatures := self.keys.current().sign_task(site or POOL, text):
             return {"signatures": signatures}
-        self.keys.notify(_no_key(site))
-        raise BusError(_no_key(site))
+        self.keys.notify(_no_key(site, self.keys))
+        raise BusError(_no_key(site, self.keys))
 
 
-def _no_key(site: str | None) -> str:
+def _no_key(site: str | None, keys: LiveKeyring) -> str:
+    if site in keys.removed():
+        return f"site {site} has no key and gets no tasks, because it was removed"
     return f"site {site} has no key and gets no tasks: `quorate site add {site}` makes one"

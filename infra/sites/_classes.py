@@ -10,7 +10,8 @@ from pydantic import TypeAdapter, ValidationError
 
 from quorate.infra.access.permissions import inbox
 from quorate.infra.settings import Settings
-from quorate.infra.state_store.redis_state import client
+from quorate.infra.state_store.redis_state import client, key
+from quorate.infra.state_store.state import claim_name
 from quorate.schemas.base import Label
 from quorate.schemas.objective import OBJECTIVES, Objective
 from quorate.schemas.site_terms import SiteTerms
@@ -35,11 +36,12 @@ def announce(url: str, site: str, names: bytes, objective: Objective = "single_l
         log.warning("classes were not announced", error=type(e).__name__)
 
 
-def announce_terms(url: str, site: str, terms: SiteTerms) -> bool:
-    """Replace the terms of a site. Returns whether Redis has taken them."""
+def announce_terms(url: str, site: str, terms: SiteTerms, key_holder: str = "") -> bool:
+    """Replace the terms of a site. Returns whether Redis has taken them. key_holder: the key in its enrolment."""
+    fields: dict[Any, Any] = {"terms": terms.model_dump_json(), "key_holder": key_holder}
     try:
         with client(url, retries=1) as state:
-            state.xadd(inbox(site, TERMS), {"terms": terms.model_dump_json()}, maxlen=1, approximate=False)
+            state.xadd(inbox(site, TERMS), fields, maxlen=1, approximate=False)
     except redis.RedisError as e:
         log.warning("the terms for privacy were not announced", error=type(e).__name__)
         return False
@@ -49,10 +51,25 @@ def announce_terms(url: str, site: str, terms: SiteTerms) -> bool:
 def announced_terms(settings: Settings, sites: Iterable[str]) -> dict[str, SiteTerms]:
     """The terms of those sites that have announced some. Workers before 0.32 do not."""
     found = {}
-    for site, fields in _latest(settings, sites, TERMS).items():
+    latest = _latest(settings, sites, TERMS)
+    present = _key_of_key_holder(settings) if any(fields.get("key_holder") for fields in latest.values()) else ""
+    for site, fields in latest.items():
         with suppress(ValidationError):
-            found[site] = SiteTerms.model_validate_json(fields.get("terms", "")[:LONGEST])
+            terms = SiteTerms.model_validate_json(fields.get("terms", "")[:LONGEST])
+            is_elsewhere = bool(present) and fields.get("key_holder", "") not in ("", present)
+            found[site] = terms.model_copy(update={"is_enrolled_elsewhere": is_elsewhere})
     return found
+
+
+def _key_of_key_holder(settings: Settings) -> str:
+    """The claim of an invited key holder is its public key. Empty if there is none, or if it is offline."""
+    if not settings.key_holder.startswith("site:"):
+        return ""
+    try:
+        with client(settings.state_url, retries=0) as state:
+            return str(state.get(key(claim_name(settings.key_holder.removeprefix("site:")), "lease")) or "")
+    except (redis.RedisError, UnicodeError):
+        return ""
 
 
 def announced(settings: Settings, sites: Iterable[str]) -> dict[str, tuple[str, ...]]:
@@ -64,6 +81,16 @@ def announced_objective(settings: Settings, sites: Iterable[str]) -> Objective:
     """Several labels or captions if a site has announced them. The default is one class per image."""
     objectives = {fields.get("objective") for fields in _latest(settings, sites).values()}
     return next((objective for objective in OBJECTIVES[1:] if objective in objectives), "single_label")
+
+
+def announced_objectives(settings: Settings, sites: Iterable[str]) -> dict[str, Objective]:
+    """The objective of the data at each site that has told. One that announces nothing sends the default."""
+    found: dict[str, Objective] = {}
+    for site, fields in _latest(settings, sites).items():
+        for objective in OBJECTIVES:
+            if fields.get("objective") == objective and (_names(fields) or objective != "single_label"):
+                found[site] = objective
+    return found
 
 
 def _latest(settings: Settings, sites: Iterable[str], name: str = CLASSES) -> dict[str, dict[str, str]]:

@@ -56,7 +56,7 @@ class Caller:
     def __init__(self, settings: Settings, site: str) -> None:
         """Raises SettingsError."""
         keys = LiveKeyring(Path(settings.keys)) if settings.keys else None
-        if keys is None or site not in keys.current().members:
+        if keys is None or site not in {*keys.current().members, *keys.removed()}:
             hint = f"set QUORATE_KEYS, and run `quorate site invite {site} --key-holder`"
             raise SettingsError(f"the key holder {site} has no key", hint=hint)
         self._site, self._keys = site, keys
@@ -95,6 +95,8 @@ class Caller:
         raise KeyHolderUnavailable(f"the key holder {self._site} has not answered in {patience_s:g} s")
 
     def _check_online(self) -> None:
+        if self._site in self._keys.removed():
+            raise KeyHolderUnavailable(f"the key holder {self._site} was removed")
         if not self._state.exists(key(claim_name(self._site), "lease")):
             raise KeyHolderUnavailable(f"the key holder {self._site} is offline", hint="`quorate join` starts it there")
 

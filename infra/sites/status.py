@@ -14,13 +14,13 @@ from quorate.infra.queues.bus import KEYS, queue
 from quorate.infra.settings import Settings
 from quorate.infra.sites.events import EVENTS, MODEL, SiteEvent, read_event
 from quorate.infra.state_store.redis_state import client, key
-from quorate.infra.state_store.state import claim_name
+from quorate.infra.state_store.state import HUNG, claim_name, hang_beat
 from quorate.infra.state_store.stream import position
 
 
 @dataclass(frozen=True)
 class SiteStatus:
-    """state: `online`, `offline`, `invited` until the site has joined, or `unknown` unless Redis works.
+    """state: `online`, `offline`, `hung`, `invited` before it joins, or `unknown` unless Redis works.
 
     silent_s: seconds since its last event.
     version, device: empty if unknown; workers before 0.6 do not tell. waiting: tasks in its queue. keys: valid ones.
@@ -69,9 +69,13 @@ def _looked_up(known: SiteStatus, member: Member, state: Any, bus: Any) -> SiteS
     is_online = bool(state.exists(key(claim_name(name), "lease")))
     id, event = _last_event(state, inbox(name, EVENTS))
     _, received = _last_event(state, inbox(name, MODEL))
+    if is_online:
+        presence = "hung" if state.get(key(HUNG, "beat", hang_beat(name))) else "online"
+    else:
+        presence = "offline" if member.has_joined else "invited"
     return replace(
         known,
-        state="online" if is_online else "offline" if member.has_joined else "invited",
+        state=presence,
         silent_s=max(0.0, state.time()[0] - position(id)[0] / 1000) if id else None,
         version=event.version if event else "",
         device=event.device if event else "",

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pydantic import ValidationError
 
 from quorate.orchestrator.audit.sum_rules import MaskedSums
-from quorate.schemas.decisions import MEMBER_GONE, NO_SECOND_SUM, ON_REQUEST
+from quorate.schemas.causes import Stop, classify
 from quorate.schemas.events import ClosedEvent, DeferredEvent
 from quorate.schemas.experiment import Experiment, Rounds
 from quorate.schemas.messages import ALL
@@ -347,9 +347,8 @@ class History:
         status, reason = event.facts["status"], event.facts["reason"]
         if status not in ("finished", "failed", "cancelled") or (status != "finished" and not reason):
             self.report(f"the run ended with status {status!r} and reason {reason!r}")
-        has_stopped = reason in (ON_REQUEST, NO_SECOND_SUM, MEMBER_GONE) or (
-            reason and (self.may_stop or self._has_settled())
-        )
+        stop = classify(Stop, reason)
+        has_stopped = stop.is_final or stop is Stop.MEMBER_GONE or (reason and (self.may_stop or self._has_settled()))
         last = self.first_version + self.spec.versions
         if status == "finished" and self.tasks and self.version != last and not has_stopped:
             self.report(f"the run finished at version {self.version} of {last}")

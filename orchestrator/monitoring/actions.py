@@ -12,6 +12,8 @@ from quorate.schemas.events import KEY_HOLDER, Trouble
 COORDINATOR, HERE = "the coordinator", "this site"
 """Who may have to act, besides the sites. No site has a space in its name."""
 
+RESTART = "restart the site, whose worker hangs"
+
 Kind = Literal["absence", "approval", "disk", "failure", "refusal", "upgrade"]
 
 
@@ -51,8 +53,9 @@ def after_failure(run: str, reason: str) -> Action:
 
 def _cure(run: str, site: str, trouble: Trouble) -> Action:
     party = "it" if site == KEY_HOLDER else "the site"
+    start = RESTART if trouble.is_hung else f"start {party}"
     texts = {
-        "absence": f"start {party}, because run {run} waits for it; or {trouble.reason}",
+        "absence": f"{start}, because run {run} waits for it; or {trouble.reason}",
         "approval": f"approve or refuse run {run} with `quorate approve`",
         "disk": f"make room on the disk: tasks of run {run} fail",
         "refusal": f"talk to {site}, which takes no part in run {run}: {one_line(trouble.reason)}",

@@ -35,6 +35,7 @@ from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.from_events.version_scores import newest_scores, scores_of
 from quorate.schemas.messages import ALL, Split
 from quorate.schemas.run_records import Event
+from quorate.schemas.waiting import held_model
 
 SHOWN_REPEATS = 3
 """How many different reasons for rejected or lost updates get a line each. The others are only counted."""
@@ -412,7 +413,8 @@ class ProgressDisplay(LiveDisplay):
     def _stopped(self, version: int, reason: str) -> None:
         self.is_on_hold = reason == ON_HOLD
         if self.is_on_hold:
-            self._tell(f"{self._label(version)} scoring this version as the early model, while {self._absences()}")
+            model = held_model(is_protected=self.experiment.is_protected)
+            self._tell(f"{self._label(version)} scoring this version as {model}, while {self._absences()}")
         else:
             self._tell(f"{self._label(version)} this is the last version, because {reason}")
             self.versions = version
@@ -533,11 +535,17 @@ class ProgressDisplay(LiveDisplay):
 
     # --- the panel
 
+    def _needed_updates(self) -> int:
+        """The quorum, or more if the round stays open for certain owners. It needs no more than all."""
+        waiting = self.waiting
+        awaited = len(waiting.who) + waiting.more if waiting.reasons else 0
+        needed = max(self.experiment.rounds.quorum, self.arrived + awaited)
+        return min(needed, len(self.totals.evaluations.clients) or needed)
+
     def _draw_panel(self) -> Group:
-        quorum = self.experiment.rounds.quorum
-        quorum = min(quorum, len(self.totals.evaluations.clients) or quorum)  # a round needs no more than all
         bars = Table.grid(padding=(0, 2))
-        for name, done, wanted in (("versions", self.version, self.versions), ("updates", self.arrived, quorum)):
+        counts = (("versions", self.version, self.versions), ("updates", self.arrived, self._needed_updates()))
+        for name, done, wanted in counts:
             bars.add_row(name, ProgressBar(wanted or 1, min(done, wanted), width=40), f"{done}/{wanted}")
         passed = 0.0 if self.totals.started.virtual else time.monotonic() - self.last_event  # also between events
         status = self._activity() or self.scores.status()

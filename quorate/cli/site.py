@@ -10,6 +10,7 @@ from quorate.cli.actions import coordinator_actions, print_actions
 from quorate.cli.gateway import certificate_state, print_warnings
 from quorate.cli.keys import folder_and_users, key_folder, operator_settings
 from quorate.cli.options import JSON, SiteName
+from quorate.cli.site_removal import OpenRun, stored_runs, submitted_runs
 from quorate.infra.access.keyring import Role
 from quorate.infra.access.permissions import acl_line, user_name
 from quorate.infra.network.redis_urls import sentinels_of, without_login
@@ -23,6 +24,7 @@ from quorate.infra.sites.status import site_statuses
 from quorate.infra.state_store.redis_sentinel import primary_of
 from quorate.infra.terminal.formatting import one_line, print_lines, print_warning, stdout, table
 from quorate.orchestrator.monitoring.actions import actions
+from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import sum_members
 from quorate.reports.run_catalog import RunCatalog
 from quorate.schemas.errors import BlobError, ConfigError, SettingsError, StoreError
@@ -55,6 +57,8 @@ def invite(name: str, key_holder: bool) -> None:
     if len(folder.sites()[name].generations) > 1:
         click.echo(f"{name} has joined before, and that key stays valid. If its owner did not join, run at once:")
         click.echo(f"  quorate keys retire {name}")
+    if role == "key-holder" and any(terms.is_enrolled for terms in announced_terms(settings, folder.sites()).values()):
+        click.echo("If it joins in a new folder, it has a new key. It must then enrol every site again.")
     if role == "site" and not known:
         _warn_after_runs(ADDING)
 
@@ -82,19 +86,37 @@ def add(name: str, redis: str | None) -> None:
 @site.command()
 @NAME
 def remove(name: str) -> None:
-    """Delete the keys and the Redis user of a site. Runs that need it pause; others go on.
+    """Delete the keys and the Redis user of a site. Runs that need it end; others go on.
+
+    Such a run ends as with `quorate finish`, or fails if it has no model yet. So does a masked run whose key holder you
+    remove. To replace only the key of a site, use `quorate site invite` and `quorate keys retire` instead.
 
     Its waiting tasks are deleted and its connections are closed. Its `quorate join` stops within a minute, or
     within ten if it has just had an outage.
     """
     folder, users = folder_and_users()
-    is_gone = name in folder.sites() and users.delete(name)  # first, so that it can be repeated if Redis is down
+    known = folder.sites().get(name)
+    submitted = list(submitted_runs(Spool()))  # before they react
+    is_gone = known is not None and users.delete(name)  # first, so that it can be repeated if Redis is down
     folder.remove(name)
     if not is_gone:
         hint = f"run ACL DELUSER {user_name(name)} as an administrator of Redis"
         raise StoreError(f"the keys of {name} are deleted, but its Redis user still works", hint=hint)
     click.echo(f"removed site {name}")
+    if known and known.invited_as == "key-holder":
+        if operator_settings().key_holder == f"site:{name}":
+            _print_runs(name, submitted, is_key_holder=True)
+        return
+    _print_runs(name, submitted, is_key_holder=False)
     _warn_after_runs(REMOVING.format(site=name))
+
+
+def _print_runs(site: str, submitted: list[OpenRun], *, is_key_holder: bool) -> None:
+    """Say what becomes of each open run in which a removed site has a part."""
+    runs = {run.name: run for run in (*stored_runs(operator_settings()), *submitted)}
+    for name, run in sorted(runs.items()):
+        if line := run.after_removal(site, is_key_holder=is_key_holder):
+            click.echo(f"{line}: quorate {'watch' if run in submitted else 'report'} {name}")
 
 
 def _warn_after_runs(warning: str) -> None:
@@ -119,8 +141,7 @@ def list_sites(as_json: bool = False) -> None:
     if as_json:
         click.echo(json.dumps([asdict(status) for status in statuses], indent=2))
     elif statuses:
-        rows = ([*site_rows.cells(status), status.model or "-"] for status in statuses)
-        stdout().print(table((*site_rows.HEAD, "model"), rows, left=5))
+        stdout().print(table((*site_rows.HEAD, "model"), map(site_rows.cells_with_model, statuses), left=5))
         for name, waiting in waits.items():
             if line := waiting.line():
                 print_lines(stdout(), f"{name}: {one_line(line, 600)}", wrap=True)

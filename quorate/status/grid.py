@@ -24,6 +24,7 @@ MEANINGS = {
     "late": "counted late",
     "working": "working",
     "asked": "asked, not begun",
+    "unread": "not known until the key holder answers",
     "without": "closed without it",
     "lost": "lost",
     "rejected": "rejected",
@@ -85,6 +86,8 @@ def grid_of(run: RunTimeline) -> Grid:
     is_open = bool(run.open and outcomes([run.open]))
     rounds = [*run.rounds, run.open] if run.open and is_open else list(run.rounds)
     cells = dict(_cells(rounds, run.open if run.status == "running" else None))
+    if run.waiting and run.waiting.lacks_key_holder:  # their answers may have come since the loop last listened
+        cells |= {at: Cell(cell.version, "unread") for at, cell in cells.items() if cell.state in ("working", "asked")}
     shown, notes = rounds[-VERSIONS:], _notes(run)
     scored = {owner: r.version for r in run.rounds for owner in r.scores}
     paces, rows = {pace.name: pace for pace in run.pace}, []

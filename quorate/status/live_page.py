@@ -28,7 +28,7 @@ from quorate.schemas.errors import ConfigError, QuorateError, SettingsError
 from quorate.schemas.site_terms import remarks
 from quorate.status import grid, run_rows, site_rows
 from quorate.status.curve import curve_of
-from quorate.status.snapshot import Snapshot, Snapshots
+from quorate.status.snapshot import CURES, Snapshot, Snapshots
 
 STALE_S = 10.0
 """From this age on, the page says that its data are old."""
@@ -89,12 +89,12 @@ def render(snapshot: Snapshot, now: float) -> str:
         run_head=run_rows.HEAD,
         run_cells=run_rows.cells,
         footnotes=list(run_rows.score_notes(snapshot.rows)),
-        site_head=site_rows.with_work(site_rows.HEAD, "doing"),
-        sites=[site_rows.with_work(site_rows.cells(site), doing.get(site.name, "-")) for site in sites],
+        site_head=site_rows.with_work((*site_rows.HEAD, "model"), "doing"),
+        sites=[site_rows.with_work(site_rows.cells_with_model(site), doing.get(site.name, "-")) for site in sites],
         site_remarks=list(remarks(snapshot.terms)),
         failed=[row.run.run for row in snapshot.rows if row.run.status == "failed"],
         offline=[site.name for site in sites if site.state == "offline"],
-        absent={site.name: site.state for site in sites if site.state in ("offline", "invited")},
+        absent={site.name: site.state for site in sites if site.state in CURES},
         meanings=grid.MEANINGS,
         unfolded=grid.UNFOLDED,
         script=Markup(_SCRIPT),

@@ -20,6 +20,7 @@ from quorate.schemas.from_events.protection import protection_label
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.from_events.version_scores import VersionScores
+from quorate.schemas.waiting import held_model
 
 HEAD = ("run", "status", "version", "last", "mean", "worst", "")
 
@@ -147,7 +148,7 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
         if waiting.paused:
             reason = remark = f"paused: waiting for {', '.join(waiting.who)}"
         elif waiting.on_hold:
-            remark = "the early model is ready"
+            remark = f"{held_model(is_protected=waiting.is_protected)} is ready"
         elif progress and progress.is_delivered:
             remark = "ready to use; the verdict follows"
         elif without := [action.who for action in to_do if action.run == job.name]:

@@ -25,6 +25,11 @@ def cells(status: SiteStatus) -> list[str]:
     return [status.name, status.state, seen, status.version or "-", status.device or "-", waiting, str(status.keys)]
 
 
+def cells_with_model(status: SiteStatus) -> list[str]:
+    """The same, and the newest model that it has."""
+    return [*cells(status), status.model or "-"]
+
+
 def with_work(row: Sequence[str], work: str) -> list[str]:
     """The row with what the site does, after its state."""
     return [*row[:2], work, *row[2:]]

@@ -16,7 +16,7 @@ from quorate.infra.sites._classes import announced_terms
 from quorate.infra.sites._expiry import expiry_warning
 from quorate.infra.sites._moves import move_warning
 from quorate.infra.sites.status import SiteStatus, site_statuses
-from quorate.orchestrator.monitoring.actions import Action
+from quorate.orchestrator.monitoring.actions import RESTART, Action
 from quorate.orchestrator.service.overview import actions_here
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.outages import TRANSIENT
@@ -25,7 +25,7 @@ from quorate.schemas.errors import QuorateError
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.from_events.timeline import RunTimeline
 from quorate.schemas.site_terms import SiteTerms
-from quorate.status import run_rows
+from quorate.status import run_rows, site_rows
 from quorate.status.grid import Grid, grid_of
 from quorate.status.run_rows import Row
 
@@ -39,7 +39,7 @@ ENDED_S = 30.0
 """What is known of a run that has ended this long ago is kept for as long."""
 GRIDS = 8
 """The most running runs that get a grid."""
-CURES = {"offline": "start the site", "invited": "join with the invitation"}
+CURES = {"offline": "start the site", "hung": RESTART, "invited": "join with the invitation"}
 """By the state of a site, what its owner has to do before it can work."""
 
 
@@ -100,6 +100,7 @@ class Snapshots:
         self._lock, self._reader = threading.Lock(), threading.Thread()
         self._probe = StoreProbe(settings)
         self._ended: dict[str, tuple[float, Row]] = {}
+        self._models: tuple[object, dict[str, str]] = None, {}
         self._catalogs: dict[str, RunCatalog] = {}  # each keeps the journal of one run
 
     def latest(self) -> Snapshot:
@@ -173,7 +174,18 @@ class Snapshots:
         self._catalogs = {detail.run.run: self._catalogs[detail.run.run] for detail in details}
         rows = [next((detail.row for detail in details if detail.run.run == row.run.run), row) for row in rows]
         problems += sorted({catalog.problem for catalog in (self._catalog, *self._catalogs.values())} - {""})
-        return replace(found, at=time.time(), rows=rows, details=details, stored=stored)
+        sites = self._with_models(found.sites, rows, details)
+        return replace(found, at=time.time(), sites=sites, rows=rows, details=details, stored=stored)
+
+    def _with_models(self, sites: list[SiteStatus], rows: list[Row], details: list[Detail]) -> list[SiteStatus]:
+        """The journals are long. So they are read again only when a site or a run has moved on."""
+        by_name = {row.run.run: row.run for row in rows} | {detail.run.run: detail.run for detail in details}
+        runs = sorted(by_name.values(), key=lambda run: -(run.last or 0.0))
+        held = [run.waiting.models for run in runs if run.waiting]
+        basis = [(site.name, site.model) for site in sites], [(run.run, run.last, run.status) for run in runs], held
+        if basis != self._models[0]:
+            self._models = basis, {site.name: site.model for site in site_rows.with_models(sites, self._catalog, runs)}
+        return [replace(site, model=self._models[1][site.name]) for site in sites]
 
     def _row(self, name: str, to_do: list[Action], *, is_stored: bool) -> Row:
         now = time.time()

@@ -8,6 +8,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 from click.testing import CliRunner
@@ -15,10 +16,11 @@ from rich.console import Console
 
 from quorate.cli.app import quorate
 from quorate.infra.access.key_folder import KeyFolder
+from quorate.infra.access.keyring import LiveKeyring
 from quorate.infra.settings import Settings
 from quorate.infra.sites.events import SiteEvent
 from quorate.infra.sites.status import SiteStatus
-from quorate.infra.state_store.state import FileState
+from quorate.infra.state_store.state import HUNG, FileState, hang_beat
 from quorate.orchestrator.experiment.loader import plan
 from quorate.orchestrator.launching import launcher
 from quorate.orchestrator.monitoring import progress_display
@@ -41,7 +43,7 @@ from tests.support.four_sites import FOUR, NARROW, images, joint
 from tests.support.hospitals import PENDING, Trouble
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.small_runs import events
-from tests.support.ticking import Crash, Work, assert_true_waits, ticking
+from tests.support.ticking import Crash, TickingBus, TickingSites, Work, assert_true_waits, ticking
 
 __all__ = ["images", "ticking"]
 
@@ -90,9 +92,12 @@ def watched(sites, made, at, act=lambda: None, *, is_submitted=True):
         if event.event == "waiting" and event.at >= at and not found.shown:
             save_waiting(runtime.state, "r", event)
             display.remind()
-            (snapshots := Snapshots(Settings(blobs="file:blobs", state="file:state")))._read()
+            (snapshots := Snapshots(Settings(blobs="file:blobs", state="file:state", keys="keys")))._read()
             found.watched, page = display.console.file.getvalue(), render(snapshots._latest, 0.0)
             texts = found.watched.splitlines()[-1], printed("runs"), printed("site", "list"), page
+            with (console := Console(file=io.StringIO(), color_system=None)).capture() as panel:
+                console.print(display.render())
+            found.panel = panel.get()
             found.shown, found.at, found.models = [" ".join(text.split()) for text in texts], event.at, models()
             act()
 
@@ -147,7 +152,8 @@ def test_a_site_that_dies_in_masked_fedclip_is_named_once_and_no_version_beyond_
     for event in found.events:
         display.watch(event)
     text = console.file.getvalue()
-    assert re.search("early model.*south is offline", text) and "lost south" in text, text
+    assert re.search("model so far.*south is offline", text) and "lost south" in text, text
+    assert not any("early model" in shown for shown in [text, *found.shown])
     assert max(map(int, re.findall(r"^v(\d+)", text, re.MULTILINE))) == found.report.version < 20, text
     named = [event.facts["who"] for event in events(found.events, "waiting")]
     assert [who for who in named if len(set(who)) < len(who)] == []
@@ -158,6 +164,34 @@ def test_a_pause_of_masked_logistic_ends_when_it_says_and_the_others_hold_its_mo
     found = watched(ticking, experiment(**LOGISTIC), 30)
     assert_waits_for_south(found, events(found.events, "finished")[0].at, "finish")
     assert found.models == dict.fromkeys(FOUR, "r@1") | {"south": ""} and "r@1" in found.shown[2]
+    assert found.shown[3].count("<td>r@1</td>") == 3
+    assert re.search(r"updates\D*3/4", found.panel), found.panel
+
+
+def test_a_site_whose_worker_hangs_is_asked_to_restart_and_the_wait_has_a_limit(ticking):
+    """The task that hangs is of another run, so this one only sees a site that renews its claim."""
+    ticking.troubles = [Trouble("south", "train", 1)]
+    ticking.runtime().state.beat(HUNG, hang_beat("south"), 60, "hung")
+    with patch.object(TickingBus, "_is_online", lambda *_: True):
+        found = watched(ticking, experiment(**LOGISTIC), 30)
+    for shown in found.shown:
+        assert re.search(r"south \(its worker hangs\), at most \d+ s more", shown), shown
+    assert ["to do at south: restart the site" in shown.lower() for shown in found.shown[1:]] == [True] * 3
+
+
+def test_site_remove_names_the_runs_of_the_site(ticking, monkeypatch):
+    users = SimpleNamespace(delete=lambda _: True)
+    monkeypatch.setattr("quorate.cli.site.folder_and_users", lambda: (KeyFolder(Path("keys")), users))
+    monkeypatch.setattr(TickingSites, "removed_sites", lambda _: LiveKeyring(Path("keys")).removed())
+    for name, sites in {"queued": FOUR, "other": ("east", "north", "west")}.items():
+        Spool().job(name).submit(Submission(experiment={"sites": sites}), is_first=True)
+    ticking.troubles, said = [Crash("south", "train", 1)], []
+    found = watched(ticking, experiment(**LOGISTIC), 30, lambda: said.append(printed("site", "remove", "south")))
+    _, queued, waiting = said[0].splitlines()
+    assert "waits for south" in waiting and "version 1" in waiting and waiting.endswith("quorate watch r")
+    assert "waits" not in queued and queued.endswith("quorate watch queued")
+    assert (found.report.status, found.report.version) == ("finished", 1) and "south" in found.report.reason
+    assert events(found.events, "finished")[0].at <= found.at + 2
 
 
 def test_a_round_that_is_going_to_pause_says_so_with_its_limit(ticking):
@@ -219,6 +253,8 @@ def test_an_offline_key_holder_is_named_and_no_site(without_key_holder):
     found = watched(without_key_holder, experiment(**LOGISTIC), 30)
     for shown in found.shown:
         assert f"waiting for {KEY_HOLDER}" in shown and "quorate cancel r" in shown and "at most" not in shown
+        assert "no time limit" in shown
+    assert not re.search('<td class="(working|asked)"', found.shown[3])
     assert [f"to do at {KEY_HOLDER}" in shown.lower() for shown in found.shown[1:]] == [True] * 3
     assert not any(event.facts["sites"] for event in events(found.events, "waiting") if 5 < event.at < 100)
     assert "a store" not in found.watched and "resuming" not in found.watched

@@ -13,6 +13,7 @@ from quorate.infra.runtime import Runtime
 from quorate.infra.state_store.state import claim_name
 from quorate.orchestrator.engine.effects import encoding
 from quorate.orchestrator.storage.lease import RENEW_EVERY_S, Lease
+from quorate.schemas.errors import BusError
 from tests.support.crashes import NEVER
 from tests.support.embedded import Fuse, Fused
 from tests.support.four_sites import FOUR, HALFWAY
@@ -41,18 +42,23 @@ class TickingClock:
 
 @dataclass
 class TickingSites(Federation):
-    """decisions: all that the loops have written into the stream."""
+    """decisions: all that the loops have written into the stream. removed: by site, when an operator removes it."""
 
     clock: TickingClock = field(default_factory=TickingClock)
     decisions: list[str] = field(default_factory=list)
     crashed: set[str] = field(default_factory=set)
     key_holder: str = ""
+    removed: dict[str, float] = field(default_factory=dict)
+
+    def removed_sites(self):
+        return frozenset(site for site, at in self.removed.items() if at <= self.clock.now())
 
     def runtime(self, fuse=None):
         bus = TickingBus(self, Fuse(NEVER))
         stream, blobs = Fused(bus.stream, bus.fuse), Fused(bus.blobs, bus.fuse)
         stream.read, stream.append, blobs.grant = bus.read, bus.append, bus.grant
-        return Runtime(blobs, bus.state, stream, bus, key_holder=self.key_holder or f"file:{self.root}/key-holder")
+        key_holder = self.key_holder or f"file:{self.root}/key-holder"
+        return Runtime(blobs, bus.state, stream, bus, key_holder=key_holder, removed_sites=self.removed_sites)
 
 
 class TickingBus(Bus):
@@ -65,7 +71,14 @@ class TickingBus(Bus):
         self.federation.decisions.append(body)
         return self.stream.append(run, author, body)
 
+    def send(self, task, site):
+        if site in self.federation.removed_sites():
+            raise BusError(f"site {site} has no key")
+        super().send(task, site)
+
     def read(self, run, after, until):
+        for site in self.federation.removed_sites():
+            self.federation.queues[site].clear()
         for site in set(FOUR) - self.federation.crashed:
             if isinstance(self._trouble(site), Crash) and not self._is_online(site):
                 self.federation.crashed.add(site)

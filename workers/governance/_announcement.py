@@ -54,6 +54,7 @@ class TermsAnnouncer:
     def __init__(self, name: str, site: SiteData, *, has_groups: bool) -> None:
         self._name, self._policy, self._ledger = name, site.policy, Ledger(site.private)
         self._is_enrolled = bool(site.key_holder)
+        self._key_holder = site.key_holder.public_key if site.key_holder else ""
         self._has_groups = has_groups if is_announcing(site.policy) else None
         self._announced: SiteTerms | None = None
 
@@ -72,5 +73,5 @@ class TermsAnnouncer:
 
     def announce(self, url: str) -> None:
         """Send them if they have changed."""
-        if (terms := self.terms()) != self._announced and announce_terms(url, self._name, terms):
+        if (terms := self.terms()) != self._announced and announce_terms(url, self._name, terms, self._key_holder):
             self._announced = terms

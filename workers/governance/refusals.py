@@ -24,7 +24,7 @@ from quorate.schemas.policy import Policy
 from quorate.schemas.presets import has_narrow_preset
 from quorate.schemas.privacy import SPLIT_NUMBERS, Enrolment, Privacy
 from quorate.schemas.site_records import SentRecord
-from quorate.schemas.site_terms import rounded_down
+from quorate.schemas.site_terms import ENROL_AGAIN, rounded_down
 from quorate.schemas.validation_errors import shorten
 from quorate.workers.governance.ledger import Charges
 from quorate.workers.governance.spending import RunKey, RunSpending, Spending
@@ -183,7 +183,7 @@ def _of_enrolment(enrolment: Enrolment, task: Task, experiment: Experiment) -> I
         yield Refused(f"this site needs sums of {enrolment.threshold} or more updates", hint="raise rounds.floor")
     key = task.protection.public_key if task.protection else ""
     if (task.protection or task.kind == "train") and key != enrolment.public_key:
-        yield Refused("this site is enrolled with another key holder", hint="check QUORATE_KEY_HOLDER")
+        yield Refused("this site is enrolled with another key holder", hint=ENROL_AGAIN)
 
 
 def _of_members(notice: Notice, experiment: Experiment) -> Iterator[Refused]:

@@ -62,6 +62,12 @@ def failed_new_start(state: RunState, cause: str) -> QuorumError:
     return QuorumError(f"run {run}: its new start has made no version, because {cause}", hint=hint)
 
 
+def without_model(state: RunState, cause: str) -> QuorumError:
+    """Return the error for a run that a removal ends before its first version."""
+    hint = "`quorate site invite` lets it back in; to do without it, submit a new run"
+    return QuorumError(f"run {state.rules.run}: it has trained no version, and {cause}", hint=hint)
+
+
 def _commonest_reason(state: RunState, clients: Collection[str]) -> str:
     """Why these clients have no accepted update since the last version; empty if nothing is known.
 

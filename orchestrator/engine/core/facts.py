@@ -179,6 +179,20 @@ class Suspected(Fact):
 
 
 @dataclass(frozen=True)
+class Removed(Fact):
+    """All sites that an operator has removed, also those of other runs. KEY_HOLDER stands for this run's key holder."""
+
+    sites: frozenset[str]
+
+
+@dataclass(frozen=True)
+class Hung(Fact):
+    """Of the sites that owe an answer, those whose workers say that a task hangs."""
+
+    sites: Collection[str]
+
+
+@dataclass(frozen=True)
 class FinishFlag(Fact):
     """Whether an operator has run `quorate finish`."""
 

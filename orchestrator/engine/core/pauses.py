@@ -11,12 +11,13 @@ from math import inf
 from quorate.orchestrator.engine.core import owners
 from quorate.orchestrator.engine.core.site_status import busy_sites
 from quorate.orchestrator.engine.core.state import RunState
-from quorate.schemas.causes import Stop
 from quorate.schemas.messages import STARTING
 from quorate.schemas.run_records import OpenTask
 
 BUSY = "online, probably busy with another run"
 """Why a site has not begun its task. It does not tell for whom it works."""
+
+HUNG = "its worker hangs"
 
 DELAY_S = 5.0
 LONGEST_DELAY_S = 30.0
@@ -66,8 +67,12 @@ def _round_needs(state: RunState, absent: Collection[str], group: str) -> bool:
     floor = owners.round_numbers(state, group).floor
     if not state.is_training_at(absent, group) or owners.progress(state, group).reaches(floor):
         return False
-    if state.rounds[group].retries >= state.spec.retries:
-        return True
+    return state.rounds[group].retries >= state.spec.retries or is_too_few_without(state, absent, group)
+
+
+def is_too_few_without(state: RunState, absent: Collection[str], group: str) -> bool:
+    """Whether the round of a group cannot close without these sites, even if all others answer."""
+    floor = owners.round_numbers(state, group).floor
     able = (client for client in owners.willing_clients(state, group) if not state.ledger.is_exhausted(client))
     present = {client for client in able if state.roster.sites[client] not in absent} | state.accepted_clients()
     is_too_few = len(present) < max(floor, owners.fewest_clients(state, group))
@@ -94,7 +99,7 @@ def needed_until(state: RunState, now: float) -> float | None:
     """
     offline = state.offline_sites()
     absent = offline | state.paused_for(now)
-    if not absent or state.stop is Stop.ON_REQUEST or not needs_sites(state, absent):
+    if not absent or state.is_ended_by_operator or not needs_sites(state, absent):
         return None
     current = state.rounds[owners.groups_online(state)[0]]
     deadline = current.opened_at + state.spec.deadline_s
@@ -113,6 +118,12 @@ def pause_reason(state: RunState, sites: Iterable[str], news: Mapping[str, str],
     return f"waiting for {', '.join(with_excuses(state, sites, news, now))}"
 
 
+def known_absences(state: RunState) -> dict[str, str]:
+    """Return why sites do not work, if the run knows more than that they are silent."""
+    hung = {name: HUNG for name, site in state.sites.items() if name and site.signs.is_hung}
+    return hung | dict.fromkeys(state.removed, "removed")
+
+
 def with_excuses(state: RunState, sites: Iterable[str], news: Mapping[str, str], now: float) -> list[str]:
     """Return each site with what keeps it, e.g. `south (no answer)`."""
     excuses = dict.fromkeys(busy_sites(state, now), BUSY)
@@ -120,4 +131,5 @@ def with_excuses(state: RunState, sites: Iterable[str], news: Mapping[str, str],
         if task.site and (excuse := state.notes(task).excuse):
             excuses[task.site] = excuse.words
     excuses.update(news)
+    excuses.update(known_absences(state))
     return [f"{site} ({excuses.get(site) or 'no answer'})" for site in sorted(sites)]

@@ -19,6 +19,7 @@ class Signs:
     is_active: bool = False  # when the loop last listened, it had sent something or was working
     is_claimed: bool = False  # a worker holds its claim
     is_suspect: bool = False  # its last task is lost or overdue, so its worker may hang despite the claim
+    is_hung: bool = False  # its worker says that a task hangs, which may be that of another run
     has_shown_up: bool = False  # it was online while it was invited
     seems_offline: bool = False  # what all this amounts to; a decision then makes it the status
     trouble: Trouble | None = None  # what its last answer asks of its owner

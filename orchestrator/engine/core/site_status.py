@@ -77,10 +77,14 @@ def offline_at(state: RunState, signs: Signs) -> float:
     return signs.silent_since + (0.0 if signs.is_suspect else min(GONE_S, silence_s(state)))
 
 
+def owing_sites(state: RunState) -> list[str]:
+    """Return the sites that owe an answer, and work on no task of this run."""
+    return [name for name, site in state.sites.items() if name and site.signs.silent_since < inf]
+
+
 def silent_sites(state: RunState) -> list[str]:
     """Return the sites whose claims would show that they are alive."""
-    signs = {name: site.signs for name, site in state.sites.items() if name}
-    return [name for name, seen in signs.items() if seen.silent_since < inf and not seen.is_suspect]
+    return [site for site in owing_sites(state) if not state.signs(site).is_suspect]
 
 
 def seems_off(state: RunState, site: str) -> bool:
@@ -145,7 +149,7 @@ def in_rounds(state: RunState, now: float) -> dict[str, Status]:
 
 def _kept_until(state: RunState, site: str, now: float, *, has_joined: bool) -> float:
     """Until when the run would wait for a site that is offline or has not joined."""
-    if state.stop and state.stop.is_final:
+    if site in state.removed or (state.stop and state.stop.is_final):
         return -inf
     until = -inf
     if not state.status(site).is_offline:

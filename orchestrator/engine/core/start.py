@@ -191,6 +191,15 @@ def _is_doomed(state: RunState, descriptions: Collection[Description], absent: C
     return has_lost_sites and active_clients(state, present) + len(absent) < state.spec.floor
 
 
+def cannot_do_without(state: RunState, sites: Collection[str]) -> bool:
+    """Whether the start would still pause for these absent sites if all other absent ones came, each with a client."""
+    if _with_modes(state, sites, Outlook()).needs_absent:
+        return True
+    absent = sites_without_answer(state)
+    present = _present(state, described(state).fitting or state.descriptions, absent)
+    return active_clients(state, present) + len(absent.difference(sites)) < state.spec.floor
+
+
 def _can_begin(state: RunState, descriptions: Collection[Description]) -> bool:
     """Whether the run has its quorum, and nothing suggests that an absent site could not join later."""
     has_quorum = active_clients(state, descriptions) >= state.spec.quorum
@@ -268,6 +277,8 @@ def _status(state: RunState, site: str | None, end: float, now: float) -> Status
 def _task_ends(state: RunState, task: OpenTask, end: float, now: float) -> float:
     """A site that works has `start_s` from its last advance, but ten times that at most."""
     start_s = state.rules.experiment.start_s
+    if task.site in state.removed:
+        return now
     if state.pause and state.pause.sites:
         return state.pause.until if task.site in state.pause.sites else now
     if task.site and task.started_at is not None:

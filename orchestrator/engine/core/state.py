@@ -130,6 +130,7 @@ class RunState:
 
     # Sites.
     sites: dict[str | None, Site] = field(default_factory=dict, compare=False)  # in the order of their refusals
+    removed: frozenset[str] = field(default=frozenset(), compare=False)  # see `Removed`
     pause: Pause | None = None
     has_newcomers: bool = False  # a site has just joined, and is asked in the open round
     invites_again: bool = field(default=False, compare=False)  # see `Loaded`
@@ -194,6 +195,11 @@ class RunState:
     def is_first_round(self) -> bool:
         """Whether no version has been made since the training has started."""
         return self.version == self.first_version
+
+    @property
+    def is_ended_by_operator(self) -> bool:
+        """Whether a command has made the current version the last one."""
+        return self.stop is not None and self.stop.is_by_operator
 
     def has_last_version(self) -> bool:
         """Whether the current version ends the run."""

@@ -54,8 +54,9 @@ def show_start(context: Context, now: float) -> None:
         until = inf  # round 1 would wait for the same sites again
     busy = busy_sites(state, now)
     off = state.sites_that_are("silent", "gone")
+    tasks = [task for task in state.open.values() if task.site not in state.removed]
     waiting = in_pause(state, now, until) or at_start(
-        state.open.values(), now, until, _excuses(state), state.activity_of, busy=busy, off=off
+        tasks, now, until, _excuses(state), state.activity_of, busy=busy, off=off
     )
     context.journal.announce(with_troubles(waiting, state, context.run))
 
@@ -144,7 +145,8 @@ def _on_hold(state: RunState, now: float) -> Event:
     work = _why_idle(state, now) | _work_by_site(state)
     until = max(status.until if status.name == "silent" else inf for status in statuses.values())
     who = [_doing(site, work.get(site, "not ready yet")) for site in statuses]
-    return _waiting(who, statuses, now, state.version, until, on_hold=True)
+    is_protected = state.rules.experiment.is_protected
+    return _waiting(who, statuses, now, state.version, until, on_hold=True, is_protected=is_protected)
 
 
 def _for_updates(state: RunState, now: float, needed_until: float | None) -> Event | None:
@@ -209,7 +211,8 @@ def _names(state: RunState, tasks: Iterable[OpenTask], now: float) -> list[str]:
 
 
 def _why_idle(state: RunState, now: float) -> dict[str, str]:
-    return dict.fromkeys(busy_sites(state, now), BUSY) | dict.fromkeys(state.offline_sites(), "offline")
+    idle = dict.fromkeys(busy_sites(state, now), BUSY) | dict.fromkeys(state.offline_sites(), "offline")
+    return idle | pauses.known_absences(state)
 
 
 def _work_by_site(state: RunState) -> dict[str, str]:
@@ -263,7 +266,7 @@ def for_key_holder(run: str, now: float, version: int, left_s: float) -> Event:
 def in_pause(state: RunState, now: float, until: float | None = None) -> Event | None:
     """The sites for which the run pauses and that are not back yet; None if there are none."""
     idle = {task.site for task in state.open.values() if task.started_at is None or state.notes(task).excuse}
-    sites = [site for site in state.paused_for(now) if site in idle]
+    sites = [site for site in state.paused_for(now) - state.removed if site in idle]
     if not (state.pause and sites):
         return None
     who = pauses.with_excuses(state, sites, {}, now)
@@ -285,13 +288,13 @@ def with_troubles(waiting: Event | None, state: RunState, run: str = "NAME") -> 
     working = {site for site, at in started if at is not None and waiting.at - at >= WORKING_S}
     troubles = {site: trouble for site, trouble in site_status.troubles(state).items() if site not in working}
     needed = (state.sites_that_are("silent", "gone") & awaited) | (offline & state.paused_for(waiting.at))
-    troubles |= {site: Trouble(kind="absence", reason=command) for site in needed}
+    troubles |= {site: Trouble(kind="absence", reason=command, is_hung=state.signs(site).is_hung) for site in needed}
     since = max(current.since for current in state.rounds.values())
     is_endless = awaited and not facts.get("has_limit", True) and waiting.at >= since + state.spec.deadline_s
     if facts.get("paused") or facts.get("on_hold") or is_endless or awaited & {*troubles, *offline}:
         facts = facts | {"way_out": command}
     troubles |= {site: Trouble(kind="refusal", reason=reason) for site, reason in state.refusals().items()}
-    dumped = {site: trouble.model_dump() for site, trouble in troubles.items()}
+    dumped = {site: trouble.model_dump() for site, trouble in troubles.items() if site not in state.removed}
     return waiting.model_copy(update={"facts": facts | {"troubles": dumped}})
 
 

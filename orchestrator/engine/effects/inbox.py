@@ -7,7 +7,7 @@ from math import inf
 
 from pydantic import ValidationError
 
-from quorate.infra.state_store.state import claim_name
+from quorate.infra.state_store.state import claim_name, hung_sites
 from quorate.infra.state_store.stream import REFUSED, Entry
 from quorate.orchestrator.engine.core import facts, site_status
 from quorate.orchestrator.engine.core.actions import Action, Admit, Show, Wait
@@ -23,6 +23,7 @@ from quorate.orchestrator.storage.outages import rule_out_outage
 from quorate.schemas.causes import Cause, classify
 from quorate.schemas.decisions import Closed, Decision, Started, read_entry
 from quorate.schemas.errors import Cancelled
+from quorate.schemas.events import KEY_HOLDER
 from quorate.schemas.messages import Manifest, TaskFailure
 from quorate.schemas.run_records import OpenTask
 from quorate.workers.execution.site import CLAIM_S
@@ -187,12 +188,25 @@ class Inbox:
         now = self.clock.now()
         yield Admit(now)
         yield facts.Listened(now)
-        yield facts.Observed(now, self._claims(now), is_drained)
+        claims = None
+        if abs(now - self._polled_at) >= site_status.POLL_S:  # a virtual clock may be set back
+            self._polled_at = now
+            yield from self._look_at_sites()
+            claims = self._claims(now)
+        yield facts.Observed(now, claims, is_drained)
 
-    def _claims(self, now: float) -> dict[str, float] | None:
-        if abs(now - self._polled_at) < site_status.POLL_S:  # a virtual clock may be set back
-            return None
-        self._polled_at = now
+    def _look_at_sites(self) -> Iterator[Action]:
+        """Find out which sites were removed, and whose workers hang."""
+        runtime = self.context.runtime
+        removed = runtime.removed_sites()
+        if self.state.rules.experiment.secure_aggregation and runtime.is_key_holder_removed():
+            removed |= {KEY_HOLDER}
+        if removed != self.state.removed:
+            yield facts.Removed(removed)
+        if self.state.rules.sites:
+            yield facts.Hung(hung_sites(runtime.state, site_status.owing_sites(self.state)))
+
+    def _claims(self, now: float) -> dict[str, float]:
         renewed_at = {}
         for site in site_status.silent_sites(self.state):
             if claim := self.context.runtime.state.owner(claim_name(site)):

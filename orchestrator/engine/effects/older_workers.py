@@ -5,6 +5,7 @@ from quorate.orchestrator.experiment import label_rules
 from quorate.schemas.causes import OlderWorker, classify
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import TaskFailure
+from quorate.schemas.site_terms import ENROL_AGAIN
 from quorate.schemas.worker_needs import Need, lacking, obstacles
 
 _OLDER_BACKBONE = "its worker is too old for the backbone's parameters: upgrade it, or "
@@ -31,10 +32,11 @@ EXPLANATIONS = {
     OlderWorker.NO_PENALTY_UNIT: (
         "its worker is too old for method.params.penalty_unit: upgrade it, or leave that key out"
     ),
+    OlderWorker.ENROLLED_ELSEWHERE: f"this site is enrolled with another key holder ({ENROL_AGAIN})",
     OlderWorker.UNKNOWN_KEY: _OLDER_VERSION,
     OlderWorker.UNKNOWN_BACKBONE_KEY: _OLDER_VERSION,
 }
-"""What the run says instead of an older worker, which only names the setting that it does not know."""
+"""What the run says instead of an older worker, which names only the setting that it does not know, or no cure."""
 
 REFUSALS = (
     OlderWorker.SENDS_ONLY,

@@ -62,15 +62,19 @@ def keeping_lease(lease: Lease) -> AbstractContextManager[None]:
 
 
 def require_key_holder(runtime: Runtime, lease: Lease) -> None:
-    """Raise KeyHolderUnavailable until it answers, so that no site is asked in vain. A cancelled run is let through."""
-    if not runtime.state.flagged(lease.run, "cancel"):
+    """Raise KeyHolderUnavailable until it answers, so that no site is asked in vain. A run that ends is let through."""
+    if not _must_end(runtime, lease):
         key_holder_client.connect(runtime.key_holder).public_key()
+
+
+def _must_end(runtime: Runtime, lease: Lease) -> bool:
+    return runtime.state.flagged(lease.run, "cancel") or runtime.is_key_holder_removed()
 
 
 class ProtectedRounds:
     """Connects the mechanism and the budget with the state of a run.
 
-    only_replays: a masked run that is cancelled reads the stream only for its journal, without the key holder.
+    only_replays: a masked run that is cancelled, or has lost its key holder, reads the stream only for its journal.
     revealed: the clients whom the last merge has found in a sum from before a crash.
     """
 
@@ -84,7 +88,7 @@ class ProtectedRounds:
         self.budget = plan.privacy_budget
         masked = plan.experiment.secure_aggregation
         self.mechanism = Mechanism(plan.sealed_experiment, self.budget, lease.run, runtime.key_holder)
-        self.only_replays = bool(masked) and runtime.state.flagged(lease.run, "cancel")
+        self.only_replays = bool(masked) and _must_end(runtime, lease)
         if masked:
             require_key_holder(runtime, lease)
         self.codec: Codec = MaskedCodec() if masked else plan.codec

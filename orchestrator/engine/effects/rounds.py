@@ -80,7 +80,7 @@ class RoundEffects(Effects):
     def _publish(self, task: OpenTask) -> bool:
         state = self.state
         model = None if task.kind == "describe" else state.model_blobs[task.base][task.group]
-        protection = self.protected.protection(task.clients) if self.protected else None
+        protection = self.protected.protection(task.clients) if self.protected and task.kind != "evaluate" else None
         is_last = task.base == state.version and state.has_last_version()
         setting = state.commit.setting
         if is_last and task.kind == "evaluate":

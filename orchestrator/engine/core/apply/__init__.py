@@ -48,6 +48,8 @@ WRITERS: dict[type, Callable[[RunState, Any], Iterable[JournalEntry] | None]] = 
     facts.Listened: sites.note_silence,
     facts.Observed: sites.observe,
     facts.Suspected: sites.suspect,
+    facts.Removed: sites.note_removed,
+    facts.Hung: sites.note_hung,
     decisions.Offline: sites.set_offline,
     decisions.Paused: sites.pause,
     decisions.Invited: sites.invite,

@@ -73,7 +73,7 @@ def observe(state: RunState, observed: facts.Observed) -> None:
 
 
 def _note_claim(state: RunState, site: str, renewed_at: float | None, now: float) -> None:
-    if renewed_at is None:
+    if renewed_at is None or state.signs(site).is_hung:
         change_signs(state, site, is_claimed=False)
         return
     is_claimed = not site_status.notices_quickly(state) or now < renewed_at + site_status.GONE_S
@@ -81,6 +81,8 @@ def _note_claim(state: RunState, site: str, renewed_at: float | None, now: float
 
 
 def _seems_offline(state: RunState, site: str, now: float) -> bool:
+    if site in state.removed and not state.status(site).has_refused:
+        return True
     signs = state.signs(site)
     stays_offline = state.status(site).is_offline and not signs.is_active
     return not signs.is_claimed and (stays_offline or now >= site_status.offline_at(state, signs))
@@ -90,6 +92,17 @@ def suspect(state: RunState, suspected: facts.Suspected) -> None:
     """Stop taking the claims of these sites for signs of life."""
     for site in suspected.sites:
         change_signs(state, site, is_suspect=True)
+
+
+def note_removed(state: RunState, removed: facts.Removed) -> None:
+    """Note which sites cannot come back. The next observation finds them offline."""
+    state.removed = removed.sites
+
+
+def note_hung(state: RunState, hung: facts.Hung) -> None:
+    """Note whose workers hang. Their claims are no signs of life."""
+    for site in filter(None, list(state.sites)):
+        change_signs(state, site, is_hung=site in hung.sites)
 
 
 # --- decisions

@@ -5,7 +5,7 @@ again when it has carried them out. docs/reference/rounds.md has the rules as ta
 """
 
 from quorate.orchestrator.engine.core.actions import Actions, End, Read, Replay, Step, Wait, WaitCause
-from quorate.orchestrator.engine.core.decide import attendance, course, evaluation, rounds, stages, tasks
+from quorate.orchestrator.engine.core.decide import attendance, course, evaluation, removal, rounds, stages, tasks
 from quorate.orchestrator.engine.core.state import Phase, RunState
 from quorate.schemas.causes import Stop
 
@@ -20,7 +20,8 @@ def decide(state: RunState, now: float) -> Step:
         case Phase.RESUME:
             return _overdue(state) or react(state, now) or attendance.resume(state, now)
         case Phase.ROUNDS:
-            return react(state, now) or _overdue(state) or _go_on(state, now)
+            step = react(state, now) or removal.without_key_holder(state, now) or _overdue(state) or _go_on(state, now)
+            return (removal.in_rounds(state, step, now) or step) if isinstance(step, Wait) else step
 
 
 def react(state: RunState, now: float) -> Actions:

@@ -14,7 +14,9 @@ def check(state: RunState, now: float) -> Actions:
     """Declare sites offline or back. Pause if the run needs absent sites; else do without their last scores."""
     if not state.rules.sites:
         return _give_up_idle_pool(state, now)
-    return _declare_offline(state, now) or tasks.pause(state, now, {}) or _give_up_gone_sites(state, now)
+    if actions := _declare_offline(state, now) or _give_up_removed_sites(state):
+        return actions
+    return tasks.pause(state, now, {}) or _give_up_gone_sites(state, now)
 
 
 def _declare_offline(state: RunState, now: float) -> Actions:
@@ -23,8 +25,17 @@ def _declare_offline(state: RunState, now: float) -> Actions:
     if before == set(silent):
         return ()
     if state.paused_for(now) and before.difference(silent):  # one is back, so the outage may be over for all
-        return [Offline(version=state.version, sites=(), assumed=silent)]
+        removed = tuple(site for site in silent if site in state.removed)
+        assumed = tuple(site for site in silent if site not in state.removed)
+        return [Offline(version=state.version, sites=removed, assumed=assumed)]
     return [Offline(version=state.version, sites=silent)]
+
+
+def _give_up_removed_sites(state: RunState) -> Actions:
+    """The run must not pause for their last scores."""
+    if not (state.removed and state.has_last_version()):
+        return ()
+    return _give_up_scores(state, [task for task in state.unanswered() if task.site in state.removed], Cause.REMOVED)
 
 
 def _give_up_gone_sites(state: RunState, now: float) -> Actions:

@@ -17,7 +17,7 @@ Change = Literal["go on", "hold", "settle"]
 def change(state: RunState, now: float) -> Actions:
     """An operator comes first, then the modes, and then the rules about slow sites."""
     if state.must_finish and _may_finish(state):
-        return _finish(state, now)
+        return end_now(state, Stop.ON_REQUEST.words(), now, cause="it was ended")
     if actions := ask_modes(state):
         return actions
     match next_change(state, now):
@@ -55,6 +55,13 @@ def stop(state: RunState, words: str) -> Stopped:
     return Stopped(version=state.version, reason=words)
 
 
+def end_now(state: RunState, words: str, now: float, *, cause: str) -> Actions:
+    """Return how the run ends at once with its current version. cause: for the error if that is untrained."""
+    if _is_untrained_again(state):
+        return [Fail(errors.failed_new_start(state, cause))]
+    return [Suspected(state.paused_for(now)), stop(state, words)]
+
+
 def go_on(state: RunState) -> Stopped:
     """Return the decision to end a hold."""
     return Stopped(version=state.version, reason="")
@@ -77,12 +84,6 @@ def _may_finish(state: RunState) -> bool:
     if state.stop and state.stop.is_final:
         return False
     return bool(state.pause) or state.stop is Stop.ON_HOLD or not _is_untrained_again(state)
-
-
-def _finish(state: RunState, now: float) -> Actions:
-    if _is_untrained_again(state):
-        return [Fail(errors.failed_new_start(state, "it was ended"))]
-    return [Suspected(state.paused_for(now)), stop(state, Stop.ON_REQUEST.words())]
 
 
 def _is_untrained_again(state: RunState) -> bool:

@@ -6,7 +6,7 @@ from quorate.orchestrator.engine.core.facts import Setback, Suspected
 from quorate.orchestrator.engine.core.state import ATTEMPTS, RunState
 from quorate.orchestrator.engine.core.stragglers import may_keep_encoding
 from quorate.schemas.base import digest
-from quorate.schemas.causes import Cause, Stop
+from quorate.schemas.causes import Cause
 from quorate.schemas.decisions import Asked, Expired, Paused, Postponed, Resent
 from quorate.schemas.messages import ALL, overdue
 from quorate.schemas.run_records import OpenTask
@@ -79,7 +79,7 @@ def postponed(task: OpenTask, version: int, reason: str) -> Postponed:
 
 def pause(state: RunState, now: float, unready: dict[str, str]) -> Actions:
     """Pause for the absent sites, if the run needs them. unready: why sites that are there cannot work."""
-    if not state.rules.experiment.pause_s or state.stop is Stop.ON_REQUEST:
+    if not state.rules.experiment.pause_s or state.is_ended_by_operator:
         return ()
     absent = tuple(sorted({*pauses.absent_sites(state, now), *unready}))
     if not (pauses.may_pause(state, absent, now) and pauses.needs_sites(state, absent)):
