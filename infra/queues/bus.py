@@ -135,3 +135,6 @@ class SentTasks:
 
     def tell_key_holder(self, run: str, name: str) -> None:
         """From now on, tell this invited key holder too when the run pauses or ends. Raises StoreError."""
+
+    def tell_final(self, run: str, version: int) -> None:
+        """Tell the run's sites with which version it has finished, before `withdraw` ends it. Raises StoreError."""
