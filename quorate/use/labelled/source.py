@@ -17,12 +17,12 @@ from quorate.data._opened_once import remembering_files
 from quorate.data.findings import Finding, left_out
 from quorate.data.image_copies import with_copies
 from quorate.data.images import NO_DOMAIN, Images, Indices, ListedImage, build_images, why_unreadable
+from quorate.data.reading import group_rules
 from quorate.data.reading.cells import MAYBE_MISSING, whole_numbers
 from quorate.data.reading.data_params import data_of, recipe_of
 from quorate.data.reading.field_values import open_main_tables
 from quorate.data.reading.fields import MAIN
 from quorate.data.reading.group_ids import group_ids
-from quorate.data.reading.group_rules import joined, with_groups
 from quorate.data.reading.loader import unused_columns
 from quorate.data.reading.old_keys import TARGETS
 from quorate.data.reading.patients import with_patients
@@ -44,7 +44,7 @@ from quorate.discovery.show.origins import origins
 from quorate.discovery.twins import signature
 from quorate.infra.disk.file_status import is_dir
 from quorate.infra.formats.yaml_files import read_mapping
-from quorate.schemas.advice import Command, Flag, advise
+from quorate.schemas.advice import Command, Flag, advise, joined
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data, Experiment, SiteData
 from quorate.schemas.names import matching_name, separator_variants
@@ -341,5 +341,5 @@ def _with_named_groups(images: Images, files: Files) -> tuple[Images, Data]:
     if fields := recipe.roles.get("group"):
         values = files.joined.values
         ids = dict(zip(values.index.files.values(), group_ids(fields, values, values.index.images), strict=True))
-        images = replace(images, groups=joined(images.groups, [ids[path] for path in images.paths]))
-    return with_groups(images, recipe.groups, files.source), data_of(recipe)
+        images = replace(images, groups=group_rules.joined(images.groups, [ids[path] for path in images.paths]))
+    return group_rules.with_groups(images, recipe.groups, files.source), data_of(recipe)
