@@ -14,9 +14,10 @@ import click
 
 from quorate import __version__
 from quorate.infra import cores, memory
-from quorate.infra.terminal.formatting import EditedStream, print_error
-from quorate.infra.terminal.host_commands import HostCommands
+from quorate.infra.terminal.formatting import print_error
+from quorate.infra.terminal.host_commands import HostCommands, spell_help, spelled, use_host
 from quorate.infra.terminal.pipes import outliving_reader
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import Conflicts, QuorateError
 
 COMMANDS = {
@@ -45,6 +46,7 @@ COMMANDS = {
     "cache": "Show or prune the cached features and drawn images.",
     "weights": "Copy the weights of a backbone, for a machine without internet.",
     "join": "Join a federation with an invitation, and work for it.",
+    "encode": "Encode a site's images before a run, as a batch job can.",
     "worker": "Start a worker: for simulations, or for one site and its data.",
     "up": "Start a coordinator on this machine: servers, workers, Flower.",
     "service": "Run submitted experiments, and resume them after a restart.",
@@ -65,7 +67,7 @@ _GROUPS = {
     "Read the results": ("runs", "report", "compare", "evaluate", "review"),
     "Use a model": ("adapt", "predict", "search", "serve", "export"),
     "Coordinate sites": ("up", "site", "submit", "watch", "finish", "cancel"),
-    "At a site": ("join", "approve", "ledger"),
+    "At a site": ("join", "encode", "approve", "ledger"),
     "On your own servers": ("worker", "service", "gateway", "relay", "flower", "keys", "key-holder"),
 }
 """The headings of the help. All other commands come last, as tools."""
@@ -94,6 +96,7 @@ class Commands(click.Group):
         name = cmd_name.replace("-", "_")
         module = importlib.import_module(f"quorate.cli.{name}")
         command: click.Command = getattr(module, name)
+        spell_help(command)
         return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -141,12 +144,13 @@ def program(command: click.Command) -> None:
         print_error(f"{e.format_message()} (see {path} --help)", name)
         sys.exit(2)
     except Conflicts as e:
-        for conflict in str(e).split("\n"):
+        for conflict in spelled(e).split("\n"):
             print_error(conflict, name)
         sys.exit(e.exit_code)
     except QuorateError as e:
         others = len(getattr(e, "others", ()))
-        print_error(f"{e}; and {others} more like it: `quorate check FILE` lists them" if others else e, name)
+        more = advise("; and {} more like it: `{}` lists them", others, Command("check", "FILE"))
+        print_error(str(e) + more if others else e, name)
         sys.exit(e.exit_code)
     except OSError as e:
         print_error(f"{e.filename}: {e.strerror}" if e.filename else e, name)
@@ -184,21 +188,23 @@ def _machine_problem(error: Exception) -> str:
         return f"this machine is out of memory{' or threads' if lacks_threads else ''} ({memory.CURE})"
     gpu = sys.modules.get("quorate.compute.gpu_errors")  # importing it would load torch
     if gpu and gpu.is_gpu_error(error):
-        return f"the GPU has failed: {gpu.first_line(error)} (run `quorate check --gpu`, or set QUORATE_DEVICE=cpu)"
+        return advise(
+            "the GPU has failed: {} (run `{}`, or set QUORATE_DEVICE=cpu)",
+            gpu.first_line(error),
+            Command("check", Flag("gpu")),
+        )
     return ""
 
 
 def _show_host_commands() -> None:
-    """From now on, print commands as QUORATE_COMMANDS says. JSON and predictions are data, and stay as they are."""
+    """From now on, spell commands as QUORATE_COMMANDS says."""
     if not any(name.startswith("QUORATE_COMMANDS") for name in os.environ):
         return
     from quorate.infra import settings  # noqa: PLC0415  it imports pydantic
 
     given = [*(word.split("=", 1)[-1] for word in sys.argv[1:]), os.getenv("HOST_FOLDER", "")]
-    commands = HostCommands.parse(settings.host_commands(), COMMANDS, given)
-    sys.stderr = EditedStream(sys.stderr, commands.shown)
-    if "--json" not in sys.argv and sys.argv[1:2] not in (["predict"], ["search"]):
-        sys.stdout = EditedStream(sys.stdout, commands.shown)
+    use_host(HostCommands.parse(settings.host_commands(), COMMANDS, given))
+    spell_help(quorate)
 
 
 if __name__ == "__main__":
