@@ -19,7 +19,8 @@ if os.path.isfile(os.path.join(_FOLDER, "schemas")):  # a checkout on Windows, w
     __path__.append(os.path.dirname(_FOLDER))
 
 __all__ = ["train", "run", "submit", "init", "check", "load", "evaluate", "adapt", "compare"]  # noqa: RUF022
-__all__ += ["Result", "SubmittedRun", "Progress", "Evaluation", "Comparison", "__version__"]  # noqa: RUF022
+__all__ += ["Result", "SubmittedRun", "Progress", "Evaluation", "RetrievalEvaluation"]  # noqa: RUF022
+__all__ += ["Comparison", "__version__"]
 __all__ += [
     "AggregationError", "BlobError", "Cancelled", "CodecError", "ConfigError", "DataError", "LeaseLost", "PluginError",
     "QuorateError", "QuorumError", "RunFailed", "SettingsError", "StoreError", "WorkerFault",
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
         WorkerFault,
     )
     from quorate.schemas.scores._scored import Evaluation
+    from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
 else:
     _MODULES = {
         "train": "api.training",
@@ -56,6 +58,7 @@ else:
         "Comparison": "api.comparison",
         "Progress": "orchestrator.launching.progress",
         "Result": "api.result",
+        "RetrievalEvaluation": "schemas.scores.retrieval_evaluation",
         "SubmittedRun": "api.submitted_run",
     }
 

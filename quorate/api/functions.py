@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.api.comparison import Comparison
 from quorate.api.findings import Findings
-from quorate.api.hints import for_python, python_hints
+from quorate.api.hints import python_hints
 from quorate.api.result import Result
 from quorate.api.starting_message import print_starting
 from quorate.infra import logs, settings
@@ -17,6 +17,7 @@ from quorate.infra.formats.yaml_files import Document
 from quorate.infra.settings import require_extra
 from quorate.infra.site_access import coordinator_settings
 from quorate.infra.terminal.formatting import plain, print_note, print_warning
+from quorate.infra.terminal.host_commands import spelled
 from quorate.old_paths import keep_released_names
 from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.shipped import shipped
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from quorate.api.submitted_run import SubmittedRun
     from quorate.orchestrator.launching.progress import Progress
     from quorate.schemas.scores._scored import Evaluation
+    from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
     from quorate.use.open_model import Check, Opened
 
 Source = str | Path | Mapping[str, Any] | Experiment
@@ -112,6 +114,7 @@ def _settings_for(document: Document) -> AbstractContextManager[None]:
     return settings.using(coordinator_settings() if document.values.get("sites") else {})
 
 
+@python_hints()
 def load(
     run: str | Path,
     *,
@@ -167,6 +170,7 @@ def _either(**names: str | None) -> str | None:
     return next(iter(values), None)
 
 
+@python_hints()
 def compare(runs: str | Path | Result | Iterable[str | Path | Result]) -> Comparison:
     """Compare results, or runs by their names or folders. Those that differ only in their seed are summed up.
 
@@ -210,8 +214,10 @@ def evaluate(
     rename: Mapping[str, str] | None = None,
     roles: Mapping[str, str | Sequence[str] | None] | None = None,
     unknown: str | Mapping[str, str] | None = None,
-) -> "Evaluation":
+) -> "Evaluation | RetrievalEvaluation":
     """Score a model on all images of a folder, a table, an experiment or a site.yaml, as `quorate evaluate` does.
+
+    A model that has learned from captions gets its recalls, if the images have captions: see `RetrievalEvaluation`.
 
     model: a run, an export or an adapter file; or a result of `load`, which chooses a variant, an owner or a version.
     by: columns to split the scores by: those of the table, `owner`, or DICOM tags.
@@ -272,7 +278,7 @@ def adapt(
         parent = _opened(model, stack, check_objective)
         adapted = adapting.adapt_and_export(parent, Path(images), choices, folder, keep=keep)
     if verbose:
-        print(*map(plain, (*adapted.notes, *map(for_python, adapting.summary(adapted)))), sep="\n", file=sys.stderr)
+        print(*map(plain, map(spelled, (*adapted.notes, *adapting.summary(adapted)))), sep="\n", file=sys.stderr)
     return Result(folder, weights=parent.wanted.weights, plugins=parent.wanted.plugins, site=parent.wanted.site)
 
 
@@ -293,6 +299,7 @@ def _compared(first: "Opened", against: str | Path | Result | None, stack: ExitS
     return [first, stack.enter_context(open_other(Wanted(str(against)), first))]
 
 
+@python_hints()
 def check(experiment: Source, **changes: Any) -> Findings:
     """Check an experiment, its data and its backbone, without a run.
 
