@@ -36,6 +36,7 @@ from quorate.orchestrator.storage import outages, run_folder
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.keys import valid_run_name
 from quorate.orchestrator.storage.migration import as_begun
+from quorate.schemas.advice import Command, Flag, advise, joined
 from quorate.schemas.errors import (
     BlobCorrupt,
     BlobError,
@@ -216,17 +217,17 @@ def _ended(runtime: Runtime, name: str, experiment: Experiment) -> str:
     ending = run_names.ending(runtime, name)
     if ending and run_names.holds(runtime, name, experiment):
         status, _ = ending
-        again = f"quorate run EXPERIMENT --name {name} tries again"
+        again = Command("run", "EXPERIMENT", Flag("name", name)) + " tries again"
         hint = "with more rounds.versions it goes on" if status == "finished" else again
         if status == "finished" and experiment.rounds.tolerance:
             hint = "with a lower rounds.tolerance and more rounds.versions it goes on"
         if status == "finished" and experiment.privacy and experiment.privacy.is_per_unit:
             spent = runs.spent_so_far(Commits(name, runtime.blobs))
             cost = another_run(experiment.privacy, experiment.privacy, spent, at_sites=bool(experiment.sites))
-            hint = f"with another --name, {cost}"
+            hint = advise("with another {}, {}", Flag("name"), cost)
         elif status == "finished" and experiment.privacy:
             hint += ", but only while its owners have privacy budget left"
-        return f"run {name} has already ended ({status}), so there is nothing to do; {hint}"
+        return f"run {name} has already ended ({status}), so there is nothing to do; " + hint
     if ending and not runs.exists(runtime, name):
         run_names.refuse_renamed(runtime, name)
         where, hint = run_folder.FOLDER / name, "choose another name, or move the folder away"
@@ -275,7 +276,7 @@ def _exporters(plan: Plan, name: str, environment: Settings, commits: Commits, s
 @contextmanager
 def _explained(name: str) -> Iterator[None]:
     """Say how to continue the run after an interrupt, a lack of memory, or a store's failure that has lost no data."""
-    resume = f"the run can go on: quorate run --resume {name}"
+    resume = "the run can go on: " + Command("run", Flag("resume", name))
     try:
         yield
     except KeyboardInterrupt:
@@ -283,12 +284,13 @@ def _explained(name: str) -> Iterator[None]:
     except (BlobCorrupt, BlobMissing):
         raise
     except (BlobError, StoreError, WorkerFault) as e:
-        hint = f"{e.hint}; {resume}" if e.hint == memory.CURE else e.hint or resume
+        hint = joined("; ", (e.hint, resume)) if e.hint == memory.CURE else e.hint or resume
         raise type(e)(e.message, hint=hint) from None
     except (MemoryError, RuntimeError, OSError) as e:
         if not memory.is_out_of_memory(e):
             raise
-        raise WorkerFault("the orchestrator's machine is out of memory", hint=f"{memory.CURE}; {resume}") from None
+        hint = joined("; ", (memory.CURE, resume))
+        raise WorkerFault("the orchestrator's machine is out of memory", hint=hint) from None
 
 
 def _local_worker(environment: Settings, interrupts: Interrupts) -> WorkerFactory | None:
