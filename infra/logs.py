@@ -15,6 +15,8 @@ import structlog
 from structlog.typing import Processor
 
 from quorate.infra.queues.bus import split_id
+from quorate.infra.terminal.host_commands import spelled
+from quorate.schemas.errors import QuorateError
 from quorate.schemas.messages import Task, TaskReference
 
 Event = MutableMapping[str, Any]
@@ -29,7 +31,7 @@ def setup(level: str = "info", *, json: bool = False, stream: TextIO | None = No
     The level debug applies to our own loggers only: Celery's debug lines contain whole messages with their grants.
     """
     out = stream or sys.stderr
-    as_json = json or not out.isatty()
+    as_json = is_json(json, out)
     shared: list[Processor] = [
         structlog.contextvars.merge_contextvars,
         structlog.stdlib.add_logger_name,
@@ -50,6 +52,11 @@ def setup(level: str = "info", *, json: bool = False, stream: TextIO | None = No
     pool.setLevel(logging.WARNING)
     logging.captureWarnings(True)
     _configure(*shared, structlog.stdlib.ProcessorFormatter.wrap_for_formatter)
+
+
+def is_json(json: bool, stream: TextIO | None = None) -> bool:
+    """Whether `setup` writes JSON with these arguments."""
+    return json or not (stream or sys.stderr).isatty()
 
 
 def set_up_library() -> None:
@@ -92,6 +99,7 @@ def _last(as_json: bool) -> list[Processor]:
         structlog.stdlib.ProcessorFormatter.remove_processors_meta,
         structlog.processors.format_exc_info,
         _redact,
+        _spell_advice,
         structlog.processors.JSONRenderer(default=str) if as_json else console,
     ]
 
@@ -110,6 +118,14 @@ def _celery_facts(_: Any, __: str, event: Event) -> Event:
 def _from_label(label: str) -> dict[str, Any]:
     match = _LABEL.fullmatch(label)
     return {"version": int(match["version"]), "client": match["client"]} if match else {}
+
+
+def _spell_advice(_: Any, __: str, event: Event) -> Event:
+    """A line may hold a hint, or the stored words of another process."""
+    for name, value in event.items():
+        if isinstance(value, str | QuorateError):
+            event[name] = spelled(value)
+    return event
 
 
 def _redact(_: Any, __: str, event: Event) -> Event:

@@ -314,6 +314,11 @@ def weights_beside(site: Path | None) -> Iterator[None]:
         os.environ.pop(variable, None)
 
 
+def set_log_level(level: Level) -> None:
+    """Replace QUORATE_LOG, for this process and those that it starts."""
+    os.environ[f"{PREFIX}LOG"] = level
+
+
 def without_credentials() -> dict[str, str]:
     """The variables that hide all credentials from a child process, which then also needs none of their files."""
     secrets = [name for name, field in Settings.model_fields.items() if field.annotation is SecretStr]

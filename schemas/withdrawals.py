@@ -3,8 +3,8 @@
 Only a mark stops a task. So a task goes on if the loop has crashed or is of an older release, and if Redis is away or
 was emptied.
 
-An idle site has no task to mark. So each site also has a notice, which gets a line whenever one of its runs begins or
-ends. A run's last line counts.
+An idle site has no task to mark. So each site also has a notice, which gets a line whenever one of its runs begins,
+pauses or ends. A run's last line counts. An invited key holder has such a notice too.
 """
 
 from typing import Literal
@@ -27,7 +27,7 @@ MARKS = "@withdrawn"
 
 
 STATES_BYTES = 8192
-"""A notice keeps only its end, which covers about 160 runs."""
+"""A notice keeps only its end, which covers about 110 runs."""
 
 
 def states_id(site: str) -> str:
@@ -38,6 +38,16 @@ def states_id(site: str) -> str:
 def state_line(run: str, state: str) -> str:
     """A line of a notice. It outlasts the deletion of its run, and so has only a hash of the name."""
     return f"\n{digest(run.encode())[:16]} {state}"
+
+
+def pause_line(run: str, is_paused: bool) -> str:
+    """A line of a notice that says whether a run has paused. Its hash differs, so older sites do not read it."""
+    return state_line(f"{run} pause", "paused" if is_paused else "running")
+
+
+def final_line(run: str, version: int | str) -> str:
+    """A line of a notice with the last version of a finished run, which may come before the last that it planned."""
+    return state_line(f"{run} final", str(version))
 
 
 def mark_id(site: str | None, text: str) -> str:

@@ -15,7 +15,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -270,11 +270,13 @@ def main(
     data: Path | None = None,
     concurrency: int | None = None,
     node: str | None = None,
+    on_look: Callable[[], None] = lambda: None,
 ) -> int:
     """Serve the queue of the pool, or of a site with its own data, until a signal arrives. Returns the exit status.
 
     concurrency: processes; by default one per GPU, or one without GPUs. node: name in the monitor, by default
-    `pool@host-pid`. Raises ConfigError, SettingsError, StoreError.
+    `pool@host-pid`. on_look: called in a thread each time that a site has heard the states of its runs.
+    Raises ConfigError, SettingsError, StoreError.
     """
     if pool == (site is not None) or (site is None) != (data is None):
         raise ConfigError("give either --pool, or --site NAME with --data site.yaml")
@@ -286,7 +288,7 @@ def main(
 
         checked, classes, objective, has_groups = _with_classes(data, site, settings.cache)
         Ledger(checked.private).check()
-        claim = _as_site(state, site, checked)
+        claim = _as_site(state, site, checked, on_look)
     process = _logging_process(node, site, data)
     process.share_out(visible_gpus(), concurrency, settings.worker_gpu)
     load()
@@ -306,13 +308,19 @@ def main(
 
 
 @contextlib.contextmanager
-def _as_site(state: StateStore, name: str, site: SiteData) -> Iterator[None]:
-    """While the block runs, hold the claim on the site's name, and learn how its runs end."""
+def _as_site(state: StateStore, name: str, site: SiteData, on_look: Callable[[], None]) -> Iterator[None]:
+    """While the block runs, hold the claim on the site's name, and learn when its runs pause and end."""
     from quorate.workers.execution.site import claimed, site_secret  # noqa: PLC0415
 
-    listening = repeating(lambda: run_states.copy_states(state, name, site.private), run_states.INTERVAL_S)
-    with claimed(state, name, site.data, site_secret(site.private)), listening:
-        yield
+    def look() -> None:
+        run_states.copy_states(state, name, site.private)
+        on_look()
+
+    try:
+        with claimed(state, name, site.data, site_secret(site.private)), repeating(look, run_states.INTERVAL_S):
+            yield
+    finally:
+        run_states.stop_copying(site.private)
 
 
 def _logging_process(node: str | None, site: str | None, data: Path | None) -> Process:
@@ -387,7 +395,7 @@ def serve(*, pool: bool, site: str | None, data: Path | None, **options: Any) ->
     settings = read()
     read_site(data)  # a mistake in the file is one line, with no policy before it
     logs.setup(settings.log, json=settings.log_json)
-    return SiteStart(site, data, as_log=True).work(partial(main, **options))
+    return SiteStart(site, data, as_log=logs.is_json(settings.log_json)).work(partial(main, **options))
 
 
 def run(argv: Sequence[str] | None = None) -> int:

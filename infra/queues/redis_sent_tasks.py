@@ -13,7 +13,17 @@ from quorate.infra.queues.bus import KEYS, LONGEST_S, SentTasks, is_notice, queu
 from quorate.infra.state_store.redis_state import client, key, store_errors
 from quorate.schemas.experiment import WEEK_S
 from quorate.schemas.messages import Header, Manifest, Task, TaskFailure
-from quorate.schemas.withdrawals import MARKS, STATES_BYTES, Reason, SentTask, mark_id, state_line, states_id
+from quorate.schemas.withdrawals import (
+    MARKS,
+    STATES_BYTES,
+    Reason,
+    SentTask,
+    final_line,
+    mark_id,
+    pause_line,
+    state_line,
+    states_id,
+)
 
 KEPT_S = round(2 * WEEK_S)
 """How long Redis keeps the list of a run that sends nothing more. That is longer than any grant is valid."""
@@ -25,7 +35,7 @@ Sent = dict[str, SentTask]
 
 
 class RedisSentTasks(SentTasks):
-    """Keeps a hash `sent`, and the sets `sites` and `notices`, per run.
+    """Keeps a hash `sent`, the sets `sites` and `notices`, and a flag `paused`, per run.
 
     It also remembers its own part of the first two, in case Redis is emptied.
     """
@@ -36,6 +46,7 @@ class RedisSentTasks(SentTasks):
         self._own: defaultdict[str, Sent] = defaultdict(dict)
         self._answered: defaultdict[str, set[tuple[str, int]]] = defaultdict(set)
         self._sites: defaultdict[str, set[str]] = defaultdict(set)
+        self._is_paused: dict[str, bool] = {}
 
     def add(self, task: Header, site: str | None, text: str) -> None:
         """Note a message before it is published. Raises StoreError."""
@@ -44,11 +55,33 @@ class RedisSentTasks(SentTasks):
         with store_errors("tasks"), self._state.pipeline(transaction=False) as pipeline:
             pipeline.hset(name, id, sent.model_dump_json()).expire(name, KEPT_S).delete(key(MARKS, "beat", id))
             pipeline.execute()
-            if site and site not in self._sites[task.run]:
-                pipeline.sadd(key(task.run, "sites"), site).expire(key(task.run, "sites"), KEPT_S).execute()
-                self._tell(site, task.run, "running")
-                self._sites[task.run].add(site)
+            if site:
+                self._tell_start(task.run, site)
         self._own[task.run][id] = sent
+
+    def tell_key_holder(self, run: str, name: str) -> None:
+        """As SentTasks."""
+        with store_errors("tasks"):
+            self._tell_start(run, name)
+
+    def tell_pause(self, run: str, is_paused: bool) -> None:
+        """As SentTasks. The flag lets a later loop or a command take back the pause of an earlier loop."""
+        if self._is_paused.get(run) == is_paused:
+            return
+        flag = key(run, "paused")
+        with store_errors("tasks"):
+            if is_paused:
+                self._state.set(flag, 1, ex=KEPT_S)
+            if is_paused or self._state.exists(flag):
+                self._tell_all(run, pause_line(run, is_paused))
+            if not is_paused:
+                self._state.delete(flag)
+        self._is_paused[run] = is_paused
+
+    def tell_final(self, run: str, version: int) -> None:
+        """As SentTasks."""
+        with store_errors("tasks"):
+            self._tell_all(run, final_line(run, version))
 
     def has_published(self, task: Task, site: str | None) -> bool:
         """Whether the run has left this site a notice with the same words. Raises StoreError."""
@@ -89,14 +122,27 @@ class RedisSentTasks(SentTasks):
         self._own[run] = {id: task for id, task in self._own[run].items() if id not in gone}
         self._answered[run].clear()
 
+    def _tell_start(self, run: str, site: str) -> None:
+        if site in self._sites[run]:
+            return
+        name = key(run, "sites")
+        with self._state.pipeline(transaction=False) as pipeline:
+            pipeline.sadd(name, site).expire(name, KEPT_S).execute()
+        self._tell(site, state_line(run, "running") + (pause_line(run, True) if self._is_paused.get(run) else ""))
+        self._sites[run].add(site)
+
     def _tell_end(self, run: str, reason: Reason) -> None:
-        for site in self._sites[run].union(self._state.smembers(key(run, "sites"))):
-            self._tell(site, run, reason)
+        self._tell_all(run, state_line(run, reason))
+        self.tell_pause(run, False)  # it may be resumed
         self._state.delete(key(run, "sites"))
         del self._sites[run]
 
-    def _tell(self, site: str, run: str, state: str) -> None:
-        self._state.eval(_APPEND, 1, key(MARKS, "beat", states_id(site)), state_line(run, state))
+    def _tell_all(self, run: str, line: str) -> None:
+        for site in self._sites[run].union(self._state.smembers(key(run, "sites"))):
+            self._tell(site, line)
+
+    def _tell(self, site: str, line: str) -> None:
+        self._state.eval(_APPEND, 1, key(MARKS, "beat", states_id(site)), line)
 
     def _stored(self, run: str) -> Sent:
         found = {}

@@ -11,6 +11,7 @@ import click
 
 from quorate.api.findings import Findings
 from quorate.cli.options import FILE
+from quorate.cli.owner_terminal import KeyHolderTeller, SiteTeller, choose_log_level
 from quorate.infra import logs, settings
 from quorate.infra.access.worker_stores import SiteState
 from quorate.infra.clock import poll
@@ -24,8 +25,9 @@ from quorate.infra.sites.calls import serve_calls
 from quorate.infra.sites.events import HEARTBEAT_S, EventWriter
 from quorate.infra.sites.invitation import Invitation, join_command, read_invitation
 from quorate.infra.state_store.state import claim_name
-from quorate.infra.terminal.formatting import print_note, print_warning
+from quorate.infra.terminal.formatting import echo, print_note, print_warning
 from quorate.reports.screen import Step
+from quorate.schemas.advice import Command, Flag, advise, has_flag
 from quorate.schemas.errors import BusError, ConfigError, DataError, StoreUnavailable
 from quorate.workers import celery_worker
 from quorate.workers.governance.site_file import SITE_FILE
@@ -40,13 +42,16 @@ _LIMITS = f"`policy` in {SITE_FILE} limits what runs may ask"
 @click.argument("invitation", type=FILE, required=False)
 @click.argument("images", type=FILE, required=False)
 @click.option("--health", is_flag=True, help="Start nothing; exit with 0 if the coordinator sees this site online.")
-@click.option("-v", "--verbose", is_flag=True, help="At the first start, print all findings, and all that can leave.")
+@click.option("-v", "--verbose", is_flag=True, help="Show the whole log, and at the first start all findings.")
 def join(invitation: Path | None, images: Path | None, health: bool, verbose: bool = False) -> None:
     """Join a federation with an INVITATION and a folder or table of IMAGES, and work until Ctrl-C.
 
     It checks the connection and the images, and writes site.yaml unless there is one. The current folder then holds
     the site's credentials, ledger and models. Later, `quorate join` alone starts the site again. Each start shows
     the policy, and warns if it demands less than at the last one.
+
+    It prints a line when a run begins, needs approval, pauses or ends. A terminal shows only the warnings and errors of
+    the log, unless you add --verbose or set QUORATE_LOG. A file or a pipe gets the whole log, as JSON.
     """
     refuse_windows("a site")
     proxy.use(settings.read().proxy)
@@ -59,6 +64,7 @@ def join(invitation: Path | None, images: Path | None, health: bool, verbose: bo
         start.show(with_policy=has_joined)  # the first screen has it
     _wait_for_coordinator(credentials)
     os.environ.update(credentials.environment())
+    choose_log_level(verbose=verbose)
     click.echo(f"{credentials.site} is connected to {credentials.address} with TLS. Ctrl-C stops it.")
     with while_member(credentials):
         while True:
@@ -74,12 +80,12 @@ def _work(credentials: Invitation, start: SiteStart) -> None:
     """Raises StoreUnavailable and BusError only while it starts. Later it waits by itself."""
     if credentials.role == "key-holder":
         return _hold_keys(credentials)
-    sys.exit(start.work(celery_worker.main))
+    sys.exit(start.work(partial(celery_worker.main, on_look=SiteTeller(SITE_FILE))))
 
 
 def _joined() -> Invitation:
     if (credentials := joining.stored_credentials()) is None:
-        raise ConfigError("no site has joined in this folder", hint="run quorate join INVITATION IMAGES")
+        raise ConfigError("no site has joined in this folder", hint="run " + Command("join", "INVITATION", "IMAGES"))
     return credentials
 
 
@@ -119,7 +125,7 @@ def _check_same_images(images: Path) -> None:
 
     paths = [Path(value) for value in read_site(SITE_FILE).data.params.values() if isinstance(value, str | Path)]
     if not any(path.is_absolute() and resolve(path).is_relative_to(resolve(images)) for path in paths):
-        hint = f"leave out {images}, or replace its `data`: quorate init --site --force {images}"
+        hint = f"leave out {images}, or replace its `data`: " + Command("init", Flag("site"), Flag("force"), images)
         raise ConfigError(f"{SITE_FILE} exists, and names other images than {images}", hint=hint)
 
 
@@ -141,7 +147,7 @@ def _check_data(invitation: Invitation, images: Path | None, *, verbose: bool) -
 
 
 def _print_screen(findings: Findings) -> int:
-    check = f"quorate check {SITE_FILE}"
+    check = Command("check", SITE_FILE)
     findings.summary.append(f"{_LIMITS}; restart after a change.")
     return findings.print_short(str(SITE_FILE), [Step("see all that can leave", f"{check} --verbose")], check)
 
@@ -153,14 +159,21 @@ def _write_site_file(images: Path, findings: Findings) -> None:
     try:
         proposal = propose_site(images, _path_in_site_file(images), settings.read().cache)
     except (DataError, ConfigError) as e:
-        if "--" in e.hint:  # these are options of init
-            e.hint += "; give that to `quorate init --site`, and then join again"
+        if has_flag(e.hint):  # these are options of init
+            e.hint += advise("; give that to `{}`, and then join again", Command("init", Flag("site")))
         raise
     page = page_beside(SITE_FILE)
     if proposal.confirmation:
         write_confirmation(proposal.confirmation, run_name(images), page)
     write_whole(SITE_FILE, proposal.text.encode())
-    click.echo(f"wrote {SITE_FILE}; look at {page}, and correct it with `quorate init --site --force --role`")
+    echo(
+        advise(
+            "wrote {}; look at {}, and correct it with `{}`",
+            SITE_FILE,
+            page,
+            Command("init", Flag("site"), Flag("force"), Flag("role")),
+        )
+    )
     for line in proposal.found:
         if line.startswith("warning: "):
             findings.warnings.append(warning := line.removeprefix("warning: "))
@@ -209,14 +222,16 @@ def _hold_keys(credentials: Invitation) -> None:
     state = SiteState(environment.state_url, name)
     events = KeyHolderEvents(EventWriter(environment.state_url, name, holder.public_key()[:8], "key holder").send)
     claim = partial(state.acquire, claim_name(name), holder.public_key(), CLAIM_S)
+    teller = KeyHolderTeller(state, name, partial(events.answer, holder))
 
     def show_presence() -> None:
         events.beat()
         claim()
         settings.touch_heartbeat()
+        teller.look()
 
     # Two key holders with different keys would spoil each other's sums. The claim of a dead one expires.
     if not poll(claim, CLAIM_S + 1, every_s=0.5):
         raise ConfigError(f"another key holder with another key serves as {name}", hint="stop that one first")
     with repeating(show_presence, HEARTBEAT_S), contextlib.suppress(KeyboardInterrupt):
-        serve_calls(environment, credentials.worker_key, partial(events.answer, holder))
+        serve_calls(environment, credentials.worker_key, teller.answer)

@@ -22,10 +22,12 @@ from quorate.schemas.errors import ConfigError
     callback=_with_weights_beside,
     help="With --site: describes the data.",
 )
-def worker(pool: bool, site: str | None, site_file: Path | None) -> None:
+@click.option("-v", "--verbose", is_flag=True, help="With --site: show the whole log on a terminal too.")
+def worker(pool: bool, site: str | None, site_file: Path | None, verbose: bool = False) -> None:
     """Start a worker: for simulations, or for one site with its own data.
 
-    A site logs its policy at each start, and warns if it demands less than at the last one.
+    A site logs its policy at each start, and warns if it demands less than at the last one. It prints a line when a run
+    begins, needs approval, pauses or ends.
 
     It takes a task only when one of its processes is free. An idle worker frees the GPU memory of its batches after two
     seconds, and that of its backbones after ten minutes. CUDA's own memory stays in use until the worker stops.
@@ -34,6 +36,10 @@ def worker(pool: bool, site: str | None, site_file: Path | None) -> None:
     if pool == (site is not None) or (site is not None) != (site_file is not None):
         raise ConfigError("give --pool, or --site NAME --data SITE.YAML")
     print_starting(None, quiet=not sys.stderr.isatty())  # elsewhere stderr is a log
+    from quorate.cli.owner_terminal import SiteTeller, choose_log_level  # noqa: PLC0415
     from quorate.workers import celery_worker  # noqa: PLC0415
 
-    sys.exit(celery_worker.serve(pool=pool, site=site, data=site_file))
+    if site_file is None:
+        sys.exit(celery_worker.serve(pool=True, site=None, data=None))
+    choose_log_level(verbose=verbose)
+    sys.exit(celery_worker.serve(pool=False, site=site, data=site_file, on_look=SiteTeller(site_file, only_log=True)))

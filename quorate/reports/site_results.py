@@ -1,7 +1,7 @@
 """The results that a site has kept, as a table of its scores. Never loads torch."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from rich.console import Console
 
@@ -37,27 +37,50 @@ def scores_here() -> list[dict[str, Any]]:
 def own_scores(results: KeptResults) -> Iterator[dict[str, Any]]:
     """A row for each run and owner of the site, at the version that the run's name stands for. Raises ConfigError."""
     for run in results.runs():
-        evaluations = evaluations_up_to(results, run, results.current(run))
-        last = evaluations[-1]
-        before = {r.client: r.metrics for e in evaluations for r in e.results if "zero_shot" in r.metrics}
-        now = {r.client: r for e in evaluations if e.version == last.version for r in e.results}
-        experiment = last.setting.experiment
-        facts = {"run": run, "version": last.version, "versions": last.setting.last_version, "last": last.time}
-        facts |= {"early": early.model_dump(mode="json")} if (early := early_model(results, last)) else {}
-        facts |= _review(last.test.review if last.test else None)
-        for owner in (*last.clients, *last.held_out):
-            result = now.get(owner, ClientResult(client=owner))
-            untrained = before.get(owner, {})
-            scores = dict.fromkeys(SCORES)
-            scores |= {"zero_shot": untrained.get("zero_shot"), "joint": result.metrics.get("accuracy")}
-            if result.baselines and not result.recalls:  # all four are then measured in the same way
-                scores = result.baselines.model_dump(include=set(SCORES))
-            balanced = bool(result.baselines) and experiment.evaluate.score != "accuracy"
-            split = last.clients.get(owner)
-            in_folds = {"cross_validated": True} if split and split.cross_validated and not split.test else {}
-            whose = {"scored_with": "personal"} if split and last.version and _is_personal(experiment, result) else {}
-            others = _aucs(result, untrained) | _recalls(result)
-            yield facts | {"owner": owner, "balanced": balanced} | scores | whose | in_folds | others
+        yield from run_scores(results, run)
+
+
+def run_scores(results: KeptResults, run: str) -> Iterator[dict[str, Any]]:
+    """The rows of `own_scores` for one run that the site has kept. Raises ConfigError."""
+    evaluations = evaluations_up_to(results, run, results.current(run))
+    last = evaluations[-1]
+    before = {r.client: r.metrics for e in evaluations for r in e.results if "zero_shot" in r.metrics}
+    now = {r.client: r for e in evaluations if e.version == last.version for r in e.results}
+    experiment = last.setting.experiment
+    facts = {"run": run, "version": last.version, "versions": last.setting.last_version, "last": last.time}
+    facts |= {"early": early.model_dump(mode="json")} if (early := early_model(results, last)) else {}
+    facts |= _review(last.test.review if last.test else None)
+    for owner in (*last.clients, *last.held_out):
+        result = now.get(owner, ClientResult(client=owner))
+        untrained = before.get(owner, {})
+        scores = dict.fromkeys(SCORES)
+        scores |= {"zero_shot": untrained.get("zero_shot"), "joint": result.metrics.get("accuracy")}
+        if result.baselines and not result.recalls:  # all four are then measured in the same way
+            scores = result.baselines.model_dump(include=set(SCORES))
+        balanced = bool(result.baselines) and experiment.evaluate.score != "accuracy"
+        split = last.clients.get(owner)
+        in_folds = {"cross_validated": True} if split and split.cross_validated and not split.test else {}
+        whose = {"scored_with": "personal"} if split and last.version and _is_personal(experiment, result) else {}
+        others = _aucs(result, untrained) | _recalls(result)
+        yield facts | {"owner": owner, "balanced": balanced} | scores | whose | in_folds | others
+
+
+class MainScores(NamedTuple):
+    """An owner's scores in the measure of its run, before and after the training."""
+
+    measure: str
+    zero_shot: float | None
+    trained: float | None
+
+
+def main_scores(row: Mapping[str, Any]) -> MainScores:
+    """Return the scores that stand for a row of `own_scores`."""
+    measure, scores = "balanced accuracy" if row["balanced"] else "accuracy", row
+    if "auc" in row:
+        measure, scores = "mean AUC", row["auc"]
+    elif "retrieval" in row:
+        measure, scores = "mean recall", _mean_recalls(Recalls(**row["retrieval"]))
+    return MainScores(measure, scores["zero_shot"], scores["joint"])
 
 
 def _is_personal(experiment: Experiment, result: ClientResult) -> bool:

@@ -16,9 +16,10 @@ from quorate.schemas.withdrawals import REASONS
 from quorate.workers.governance._run_files import QUIET_S, has_reached_end, split_record
 from quorate.workers.governance.approvals import Approvals
 from quorate.workers.governance.ledger import Ledger
-from quorate.workers.governance.run_states import ending_of
+from quorate.workers.governance.run_states import RunNotice, is_stale
 
 WAITS, QUIET, REFUSED = "waits for approval", "paused or stopped", "refused"
+UNDER_WAY, PAUSED, UNKNOWN = "under way", "paused", "unknown: site offline"
 ENDED = {words: reason for reason, words in REASONS.items() if reason != "needless"}
 """The state of a run that has stopped a task here, by the words in the ledger."""
 
@@ -37,10 +38,15 @@ def open_runs(private: Path) -> Iterator[OpenRun]:
     """Those that have sent a task within the last week, which is how long a run may pause. Raises LedgerError."""
     kept, since = Ledger(private).records(lambda _: None), time.time() - WEEK_S
     sent = lists_by_key((record.run, record) for record in kept if record.kind and record.time.timestamp() > since)
+    notice, is_offline = RunNotice.kept(private), is_stale(private)
     for run, records in sorted(sent.items()):
-        if state := _state(private, run, records):
-            if ending := ending_of(private, run):
+        if state := own_state(private, run, records):
+            if ending := notice.ending(run):
                 state = f"{REFUSED}, {ending}" if state == REFUSED else ending
+            elif is_offline and state == UNDER_WAY:  # the run may have paused for this very site
+                state = UNKNOWN
+            elif not is_offline and notice.is_paused(run) and state in (UNDER_WAY, QUIET):
+                state = PAUSED
             yield OpenRun(run, state, records[-1].version or 0, records[-1].time.timestamp())
 
 
@@ -50,8 +56,8 @@ def print_open_runs(runs: Sequence[OpenRun], console: Console) -> None:
     console.print(table(("run", "state", "version", "last task"), rows, left=2))
 
 
-def _state(private: Path, run: str, records: Sequence[SentRecord]) -> str:
-    """Empty if the run has ended here, or was deleted."""
+def own_state(private: Path, run: str, records: Sequence[SentRecord]) -> str:
+    """The state of a run by its lines of the ledger. Empty if it has ended here, or was deleted."""
     last, approvals = records[-1], Approvals(private)
     if last.what == "refusal" and (approvals.is_refused(last.experiment) or not last.content.get("pending")):
         return REFUSED
@@ -64,4 +70,4 @@ def _state(private: Path, run: str, records: Sequence[SentRecord]) -> str:
         return "last task failed"
     if not (exists(split) or exists(split.with_suffix(".draft"))) or has_reached_end(private, run, records):
         return ""
-    return ENDED.get(last.stop_reason, "under way" if is_recent else QUIET)
+    return ENDED.get(last.stop_reason, UNDER_WAY if is_recent else QUIET)

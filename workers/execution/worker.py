@@ -35,8 +35,17 @@ from quorate.learning.pipeline import Codec, expected_size, write_state
 from quorate.learning.setting import Setting
 from quorate.learning.training import one_thread
 from quorate.schemas import releases
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import canonical
-from quorate.schemas.errors import BlobError, ConfigError, ConnectionTooSlow, DataError, StoreError, WorkerFault
+from quorate.schemas.errors import (
+    ApprovalPending,
+    BlobError,
+    ConfigError,
+    ConnectionTooSlow,
+    DataError,
+    StoreError,
+    WorkerFault,
+)
 from quorate.schemas.messages import (
     STARTING,
     Address,
@@ -280,12 +289,17 @@ class Worker:
             error = WorkerFault(str(mismatch)) if isinstance(cause, WorkerFault) else mismatch
         self.fault, self.error_type = machine_fault(error), type(cause)
         failure, reason = task_failure(task, error, self.site), redact_urls(f"{type(cause).__name__}: {cause}")
-        log.warning("task refused" if failure.refused else "task failed", kind=task.kind, error=reason)
+        report_failure = log.info if isinstance(cause, ApprovalPending) else log.warning  # a run asks again and again
+        report_failure("task refused" if failure.refused else "task failed", kind=task.kind, error=reason)
         if self.site and is_delivery(task, self.site):
-            hint = f"remove the cause, then ask the coordinator for `quorate submit --resume {task.run}`"
+            hint = advise(
+                "remove the cause, then ask the coordinator for `{}`", Command("submit", Flag("resume", task.run))
+            )
             log.warning("this site has not got the model of a finished run", hint=hint)
         elif self.site and task.kind == "evaluate" and failure.code == "grant":
-            hint = f"if the run has finished, ask the coordinator for `quorate submit --resume {task.run}`"
+            hint = advise(
+                "if the run has finished, ask the coordinator for `{}`", Command("submit", Flag("resume", task.run))
+            )
             log.warning("the URL of a model has expired", hint=hint)
         if self._gate:
             self._gate.has_refused = failure.refused

@@ -48,6 +48,8 @@ def has_seen_end(private: Path, run: str) -> bool:
 def has_reached_end(private: Path, run: str, sent: Iterable[SentRecord]) -> bool:
     """The same, for a caller that has read the run's lines of the ledger."""
     results = KeptResults(private)
+    if results.has_finished_with_newest(run):
+        return True
     trained_from = max((r.version or 0 for r in sent if r.kind == "train"), default=-1)
     with suppress(ConfigError):  # a damaged file can be deleted too
         return results.has_final(run) and trained_from < results.versions(run)[-1]

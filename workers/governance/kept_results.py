@@ -17,7 +17,7 @@ from quorate.schemas.base import NAME, digest
 from quorate.schemas.errors import CodecError, ConfigError
 from quorate.schemas.site_records import KeptEvaluation
 from quorate.workers.governance.approvals import experiment_hash
-from quorate.workers.governance.run_states import ending_of
+from quorate.workers.governance.run_states import RunNotice, ending_of
 
 KEPT_VERSIONS = 5
 """Versions that are kept besides version 0, and the one before a restart.
@@ -63,10 +63,16 @@ class KeptResults:
         return newest
 
     def has_final(self, run: str) -> bool:
-        """Whether the newest version here is the last that the run has planned. Raises ConfigError."""
+        """Whether the newest version here is the last that the run has planned or made. Raises ConfigError."""
+        if self.has_finished_with_newest(run):
+            return True
         newest = [kept for version in self.versions(run)[-1:] for kept in self.read(run, version).values()]
         goes_on = any(kept.is_early for kept in newest) and ending_of(self.private, run) != "finished"
         return bool(newest) and all(kept.is_delivered for kept in newest) and not goes_on
+
+    def has_finished_with_newest(self, run: str) -> bool:
+        """Whether the coordinator says so. That also covers a run which `quorate finish` has ended early."""
+        return any(RunNotice.kept(self.private).has_finished_at(run, newest) for newest in self.versions(run)[-1:])
 
     def ending(self, run: str) -> str:
         """The status of a run that has ended, as far as the site knows; else empty. Raises ConfigError."""

@@ -16,6 +16,7 @@ from pydantic import ValidationError
 from quorate.infra.disk.file_locks import wait_for_lock
 from quorate.infra.disk.file_status import exists
 from quorate.infra.disk.files import NO_WAIT, open_regular, os_errors
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import LedgerError, LedgerWithoutLocks
 from quorate.schemas.site_records import SentRecord
 from quorate.workers.governance.spending import Spending
@@ -41,6 +42,7 @@ class Ledger:
         self.path = private / FILE
         self._spending = Spending()
         self._position = 0
+        self._yielded = 0
 
     def check(self) -> None:
         """Create the file if there is none, and so find out whether it can be written."""
@@ -68,6 +70,13 @@ class Ledger:
             except ValidationError:
                 on_damage(number)
 
+    def new_records(self) -> Iterator[SentRecord]:
+        """The readable lines that no earlier call has yielded, oldest first."""
+        for line in self._lines(self._yielded):
+            self._yielded += len(line)
+            with suppress(ValidationError):
+                yield SentRecord.model_validate_json(line)
+
     def has_split_numbers(self, run: str) -> bool:
         """Whether masked numbers have left in parts for the latest run of this name."""
         found, name = False, f'"{run}"'.encode()
@@ -88,7 +97,7 @@ class Ledger:
             try:
                 self._spending.add(SentRecord.model_validate_json(line))
             except ValidationError:
-                hint = "`quorate ledger` names the line; restore it from a backup"
+                hint = Command("ledger").quoted + " names the line; restore it from a backup"
                 raise LedgerError("the ledger is damaged, so the spent epsilon is unknown", hint=hint) from None
             self._position += len(line)
         return self._spending
