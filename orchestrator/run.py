@@ -39,6 +39,7 @@ from quorate.orchestrator.storage.notices import send_last_notices
 from quorate.orchestrator.storage.outages import TRANSIENT, Backoff, OutageLog, with_retries
 from quorate.orchestrator.storage.run_folder import Outcome, Version
 from quorate.orchestrator.storage.waiting import save_waiting
+from quorate.schemas.advice import Command, Flag
 from quorate.schemas.base import canonical
 from quorate.schemas.causes import Stop, classify
 from quorate.schemas.errors import (
@@ -189,7 +190,8 @@ def store_experiment(experiment: Experiment, runtime: Runtime, run: str) -> None
     preflight.check_extension(known, loader.plan(experiment), run, last.version if last else 0)
     is_longer = experiment.rounds.versions > known.rounds.versions
     if final and final.status == "finished" and not is_longer and not _has_ended_early(final):
-        raise ConfigError(f"run {run} has finished", hint="raise rounds.versions too, or choose another --name")
+        hint = "raise rounds.versions too, or choose another " + Flag("name")
+        raise ConfigError(f"run {run} has finished", hint=hint)
     more_versions.reopen(commits, experiment)
 
 
@@ -239,7 +241,7 @@ def stored_experiment(runtime: Runtime, run: str) -> Experiment:
     """The experiment of a run that was started before. Raises ConfigError if there is none, or it cannot be read."""
     stored = _stored(runtime, run)
     if stored is None:
-        raise ConfigError(f"there is no run {run!r} in the store", hint="quorate runs lists them")
+        raise ConfigError(f"there is no run {run!r} in the store", hint=Command("runs") + " lists them")
     return stored
 
 

@@ -31,6 +31,7 @@ from quorate.infra.network.redis_urls import without_login
 from quorate.infra.site_access import write_environment
 from quorate.infra.sites.address import PublicAddress, public_address
 from quorate.infra.sites.invitation import Invitation, join_command
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import digest
 from quorate.schemas.errors import ConfigError
 
@@ -167,7 +168,11 @@ class KeyFolder:
 
     def _public_address(self) -> PublicAddress:
         if (public := public_address(self.path)) is None:
-            hint = "start `quorate up --public HOST:PORT`, or use `quorate site add` for SSH or your own TLS"
+            hint = advise(
+                "start `{}`, or use `{}` for SSH or your own TLS",
+                Command("up", Flag("public", "HOST:PORT")),
+                Command("site add"),
+            )
             raise ConfigError("an invitation needs a public address, and this coordinator has none", hint=hint)
         return public
 
@@ -201,7 +206,7 @@ def _without_invitations(member: Member) -> Member:
 
 def _check_room(members: dict[str, Member]) -> None:
     if full := [name for name, member in members.items() if len(member.generations) >= MAX_GENERATIONS]:
-        hint = "run `quorate keys retire` first"
+        hint = advise("run `{}` first", Command("keys retire"))
         raise ConfigError(f"{describe(full[0])} already has {MAX_GENERATIONS} valid keys", hint=hint)
 
 
@@ -211,14 +216,15 @@ def _new_stream_key() -> StreamKey:
 
 def _chosen(keyring: Keyring, sites: Sequence[str]) -> dict[str, Member]:
     if unknown := [site for site in sites if site not in keyring.members]:
-        raise ConfigError(f"there is no site {unknown[0]}", hint="`quorate site list` shows the sites")
+        raise ConfigError(f"there is no site {unknown[0]}", hint=Command("site list").quoted + " shows the sites")
     return {name: keyring.members[name] for name in sites or sorted(keyring.members)}
 
 
 def _check_distinct(site: str, other: str) -> None:
     """Some file systems ignore case, and `a.b` is also the name of a client of site `a`."""
     if site == other:
-        raise ConfigError(f"site {site} exists already", hint=f"`quorate keys rotate {site}` writes a new file for it")
+        hint = Command("keys rotate", site).quoted + " writes a new file for it"
+        raise ConfigError(f"site {site} exists already", hint=hint)
     shorter, longer = sorted((f"{site.lower()}.", f"{other.lower()}."), key=len)
     if longer.startswith(shorter):
         raise ConfigError(f"the sites {site} and {other} could be confused", hint="choose another name")

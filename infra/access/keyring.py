@@ -16,6 +16,7 @@ from pydantic import Field, StringConstraints, ValidationError
 from quorate.infra.access.signatures import answer_message, is_valid, sign, task_message
 from quorate.infra.disk.files import read_whole
 from quorate.infra.network.server_readiness import Notify, ignore
+from quorate.schemas.advice import Command
 from quorate.schemas.base import Frozen, Name, Sha256
 from quorate.schemas.errors import SettingsError
 
@@ -103,7 +104,8 @@ def read_keyring(folder: Path) -> Keyring:
     try:
         return Keyring.model_validate_json(read_whole(folder / FILE, MAX_BYTES))
     except FileNotFoundError:
-        raise SettingsError(f"QUORATE_KEYS: {folder} holds no keys", hint="`quorate keys init` makes them") from None
+        hint = Command("keys init").quoted + " makes them"
+        raise SettingsError(f"QUORATE_KEYS: {folder} holds no keys", hint=hint) from None
     except OSError as e:
         raise SettingsError(f"QUORATE_KEYS: cannot read {folder / FILE}: {e.strerror}") from None
     except ValidationError:

@@ -25,6 +25,7 @@ from quorate.infra.settings import Settings
 from quorate.infra.state_store.redis_state import client, connect, key, store_errors
 from quorate.infra.state_store.state import claim_name
 from quorate.infra.state_store.stream import START
+from quorate.schemas.advice import Command, Flag
 from quorate.schemas.base import digest
 from quorate.schemas.errors import KeyHolderUnavailable, SettingsError, StoreError, StoreUnavailable
 
@@ -57,7 +58,7 @@ class Caller:
         """Raises SettingsError."""
         keys = LiveKeyring(Path(settings.keys)) if settings.keys else None
         if keys is None or site not in {*keys.current().members, *keys.removed()}:
-            hint = f"set QUORATE_KEYS, and run `quorate site invite {site} --key-holder`"
+            hint = "set QUORATE_KEYS, and run " + Command("site invite", site, Flag("key-holder")).quoted
             raise SettingsError(f"the key holder {site} has no key", hint=hint)
         self._site, self._keys = site, keys
         # Without retries, because a request or its answer may be lost with a connection: the run then asks again.
@@ -98,7 +99,8 @@ class Caller:
         if self._site in self._keys.removed():
             raise KeyHolderUnavailable(f"the key holder {self._site} was removed")
         if not self._state.exists(key(claim_name(self._site), "lease")):
-            raise KeyHolderUnavailable(f"the key holder {self._site} is offline", hint="`quorate join` starts it there")
+            hint = Command("join").quoted + " starts it there"
+            raise KeyHolderUnavailable(f"the key holder {self._site} is offline", hint=hint)
 
 
 def serve_calls(settings: Settings, own: WorkerKey, answer: Callable[[str, bytes], Answer]) -> NoReturn:

@@ -24,6 +24,7 @@ from quorate.infra.sites.gateway import HEALTH
 from quorate.infra.sites.invitation import Invitation, read_invitation
 from quorate.infra.state_store.redis_state import client, key, refusal, store_errors
 from quorate.infra.state_store.state import claim_name, hung_sites, site_beat
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.base import Frozen, Sha256, digest
 from quorate.schemas.errors import ConfigError, StoreUnavailable
 
@@ -55,7 +56,9 @@ def check_connection(credentials: Invitation) -> None:
     tls.trust(credentials.ca)
     if not _is_accepted(credentials):
         why = f"it was used elsewhere or withdrawn, or {credentials.site} was removed"
-        hint = f"tell the coordinator, who runs `quorate site invite {credentials.site}` and retires any stolen key"
+        hint = advise(
+            "tell the coordinator, who runs `{}` and retires any stolen key", Command("site invite", credentials.site)
+        )
         raise KeyRefused(f"{credentials.address} refuses this key: {why}", hint=hint)
     try:
         status = presigned.pool(retries=0).request("GET", credentials.s3 + HEALTH).status
@@ -77,7 +80,7 @@ def own_credentials(invitation: Invitation, path: Path = CREDENTIALS) -> Invitat
 def accept(invitation: Invitation, path: Path = CREDENTIALS) -> Invitation:
     """Exchange an invitation for new credentials, and store them. Raises StoreError, SettingsError, OSError."""
     own = _stored_for(invitation, _draft(path)) or _with_new_secrets(invitation)
-    own.save(_draft(path), f"The secret credentials of {own.site}. `quorate join` uses them.")
+    own.save(_draft(path), advise("The secret credentials of {}. `{}` uses them.", own.site, Command("join")))
     new = NewKey(answer_key=public_key(own.worker_key.answer_key), password_sha256=digest(own.password.encode()))
     with contextlib.suppress(StoreUnavailable):  # the coordinator closes the connection when it has taken the key
         Inbox(_url(invitation), lambda: invitation.worker_key).append(JOIN, "manifest", new.model_dump_json())
@@ -88,7 +91,7 @@ def accept(invitation: Invitation, path: Path = CREDENTIALS) -> Invitation:
                 _draft(path).replace(path)
                 return own
         time.sleep(0.25)
-    hint = "ask whether `quorate relay` runs there, and try again"
+    hint = advise("ask whether `{}` runs there, and try again", Command("relay"))
     raise StoreUnavailable(f"the coordinator has not taken the site's key in {PATIENCE_S:g} s", hint=hint)
 
 

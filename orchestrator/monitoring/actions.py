@@ -7,6 +7,7 @@ from typing import Literal
 from quorate import __version__
 from quorate.infra.terminal.formatting import one_line
 from quorate.schemas import releases
+from quorate.schemas.advice import Command
 from quorate.schemas.events import KEY_HOLDER, Trouble
 
 COORDINATOR, HERE = "the coordinator", "this site"
@@ -56,7 +57,7 @@ def _cure(run: str, site: str, trouble: Trouble) -> Action:
     start = RESTART if trouble.is_hung else f"start {party}"
     texts = {
         "absence": f"{start}, because run {run} waits for it; or {trouble.reason}",
-        "approval": f"approve or refuse run {run} with `quorate approve`",
+        "approval": f"approve or refuse run {run} with " + Command("approve").quoted,
         "disk": f"make room on the disk: tasks of run {run} fail",
         "refusal": f"talk to {site}, which takes no part in run {run}: {one_line(trouble.reason)}",
     }

@@ -21,6 +21,7 @@ from quorate.infra.terminal.status_line import LiveDisplay
 from quorate.orchestrator.monitoring.time_left import TimeLeft, versions_after
 from quorate.schemas import events
 from quorate.schemas._site_classes import overview
+from quorate.schemas.advice import Command
 from quorate.schemas.base import set_to
 from quorate.schemas.causes import Cause, classify
 from quorate.schemas.decisions import ON_HOLD
@@ -109,7 +110,7 @@ class ScoreLines:
 
 def ready_to_use(model: str) -> str:
     """Return the words for a delivered model. model: the run, with or without a version."""
-    return f"ready to use, as in `quorate predict {model} NEW_IMAGES`"
+    return "ready to use, as in " + Command("predict", model, "NEW_IMAGES").quoted
 
 
 def early_model_line(run: str, model: EarlyModel | None, expected: Sequence[str]) -> str:

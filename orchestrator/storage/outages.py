@@ -7,13 +7,14 @@ from collections.abc import Callable
 from math import inf
 from typing import TypeVar
 
-import click
 import structlog
 
 from quorate.infra.object_store.blobs import BlobStore
+from quorate.infra.terminal.formatting import echo
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.journal import Journal
 from quorate.orchestrator.storage.lease import Lease
+from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import BlobUnavailable, BusError, KeyHolderUnavailable, QuorateError, StoreUnavailable
 from quorate.schemas.events import KEY_HOLDER
 from quorate.schemas.messages import TaskFailure
@@ -35,7 +36,7 @@ T = TypeVar("T")
 @functools.cache
 def warn_once(line: str) -> None:
     """Tell the user something about a server: once, however often a connection is tried."""
-    click.echo(f"warning: {line}", err=True)
+    echo(f"warning: {line}", err=True)
 
 
 def rule_out_outage(blobs: BlobStore, run: str, failure: TaskFailure) -> None:
@@ -60,7 +61,7 @@ def with_retries(call: Callable[[], T], limit_s: float) -> T:
             if time.monotonic() - began >= limit_s:
                 raise
             if not announced:
-                click.echo(f"warning: {e}; waiting for it, at most {limit_s:g} s", err=True)
+                echo(f"warning: {e}; waiting for it, at most {limit_s:g} s", err=True)
                 announced = True
             time.sleep(wait_s)
             wait_s = min(2 * wait_s, LONGEST_S)
@@ -126,7 +127,7 @@ class Backoff:
         """Wait before the next retry. After `limit_s` seconds without the stores, raise the error and how to go on."""
         away = self._away_s()
         if self.left_s(error) <= 0:
-            go_on = f"given up after {away:.0f} s; go on with: quorate run --resume {self.lease.run}"
+            go_on = f"given up after {away:.0f} s; go on with: " + Command("run", Flag("resume", self.lease.run))
             raise type(error)(error.message, hint=go_on) from None
         log.warning(
             "a store does not answer, waiting for it", run=self.lease.run, error=error.message, s=round(away, 1)

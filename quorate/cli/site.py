@@ -22,11 +22,12 @@ from quorate.infra.sites.address import database, public_address
 from quorate.infra.sites.invitation import join_command
 from quorate.infra.sites.status import site_statuses
 from quorate.infra.state_store.redis_sentinel import primary_of
-from quorate.infra.terminal.formatting import one_line, print_lines, print_warning, stdout, table
+from quorate.infra.terminal.formatting import echo, one_line, print_lines, print_warning, stdout, table
 from quorate.orchestrator.monitoring.actions import actions
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage import sum_members
 from quorate.reports.run_catalog import RunCatalog
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import BlobError, ConfigError, SettingsError, StoreError
 from quorate.schemas.exposure import ADDING, REMOVING
 from quorate.schemas.site_terms import remarks
@@ -53,10 +54,10 @@ def invite(name: str, key_holder: bool) -> None:
         folder.invite(name, role, settings.bus, settings.state)
         users.update(folder.sites())
     click.echo(f"wrote {folder.invitation_of(name)}\nGive it to the owner of {name} and to nobody else. They run:")
-    click.echo(f"  {join_command(name, role)}")
+    echo(f"  {join_command(name, role)}")
     if len(folder.sites()[name].generations) > 1:
         click.echo(f"{name} has joined before, and that key stays valid. If its owner did not join, run at once:")
-        click.echo(f"  quorate keys retire {name}")
+        echo("  " + Command("keys retire", name))
     if role == "key-holder" and any(terms.is_enrolled for terms in announced_terms(settings, folder.sites()).values()):
         click.echo("If it joins in a new folder, it has a new key. It must then enrol every site again.")
     if role == "site" and not known:
@@ -77,7 +78,7 @@ def add(name: str, redis: str | None) -> None:
     folder.add(name, bus, state)
     users.update(folder.sites())
     click.echo(f"wrote {folder.file_of(name)}\nGive it to the owner of {name} and to nobody else. On their machine:")
-    click.echo(f"  . ./{name}.env && quorate worker --site {name} --data site.yaml")
+    echo(f"  . ./{name}.env && " + Command("worker", Flag("site", name), Flag("data", "site.yaml")))
     if public and public.ca and not redis:
         click.echo(f"They also need {folder.path / 'gateway/ca.pem'} in QUORATE_CA_FILE (before 0.6: SSL_CERT_FILE).")
     _warn_after_runs(ADDING)
@@ -116,7 +117,7 @@ def _print_runs(site: str, submitted: list[OpenRun], *, is_key_holder: bool) -> 
     runs = {run.name: run for run in (*stored_runs(operator_settings()), *submitted)}
     for name, run in sorted(runs.items()):
         if line := run.after_removal(site, is_key_holder=is_key_holder):
-            click.echo(f"{line}: quorate {'watch' if run in submitted else 'report'} {name}")
+            echo(f"{line}: " + Command("watch" if run in submitted else "report", name))
 
 
 def _warn_after_runs(warning: str) -> None:
@@ -146,13 +147,13 @@ def list_sites(as_json: bool = False) -> None:
             if line := waiting.line():
                 print_lines(stdout(), f"{name}: {one_line(line, 600)}", wrap=True)
         for remark in remarks(announced_terms(operator_settings(), folder.sites())):
-            click.echo(remark)
+            echo(remark)
     else:
-        click.echo("no sites: `quorate site invite NAME` or `quorate site add NAME` adds one")
+        echo(advise("no sites: `{}` or `{}` adds one", Command("site invite", "NAME"), Command("site add", "NAME")))
     to_do = coordinator_actions() + actions({name: waiting.troubles for name, waiting in waits.items()})
     print_actions(list(dict.fromkeys(to_do)), as_json=as_json)
     if not as_json and (state := certificate_state(folder.path)):
-        click.echo(f"\nthe certificate {state}")
+        echo(f"\nthe certificate {state}")
     print_warnings(folder.path)
 
 
@@ -172,7 +173,9 @@ def _require_open_sentinels(*urls: str) -> None:
         try:
             primary_of(sentinels).check("QUORATE_STATE")
         except SettingsError:
-            hint = "start `quorate gateway` first, or give --redis an address that always leads to the primary"
+            hint = advise(
+                "start `{}` first, or give --redis an address that always leads to the primary", Command("gateway")
+            )
             raise ConfigError("a site cannot ask a Sentinel that needs a password or your own CA", hint=hint) from None
 
 

@@ -13,6 +13,7 @@ from quorate.orchestrator.storage.journal import read_short_names
 from quorate.orchestrator.storage.run_folder import FOLDER
 from quorate.reports.run_catalog import RunCatalog
 from quorate.reports.short_report import scored_version
+from quorate.schemas.advice import Command, Flag
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import WaitingEvent
 from quorate.schemas.from_events.measure import Measure, measure_of
@@ -130,7 +131,7 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
     """A run as the spool knows it."""
     progress, ending = job.progress(), job.ending()
     known = progress.model_dump(include={"version", "versions", "last"}) if progress else {}
-    reason, remark = ending.error if ending else "", f"quorate watch {job.name}"
+    reason, remark = ending.error if ending else "", Command("watch", job.name)
     doing = ""
     if ending:
         status, remark = "failed" if reason else "finished", reason or "its result was removed"
@@ -166,6 +167,6 @@ def _remark(s: RunTimeline) -> str:
     if s.owner:
         return f"owned by {s.owner.name}" + ("" if s.owner.silent_s is None else f", silent {s.owner.silent_s:.1f} s")
     if s.status == "unfinished":
-        return f"quorate run --resume {s.run}"
+        return Command("run", Flag("resume", s.run))
     short = s.reason.removeprefix(f"run {s.run}: ").replace(" cannot take part: ", ": ", 1)  # the column is narrow
     return short or ("" if s.report else "ended elsewhere")

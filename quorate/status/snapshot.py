@@ -21,6 +21,7 @@ from quorate.orchestrator.service.overview import actions_here
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.outages import TRANSIENT
 from quorate.reports.run_catalog import RunCatalog
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import QuorateError
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.from_events.timeline import RunTimeline
@@ -153,7 +154,12 @@ class Snapshots:
         name, job = row.run.run, self._spool.job(row.run.run)
         with suppress(QuorateError, OSError):  # it may have been deleted since its row was read
             if not job.is_open():
-                return f"run {name} was interrupted: `quorate run --resume {name}` or `quorate cancel {name}`"
+                return advise(
+                    "run {} was interrupted: `{}` or `{}`",
+                    name,
+                    Command("run", Flag("resume", name)),
+                    Command("cancel", name),
+                )
             if self._spool.service() is None or job.problem():
                 return f"run {name} {row.remark}"
         return ""
