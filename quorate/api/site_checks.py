@@ -4,21 +4,24 @@ from collections.abc import Collection, Mapping
 
 from quorate.api.findings import Findings
 from quorate.infra.site_access import keyed_settings
-from quorate.infra.sites._classes import announced, announced_terms
+from quorate.infra.sites._classes import announced, announced_objectives, announced_terms
 from quorate.infra.sites.status import SiteStatus, site_statuses
 from quorate.infra.terminal.formatting import listed
 from quorate.orchestrator.monitoring.actions import actions
 from quorate.schemas import releases, worker_needs
 from quorate.schemas._site_classes import SiteClasses, lone_class_warnings, overview, unknown_class
-from quorate.schemas.advice import Command, advise
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import COARSE_NUMBERS, StartedEvent
 from quorate.schemas.experiment import Experiment, Setting
+from quorate.schemas.objective import IN_WORDS, Objective
 from quorate.schemas.privacy import SPLIT_NUMBERS
 from quorate.schemas.site_terms import SiteTerms, obstacles
 
 _MAIN_LINES = 3
 """Lines on who has which classes, in the summary."""
+
+_ABSENCES = {"offline": "is offline", "hung": "hangs, so its owner must restart it", "invited": "has not joined yet"}
 
 
 def check_sites(experiment: Experiment, findings: Findings, *, is_new_run: bool = False) -> None:
@@ -34,6 +37,9 @@ def check_sites(experiment: Experiment, findings: Findings, *, is_new_run: bool 
         hint = advise("the sites are {}; `{}` adds it", ", ".join(sites) or "none", Command("site invite", name))
         findings.problems.append(ConfigError(f"there is no site {name}", hint=hint))
     holder = [environment.key_holder.removeprefix("site:")] if experiment.secure_aggregation else []
+    if holder and environment.key_holder.startswith("site:") and holder[0] not in known:
+        hint = Command("site invite", holder[0], Flag("key-holder")).quoted + " adds it"
+        findings.problems.append(ConfigError(f"there is no key holder {holder[0]}", hint=hint))
     statuses = [known[name] for name in (*experiment.sites, *holder) if name in known]
     if online := [status.name for status in statuses if status.state == "online"]:
         findings.summary.append(f"Online: {listed(online)}.")
@@ -42,7 +48,7 @@ def check_sites(experiment: Experiment, findings: Findings, *, is_new_run: bool 
             findings.add_fact(", ".join(filter(None, (f"{status.name} is online", status.version, status.device))))
             if not status.version and experiment.switches.names_defaults:
                 findings.warnings.append(f'{status.name} runs a release before 0.6; one of 0.3 needs `defaults: "0.3"`')
-        elif absence := {"offline": "is offline", "invited": "has not joined yet"}.get(status.state):
+        elif absence := _ABSENCES.get(status.state):
             findings.warnings.append(f"{status.name} {absence}")
         for upgrade in actions({}, {status.name: status.version}):
             needs = worker_needs.obstacles(Setting(experiment=experiment), status.version)
@@ -52,6 +58,7 @@ def check_sites(experiment: Experiment, findings: Findings, *, is_new_run: bool 
     if warning := _about_older_numbers(experiment, statuses):
         findings.warnings.insert(0, warning)
         findings.urgent.add(warning)
+    _compare_objectives(experiment, announced_objectives(environment, set(experiment.sites) & set(sites)), findings)
     _compare_classes(experiment, announced(environment, set(experiment.sites) & set(sites)), findings)
     if not experiment.evaluate.all_images:
         _compare_terms(experiment, announced_terms(environment, sites), online if is_new_run else (), findings)
@@ -108,6 +115,18 @@ def _vote_warnings(experiment: Experiment, sites: SiteClasses) -> list[str]:
 
     voters = vote_rules.of_announcements(experiment.sites or (), sites)
     return list(vote_rules.warnings(loader.plan(experiment), voters))
+
+
+def _compare_objectives(experiment: Experiment, objectives: Mapping[str, Objective], findings: Findings) -> None:
+    """Name the sites whose data do not fit the objective. Their owners may still change that before the run."""
+    for site, objective in sorted(objectives.items()):
+        if objective != experiment.objective:
+            warning = (
+                f"{site} cannot take part: its images have {IN_WORDS[objective]}, but the run needs "
+                f"{IN_WORDS[experiment.objective]} (its owner must change `data` in site.yaml, and restart the site)"
+            )
+            findings.warnings.append(warning)
+            findings.urgent.add(warning)
 
 
 def _compare_classes(experiment: Experiment, sites: SiteClasses, findings: Findings) -> None:
