@@ -31,6 +31,7 @@ from quorate.infra.queues.bus import POOL, TaskFailed, split_id
 from quorate.infra.queues.celery_consumer import Consumer
 from quorate.infra.queues.celery_pool import BEFORE_TASKS, Pool, exit_after_task, exit_child
 from quorate.infra.queues.celery_request import Request
+from quorate.infra.queues.celery_shutdown import install_handlers
 from quorate.infra.queues.celery_transport import ConfinedTransport, Transport
 from quorate.infra.queues.celery_watcher import REPORT_EVERY_S as REPORT_EVERY_S  # noqa: PLC0414
 from quorate.infra.queues.celery_watcher import TaskWatcher
@@ -204,10 +205,11 @@ def __getattr__(name: str) -> Any:
 def run_worker(app: App, *, name: str, queue: str, processes: int) -> int:
     """Serve one queue and return the exit status: 0 after a signal, 1 if no child can work any more.
 
-    After SIGTERM, running tasks have five seconds before they go back to the queue. That needs REMAP_SIGTERM=SIGQUIT in
-    the environment before this module is imported.
+    After Ctrl-C or SIGTERM, running tasks have five seconds before they go back to the queue. That needs
+    REMAP_SIGTERM=SIGQUIT in the environment before this module is imported.
     """
     celery_worker.safe_say = _log_signal
+    celery_worker.install_worker_int_handler = install_handlers  # Celery calls it after that for SIGTERM
     node = app.Worker(
         hostname=name,
         queues=[queue],

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import os
 import re
 import signal
 import socket
@@ -290,13 +291,17 @@ def test_the_monitor_shows_a_failure_although_its_id_has_succeeded_and_was_revok
         flower.child.stop()
 
 
-def test_a_worker_that_is_told_to_stop_gives_its_task_back(stack: Stack, images: Path) -> None:
+@pytest.mark.parametrize("is_ctrl_c", [False, True])
+def test_a_worker_that_is_told_to_stop_gives_its_task_back(stack: Stack, images: Path, is_ctrl_c: bool) -> None:
     worker = stack.pool_worker()
     task = stack.send(stack.describe(asked_of("Blocking", root=str(images))))
     eventually(lambda: images.with_suffix(".pid").exists(), "the task is at work")
     eventually(lambda: stack.runtime.state.beating("toy", [task.attempt_id]) == {task.attempt_id}, "it has a heartbeat")
     eventually(lambda: stack.holds(task, "active"), "the parent knows that it has begun")
-    worker.process.send_signal(signal.SIGTERM)
+    if is_ctrl_c:
+        os.killpg(worker.process.pid, signal.SIGINT)
+    else:
+        worker.process.send_signal(signal.SIGTERM)
     assert worker.process.wait(HANGS_S) == 0  # although the task would never end
     assert "terminating in 5.0 seconds" in worker.log.read_text()
     eventually(lambda: stack.runtime.state.beating("toy", [task.attempt_id]) == set(), "its heartbeats have ended")
@@ -305,6 +310,17 @@ def test_a_worker_that_is_told_to_stop_gives_its_task_back(stack: Stack, images:
     assert stack.answer(task).author == "manifest"
     for line in worker.log.read_text().splitlines():
         json.loads(line)  # Celery's words about its own shutdown too
+
+
+def test_ctrl_c_ends_a_worker_whose_idle_child_is_frozen(stack: Stack) -> None:
+    worker = stack.pool_worker()
+    parent = worker.process.pid
+    (child,) = set(sessions()[parent]) - {parent}
+    eventually(stack.idle, "the worker is free")
+    os.kill(child, signal.SIGSTOP)
+    os.killpg(parent, signal.SIGINT)
+    assert worker.process.wait(HANGS_S) == 0
+    eventually(lambda: parent not in sessions(), "its child has ended too")
 
 
 def test_a_worker_gives_back_a_task_that_begins_just_as_it_is_told_to_stop(stack: Stack, images: Path) -> None:

@@ -1,0 +1,59 @@
+"""A worker's parent finds the tasks that hang, and no others."""
+
+import os
+from math import inf
+from multiprocessing import Pipe
+
+import pytest
+
+from quorate.infra.queues import hang_watch
+from quorate.infra.queues.hang_watch import HUNG_S, HangWatch, pulse, read_pulses, send_pulses_to
+
+CHILD = 7
+
+
+def after(seconds, watch, children, pulses=None):
+    for _ in range(round(seconds)):
+        watch.look(children, pulses or {}, 1.0)
+    return watch.hung
+
+
+def test_a_task_that_no_child_begins_hangs_until_one_does():
+    watch = HangWatch()
+    assert not after(HUNG_S, watch, {"a": None})
+    assert after(1, watch, {"a": None, "b": None}) == {"a"}
+    assert not after(1, watch, {"a": CHILD, "b": None})
+
+
+@pytest.mark.parametrize("next_in_s", [3.0, 30.0])
+def test_a_task_hangs_only_while_its_pulses_are_overdue(next_in_s):
+    watch, children = HangWatch(), {"a": CHILD, "b": CHILD + 1}
+    assert not after(100, watch, children, {CHILD: next_in_s})
+    assert not after(next_in_s + HUNG_S, watch, children, {CHILD + 1: 3.0})
+    assert after(1, watch, children) == {"a"}
+    assert not after(1, watch, children, {CHILD: next_in_s})
+
+
+def test_a_pulse_counts_that_arrives_before_the_parent_knows_the_child():
+    watch = HangWatch()
+    after(1, watch, {"a": None}, {CHILD: 3.0})
+    assert after(4 + HUNG_S, watch, {"a": CHILD}) == {"a"}
+
+
+def test_neither_a_pause_after_a_task_nor_a_suspended_machine_is_a_hang():
+    watch = HangWatch()
+    after(1, watch, {"a": CHILD, "b": CHILD + 1}, {CHILD: inf, CHILD + 1: 3.0})
+    watch.look({"a": CHILD, "b": CHILD + 1}, {}, 3600.0)
+    assert not watch.hung and not after(100, watch, {"a": CHILD})
+
+
+def test_a_child_is_not_held_up_by_a_parent_that_reads_no_pulses(monkeypatch):
+    monkeypatch.setattr(hang_watch, "_CHILD", hang_watch._Child())
+    reader, writer = Pipe(duplex=False)
+    with reader, writer:
+        send_pulses_to(writer)
+        for _ in range(10_000):  # more than a pipe holds
+            pulse(3.0)
+        assert read_pulses(reader) == {os.getpid(): 3.0}
+        pulse(inf)
+        assert read_pulses(reader) == {os.getpid(): inf}
