@@ -100,6 +100,26 @@ def test_a_test_set_that_every_owner_gets_counts_once(rows, column):
     assert [f"({len(test)})" in text for text in set(shared.warnings) - set(divided.warnings)].count(True) == 1
 
 
+@pytest.mark.slow
+def test_train_and_init_take_a_central_test(rows, capsys):
+    own, test = parted(rows)
+
+    def items(some):
+        return [(row["path"], row["label"]) for row in some]
+
+    owners = {name: items(own[n::3]) for n, name in enumerate(OWNERS)}
+    result = quorate.train(owners, test=items([*test, own[0]]), backbone="tiny", name="central", **QUICK)
+    right = np.array(result.predict([row["path"] for row in test])) == [row["label"] for row in test]
+    assert (result.test.images, result.test.value) == (len(test), pytest.approx(right.mean()))
+    assert str(Path("cache", "python")) not in capsys.readouterr().err
+    with pytest.raises(quorate.ConfigError, match="other data"):
+        quorate.train(owners, test=items([*test, *own[:2]]), backbone="tiny", name="central", **QUICK)
+    with pytest.raises(quorate.ConfigError, match="dict"):
+        quorate.train(owners, test={"test": items(test)}, backbone="tiny")
+    tables = write("own.csv", own, "label", "client"), write("central.csv", test, "label")
+    assert Path(quorate.init(tables[0], test=tables[1])["data"]["test"]["params"]["file"]).samefile(tables[1])
+
+
 @pytest.fixture
 def here(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -132,6 +132,8 @@ def test_the_path_of_an_image_is_searched_by_that_image(result, tested):
     by_path = json.loads(command("search", "pairs", "few", files[3], "--json"))
     assert by_path == json.loads(command("search", "pairs", "few", "--like", files[3], "--json"))
     assert by_path["images"][0]["image"] == files[3]
+    archive = result.archive("few")
+    assert archive.search(files[3]) == archive.search(Path(files[3])) == archive.like(files[3])
     assert "--like" in CliRunner().invoke(cli, ["search", "pairs", "few", "gone.png"]).stderr
     assert "--like" not in CliRunner().invoke(cli, ["search", "pairs", "few", "few"]).stderr
 

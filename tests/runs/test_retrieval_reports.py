@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import torch
+from PIL import Image
 from torch.nn.functional import normalize
 
 import quorate
@@ -88,7 +89,7 @@ def test_a_held_out_owner_searches_its_own_images(experiment):
     params = experiment["data"]["params"] | {"columns": {"caption": "caption", "domain": "client"}}
     data = {"name": "csv", "params": params, "hold_out": ["owner-2"]}
     report = quorate.run(experiment | {"data": data, "method": "cca", "rounds": {"versions": 2}}).details
-    pictures = [Path(f"{n}.png").read_bytes() for n in range(144)]
+    pictures = [Image.open(f"{n}.png").tobytes() for n in range(144)]
     trained = {picture for n, picture in enumerate(pictures) if n % 3 < 2 and n % 4 < 3}
     unseen = sum(picture not in trained for picture in pictures[2::3])
     assert (report.retrieval.pooled.images, report.retrieval.held_out["owner-2"].images) == (24, unseen)

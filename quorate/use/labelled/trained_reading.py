@@ -94,7 +94,7 @@ class TrainedReading:
                 found = self._with_role(found, role, option)
         found = self._renamed(self._with_meanings(found))
         how = f"in {self._trained.file}" if self._trained.file else "for training"
-        added = [f"read as {how}, with {self.added}"] if str(self.added) else []
+        added = [f"read as {how}, with " + self.added.advice] if str(self.added) else []
         warnings = [f"warning: {offer}; {advice}" for offer, advice in self._offers.items()]
         notes = (*added, *found.notes, *warnings, *self._not_on_record(found))
         return replace(found, notes=notes, offers=tuple(self._offers))
