@@ -41,7 +41,7 @@ _LIMITS = f"`policy` in {SITE_FILE} limits what runs may ask"
 @click.command()
 @click.argument("invitation", type=FILE, required=False)
 @click.argument("images", type=FILE, required=False)
-@click.option("--health", is_flag=True, help="Start nothing; exit with 0 if the coordinator sees this site online.")
+@click.option("--health", is_flag=True, help="Start nothing; exit with 0 if this site is online, and no task hangs.")
 @click.option("-v", "--verbose", is_flag=True, help="Show the whole log, and at the first start all findings.")
 def join(invitation: Path | None, images: Path | None, health: bool, verbose: bool = False) -> None:
     """Join a federation with an INVITATION and a folder or table of IMAGES, and work until Ctrl-C.
@@ -206,6 +206,9 @@ def _wait_for_coordinator(credentials: Invitation) -> None:
 
 def _print_health(credentials: Invitation) -> int:
     joining.check_connection(credentials)
+    if joining.is_hung(credentials):
+        click.echo(f"a task hangs at {credentials.site}: restart the site")
+        return 1
     is_online = joining.is_online(credentials)
     click.echo(f"{credentials.site} is {'online' if is_online else 'offline'} at {credentials.address}")
     return 0 if is_online else 1

@@ -250,7 +250,10 @@ def test_join_shows_the_policy_once_at_each_start_and_warns_before_it_connects(
     Path("site.yaml").unlink()
     quorate("init", "images", "--site")
     monkeypatch.setattr(joining, "is_online", lambda _: True)
+    monkeypatch.setattr(joining, "is_hung", lambda _: False)
     assert "policy" not in quorate("join", "--health").output.lower()
+    monkeypatch.setattr(joining, "is_hung", lambda _: True)
+    assert quorate("join", "--health").exit_code == 1
     with patch.object(joining, "check_connection", side_effect=KeyboardInterrupt):
         assert "policy.masks was true" in quorate("join").stderr
     done = quorate("join")
