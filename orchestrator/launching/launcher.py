@@ -29,6 +29,7 @@ from quorate.orchestrator.launching.progress import Progress, Reporter
 from quorate.orchestrator.launching.signals import Interrupts
 from quorate.orchestrator.monitoring import progress_display
 from quorate.orchestrator.monitoring.mlflow import MlflowWriter
+from quorate.orchestrator.monitoring.site_notices import SiteNotices
 from quorate.orchestrator.monitoring.tensorboard import ScalarWriter
 from quorate.orchestrator.privacy import key_holder_client
 from quorate.orchestrator.privacy.budget import another_run
@@ -105,6 +106,7 @@ def launch(
         reporter = Reporter(name, plan.versions, callback, interrupts)
         stack.enter_context(encoding_progress.reporting_to(_call_each(display.encoded, reporter.encoded)))
         observers: list[Watcher] = [observer(plan)] if observer else []
+        observers.append(SiteNotices(name, plan.experiment, runtime).watch)
         watch = _call_each(lambda _: interrupts.check(), display.watch, *exporters, *observers, reporter.watch)
         outcome = execute(plan, runtime, name, watch, reopen=reopen)
     return outcome.report, run_folder.save(outcome, experiment)

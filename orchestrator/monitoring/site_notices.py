@@ -4,7 +4,7 @@ from contextlib import suppress
 
 from quorate.infra.runtime import Runtime
 from quorate.schemas.errors import StoreError
-from quorate.schemas.events import KEY_HOLDER, WaitingEvent, first
+from quorate.schemas.events import WaitingEvent, first
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.run_records import Event
 
@@ -29,4 +29,4 @@ class SiteNotices:
                 self._untold_holder = ""
             if event.event == "waiting":
                 waiting = first([event], WaitingEvent)
-                self._sent.tell_pause(self._run, waiting.paused or waiting.on_hold or KEY_HOLDER in waiting.troubles)
+                self._sent.tell_pause(self._run, waiting.paused or waiting.on_hold or waiting.lacks_key_holder)

@@ -21,7 +21,7 @@ from quorate.reports.site_runs import open_runs
 from quorate.schemas.exposure import Notice
 from quorate.schemas.withdrawals import MARKS, mark_id
 from quorate.workers.governance.ledger import Ledger
-from quorate.workers.governance.run_states import ending_of
+from quorate.workers.governance.run_states import RunNotice, ending_of
 from tests.stack.orders import Orders
 from tests.stack.processes import Process
 from tests.stack.servers import HANGS_S, eventually, without_forks
@@ -101,9 +101,15 @@ def test_a_site_stops_the_task_of_a_cancelled_run_and_takes_the_next_run(stack: 
     assert (last.kind, last.stop_reason, last.bytes) == ("train", "the run was cancelled", 0)
     assert "long cancelled" in " ".join(stack.type("runs", cwd=stack.folder / "clinic").split())
     stack.runtime.sent.add(DESCRIBE_TASK.model_copy(update={"run": "long"}), "clinic", "never published")
+    stack.runtime.sent.tell_pause("long", True)
+    eventually(lambda: "paused" in [line["state"] for line in logged(site.log, "run news")], "its owner is told")
     connect(stack.settings).sent.withdraw("long", "failed")  # by another process, while the site is idle
     eventually(lambda: [run.state for run in open_runs(stack.folder / "clinic/private")] == ["failed"], "it is told")
     assert ending_of(stack.folder / "clinic/private", "next") == "finished" and not stack.redis.keys("*}:sites")
+    assert RunNotice.kept(stack.folder / "clinic/private").has_finished_at("next", 1)
+    assert not stack.redis.keys("*}:paused")
+    told = {(line["run"], line["state"]) for line in logged(site.log, "run news")}
+    assert {("long", "running"), ("next", "running"), ("next", "finished")} <= told
 
 
 def test_a_pool_worker_outlasts_its_loop_and_leaves_a_plugin_when_the_run_is_deleted(stack: Stack) -> None:

@@ -59,6 +59,8 @@ def withdraw_at_end(sent: SentTasks, final: Final) -> None:
         return bool(task.site) and (final.status, task.kind, task.base) == ("finished", "evaluate", final.version)
 
     try:
+        if final.status == "finished":
+            with_retries(lambda: sent.tell_final(final.run, final.version), PATIENCE_S)
         with_retries(lambda: sent.withdraw(final.run, final.status, lambda task: not brings_result(task)), PATIENCE_S)
         sent.forget_notices(final.run)
     except StoreError as e:
