@@ -29,6 +29,7 @@ from quorate.schemas.method_profile import profile_of
 from quorate.schemas.objective import ACCURACY
 from quorate.schemas.report import Report
 from quorate.schemas.run_records import Event
+from quorate.schemas.scores.central_test import CENTRAL_TEST
 from quorate.schemas.scores.class_scores import ranking_scores
 from quorate.schemas.scores.ranking import OwnerRanking
 from quorate.use.description import Description
@@ -192,7 +193,7 @@ def write(card: CardData) -> str:
     unheard = {absence.name for absence in report.missing if absence.never_counted}
     paragraphs = [
         *_head(card, len(evaluations.clients.keys() - unheard), is_joint=report.scored_with == "joint"),
-        *_use(card, has_held_out=bool(evaluations.held_out & scores.keys())),
+        *_use(card, has_held_out=bool((evaluations.held_out - {CENTRAL_TEST}) & scores.keys())),
         *card.in_other_libraries,
         *_data(card, evaluations, scores),
         *earlier_runs(card.events),
