@@ -18,6 +18,7 @@ from quorate.infra.formats import json_tables
 from quorate.infra.formats.headers import Header, Span
 from quorate.infra.formats.text_encoding import marked_encoding
 from quorate.infra.formats.workbooks import BEGINNINGS, Formatting, read_workbook
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.base import digest
 from quorate.schemas.errors import DataError
 
@@ -209,7 +210,7 @@ def _not_text(table: Table) -> DataError:
     """An error that shows which bytes are not in the table's encoding, and where they are."""
     try:
         table.data.decode(table.encoding)
-        hint = "if it is UTF-16, set `encoding: utf-16-le` or add --encoding utf-16-le"
+        hint = "if it is UTF-16, set `encoding: utf-16-le` or add " + Flag("encoding", "utf-16-le")
         return DataError(f"{table.file}: row {_row_at(table, table.data.index(0))}: a zero byte is not text", hint=hint)
     except UnicodeDecodeError as e:
         start = e.start
@@ -218,7 +219,10 @@ def _not_text(table: Table) -> DataError:
     name = table.encoding.upper().removesuffix("-SIG")
     return WrongEncoding(
         f"{table.file}: row {_row_at(table, start)}: not {name} text: {before + after!r}",
-        hint="save it as UTF-8; or, for Windows in Western Europe, set `encoding: cp1252` or --encoding cp1252",
+        hint=advise(
+            "save it as UTF-8; or, for Windows in Western Europe, set `encoding: cp1252` or {}",
+            Flag("encoding", "cp1252"),
+        ),
     )
 
 

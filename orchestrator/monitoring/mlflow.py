@@ -11,6 +11,7 @@ from typing import Any
 from quorate.infra.settings import require_extra
 from quorate.infra.terminal.formatting import dotted, print_warning
 from quorate.orchestrator.monitoring.scalars import Scalars
+from quorate.schemas.advice import Command, Flag
 from quorate.schemas.base import digest
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import ExtendedEvent, FinishedEvent, StartedEvent, facts_of
@@ -92,7 +93,7 @@ class MlflowWriter:
         self, uri: str, name: str, committed: Callable[[], Iterable[Event]], defaults: Mapping[str, Any] | None = None
     ) -> None:
         require_extra("MLflow", "mlflow")
-        self.committed, self.cure = committed, f"quorate report {name} --mlflow URI logs the rest"
+        self.committed, self.cure = committed, Command("report", name, Flag("mlflow", "URI")) + " logs the rest"
         self.queue: SimpleQueue[Event | None] = SimpleQueue()
         self.thread = threading.Thread(target=self._write, args=(uri, name, defaults), name="mlflow", daemon=True)
 

@@ -43,6 +43,7 @@ from quorate.infra.site_access import FILE as ACCESS
 from quorate.infra.site_access import UP_FOLDER, SiteAccess, is_public, write_environment
 from quorate.infra.terminal.formatting import counted, print_lines, print_warning
 from quorate.infra.terminal.status_line import Status
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import ConfigError
 from quorate.workers import celery_worker
 
@@ -51,9 +52,10 @@ READY_S = 900.0
 """Seconds until a worker must be ready. It imports torch first, which takes minutes from a slow disk."""
 INSPECTIONS = 3
 """How often Flower looks for the queue of a new site. It waits only a second for the answer of a busy relay."""
-_NO_FIXES = (
-    "warning: the object store is MinIO, which gets no more security fixes. Install SeaweedFS (`make servers`, or "
-    "`conda install -c conda-forge seaweedfs`), and start once with `quorate up --move-store`."
+_NO_FIXES = advise(
+    "warning: the object store is MinIO, which gets no more security fixes. Install SeaweedFS (`make servers`, "
+    "or `conda install -c conda-forge seaweedfs`), and start once with `{}`.",
+    Command("up", Flag("move-store")),
 )
 _EPILOG = """\
 It needs valkey-server or redis-server, and weed (SeaweedFS 4.17 or newer) or minio, on the PATH or beside Python.
@@ -194,7 +196,7 @@ def _move_store(out: Console, lock: int, stopped: threading.Event) -> bool:
         print_lines(out, "stopped: this folder still uses MinIO")
         return False
     print_lines(out, f"copied {counted(count, 'object')} to SeaweedFS")
-    print_lines(out, f"delete {FOLDER / 'minio'} once `quorate audit` passes for your runs")
+    print_lines(out, advise("delete {} once `{}` passes for your runs", FOLDER / "minio", Command("audit")))
     return True
 
 
@@ -331,9 +333,9 @@ def _welcome(out: Console, stack: Stack, env: dict[str, str], flower: Flower) ->
 
 def _next_steps(federation: Federation | None, sites: tuple[str, ...]) -> list[str]:
     lines = ["", *federation.explain(sites)] if federation else []
-    command = f". {shlex.quote(str(FOLDER / 'env'))} && quorate run experiments/demo.yaml"
+    command = f". {shlex.quote(str(FOLDER / 'env'))} && " + Command("run", "experiments/demo.yaml")
     if federation and federation.gateway:
-        command = "quorate submit EXPERIMENT.yaml"
+        command = Command("submit", "EXPERIMENT.yaml")
     return [*lines, "", f"In another shell:  {command}", "Ctrl-C stops all of it."]
 
 
@@ -369,7 +371,10 @@ def _exclusive(folder: Path, out: Console) -> Iterator[int]:
     lock: IO[str] = (folder / "lock").open("a", encoding="utf-8")
     with lock:
         if not locked(lock) and (orphans := orphans_of(folder / "lock")):
-            print_lines(out, f"stopping {counted(len(orphans), 'process')} that an earlier `quorate up` has left")
+            print_lines(
+                out,
+                advise("stopping {} that an earlier `{}` has left", counted(len(orphans), "process"), Command("up")),
+            )
             stop_orphans(orphans)
             stop_orphans(orphans_of(folder / "lock"), within_s=1.0)  # those that they have started meanwhile
         if not locked(lock):

@@ -14,6 +14,7 @@ from quorate.infra.settings import key_holder_url
 from quorate.infra.site_access import SiteAccess, site_access
 from quorate.infra.sites.gateway import Gateway
 from quorate.infra.sites.invitation import join_command
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import TypedName
 from quorate.schemas.errors import ConfigError
 
@@ -56,15 +57,18 @@ class Federation:
         if self.gateway is None:
             site, folder = sites[0] if sites else "NAME", self.keys.path / "sites"
             return [
-                "Tasks and answers are signed. `quorate site add NAME` adds a site.",
+                advise("Tasks and answers are signed. `{}` adds a site.", Command("site add", "NAME")),
                 f"The settings of each site are in {folder}/. On the machine of {site}, with its file:",
                 f"  {self.access.tunnel()}",
-                f"  . ./{site}.env && quorate worker --site {site} --data site.yaml",
+                f"  . ./{site}.env && " + Command("worker", Flag("site", site), Flag("data", "site.yaml")),
             ]
         invited = {name: site for name, site in self.keys.sites().items() if exists(self.keys.invitation_of(name))}
         lines = [f"Send each owner its invitation from {self.keys.path / 'sites'}/. There they run:"] if invited else []
         lines += [f"  {join_command(name, site.invited_as or 'site')}" for name, site in invited.items()]
-        return [*lines, "`quorate site invite NAME` invites a site, and `quorate site list` shows all."]
+        return [
+            *lines,
+            advise("`{}` invites a site, and `{}` shows all.", Command("site invite", "NAME"), Command("site list")),
+        ]
 
     def _add(self, sites: Sequence[str]) -> None:
         url, known = self.access.redis_url, self.keys.sites()
@@ -99,4 +103,6 @@ def key_holder_option(text: str) -> str:
     try:
         return key_holder_url(text if ":" in text else f"site:{TypeAdapter(TypedName).validate_python(text)}")
     except ValueError:
-        raise ConfigError("--key-holder takes a name, or the URL that `quorate key-holder serve` prints") from None
+        raise ConfigError(
+            advise("--key-holder takes a name, or the URL that `{}` prints", Command("key-holder serve"))
+        ) from None

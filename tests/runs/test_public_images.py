@@ -78,7 +78,7 @@ def test_a_damaged_image_is_named_or_skipped():
 def test_init_names_the_missing_option(method):
     with pytest.raises(ConfigError, match="--public FOLDER"):
         run_init("data", "--method", method)
-    with pytest.raises(ConfigError, match="public=FOLDER"):
+    with pytest.raises(ConfigError, match="public='FOLDER'"):
         quorate.init("data", method=method)
 
 

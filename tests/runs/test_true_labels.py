@@ -98,7 +98,7 @@ def test_a_table_that_contradicts_the_folders_is_used_with_a_warning(models, ima
     write("new/labels.csv", "path,label", rows)
     notes = quorate.evaluate(models[0], "new").notes
     assert notes[1].startswith("classes from the column 'label' of new/labels.csv")
-    assert any(re.match("warning: .* the folders differs for 3 images; .*add --layout", note) for note in notes)
+    assert any(re.match("warning: .* the folders differs for 3 images; .*add layout=", note) for note in notes)
     write("new/old.csv", "path,label", [(path, OTHER[name]) for path, name in rows])
     said = " ".join(quorate.evaluate(models[0], "new").notes)
     assert re.search(r"old\.csv differs for \d+ images; if that is the true one, name that table", said)
@@ -190,7 +190,7 @@ def test_a_true_column_with_codes_is_warned_of_if_it_disagrees(models, images):
     for wrong in (0, 3):
         rows = [(path, name, (OTHER[name] if i < wrong else name)[0]) for i, (path, name) in enumerate(images.items())]
         notes = quorate.evaluate(models[0], write("t.csv", "path,label,truth", rows)).notes
-        assert ("add --column label=truth" in str(notes)) == bool(wrong)
+        assert ("add columns={'label': 'truth'}" in " ".join(notes)) == bool(wrong)
 
 
 def test_no_finding_counts_like_an_empty_cell(models, images):

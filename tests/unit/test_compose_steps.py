@@ -19,6 +19,7 @@ from quorate.cli.compose import data_copy, delivery, host_files, host_user, owne
 from quorate.cli.compose.owner_folders import OwnerFolder
 from quorate.cli.compose.runs import service_of
 from quorate.infra.sites.gateway import _lookup
+from quorate.infra.terminal.formatting import echo
 from quorate.infra.terminal.host_commands import HostCommands
 from quorate.orchestrator.experiment.starting_model import split_warnings
 from quorate.orchestrator.service.follower import obstacle
@@ -67,20 +68,23 @@ def test_a_name_of_the_user_is_no_command(text, escape):
 
 
 @pytest.mark.parametrize(
-    ("words", "folder"),
-    [(["predict"], ""), (["runs", "--json"], ""), (["runs"], "quorate data"), (["a", "--b=quorate data"], "")],
+    ("words", "folder", "shown"),
+    [
+        (["runs"], "", f"{EXEC} data"),
+        (["runs"], "quorate data", "quorate data"),
+        (["a", "--b=quorate data"], "", "quorate data"),
+    ],
 )
-def test_data_and_the_folder_of_the_user_are_printed_as_they_are(words, folder, monkeypatch, capsys):
+def test_data_and_the_folder_of_the_user_are_printed_as_they_are(words, folder, shown, monkeypatch, capsys):
     monkeypatch.setenv("QUORATE_COMMANDS", RULES)
     monkeypatch.setenv("HOST_FOLDER", folder)
+    monkeypatch.setattr(sys, "argv", ["quorate", *words])
     monkeypatch.setattr("quorate.infra.terminal.host_commands._host", TERMINAL)  # these two are restored afterwards
     monkeypatch.setattr("quorate.cli.app.quorate.epilog", None)
-    with monkeypatch.context() as patch:
-        for name, value in (("argv", ["quorate", *words]), ("stdout", sys.stdout), ("stderr", sys.stderr)):
-            patch.setattr(sys, name, value)
-        _show_host_commands()
-        sys.stdout.write("quorate data")
-    assert capsys.readouterr().out == "quorate data"
+    _show_host_commands()
+    echo("quorate data")
+    sys.stdout.write("quorate data")  # as JSON and predictions are printed
+    assert capsys.readouterr().out == f"{shown}\nquorate data"
 
 
 def test_a_check_of_images_has_its_argument_and_is_not_sent_to_the_service_which_lacks_them():

@@ -1,11 +1,11 @@
 """Reads a site.yaml without loading its plugins."""
 
-import shlex
 from collections.abc import Set
 from pathlib import Path
 
 from quorate.infra.disk.file_status import exists, is_file
 from quorate.infra.formats.yaml_files import Document
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.validation_errors import parse
@@ -34,7 +34,8 @@ def parse_site(document: Document, path: Path) -> SiteData:
 def read_site_file(path: Path | None = None) -> SiteData:
     """The site of a file; by default that of the current folder. Raises ConfigError."""
     if path is None and not exists(SITE_FILE):
-        raise ConfigError(f"there is no {SITE_FILE} here", hint="go to the site's folder, or add --data site.yaml")
+        hint = "go to the site's folder, or add " + Flag("data", "site.yaml")
+        raise ConfigError(f"there is no {SITE_FILE} here", hint=hint)
     return parse_site(Document(path or SITE_FILE), path or SITE_FILE)
 
 
@@ -46,8 +47,12 @@ def site_here(path: Path | None = None) -> SiteData | None:
 def own_model_hint(site: SiteData) -> str:
     """Return how a site that waits for a joint model trains one on its own images."""
     params = site.data.params
-    images = shlex.quote(str(params.get("file") or params.get("root") or "IMAGES"))
-    return f"to train a model of your own meanwhile: quorate init {images} --to own.yaml && quorate run own.yaml"
+    images = params.get("file") or params.get("root") or "IMAGES"
+    return advise(
+        "to train a model of your own meanwhile: {} && {}",
+        Command("init", images, Flag("to", "own.yaml")),
+        Command("run", "own.yaml"),
+    )
 
 
 def waiting_hint(site: SiteData, run: str) -> str:

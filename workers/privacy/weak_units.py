@@ -25,10 +25,11 @@ from quorate.data.path_list import PathList
 from quorate.data.splitting.owners import Owners
 from quorate.infra.terminal.formatting import counted, path_text
 from quorate.learning.privacy.accounting import cost_of, epsilon_of
+from quorate.schemas.advice import Command, Flag, Wording, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment
 
-LISTS_THEM = "`quorate check FILE --verbose` lists them"
+LISTS_THEM = Wording(advise("; `{}` lists them", Command("check", "FILE", Flag("verbose"))), datasets="")
 
 
 @dataclass(frozen=True)
@@ -89,13 +90,13 @@ class WeakUnits:
         if sets := self._copies:
             yield (
                 f"{epsilon} does not hold for {counted(len(sets), 'picture')} with copies {self._where(sets)}: it is "
-                f"{self._worst(sets)}, which is in {self._extent(sets[0])} ({cure}; {LISTS_THEM})"
+                f"{self._worst(sets)}, which is in {self._extent(sets[0])} ({cure}{LISTS_THEM})"
             )
         if sets := self._look_alikes:
             yield (
                 f"pictures look alike in {counted(len(sets), 'set')} {self._where(sets)}, but may be different ones. "
                 f"If they are copies, {epsilon} is {self._worst(sets)}, whose set has {self._extent(sets[0])} "
-                f"(only then {cure}; {LISTS_THEM})"
+                f"(only then {cure}{LISTS_THEM})"
             )
 
     def listing(self) -> Iterator[str]:

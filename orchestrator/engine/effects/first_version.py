@@ -18,6 +18,7 @@ from quorate.orchestrator.engine.effects.older_workers import dispensable_needs
 from quorate.orchestrator.experiment import constant_rules, fold_rules, label_rules, masked_folds, starting_model
 from quorate.orchestrator.experiment.privacy_rules import privacy_warnings
 from quorate.orchestrator.experiment.renamed_classes import Renames
+from quorate.schemas.advice import for_caller
 from quorate.schemas.errors import ConfigError, RunFailed
 from quorate.schemas.experiment import Setting
 from quorate.schemas.messages import BlobRef, Description
@@ -153,7 +154,7 @@ def read_model(context: Context, blob: BlobRef) -> State:
     plan = context.plan
     model, warnings = read_first_state(context.runtime.blobs, context.run, blob, LARGEST_STATE)
     for warning in (*warnings[:MOST_WARNINGS], *plan.warnings, *privacy_warnings(plan)):
-        context.warn(warning[:1000])
+        context.warn(for_caller(warning)[:1000])  # for `train`, the report names items instead of files
     _check_clients(context, model.assignment)
     return model
 

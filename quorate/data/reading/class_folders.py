@@ -26,13 +26,16 @@ from quorate.data.reading.path_patterns import Exclusions, Fields
 from quorate.pixels.decoding import SUFFIXES
 from quorate.pixels.folder_walk import SIDE_FILES, SYSTEM_FILES
 from quorate.pixels.image_files import is_image
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.base import Frozen, Name
 from quorate.schemas.collected_errors import ErrorCollector
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import normalise_name
 from quorate.schemas.validation_errors import shorten
 
-LAYOUT = "use <root>/<domain>/<class>/<file>, or describe the folders in data.params.layout; `quorate init` finds it"
+LAYOUT = advise(
+    "use <root>/<domain>/<class>/<file>, or describe the folders in data.params.layout; `{}` finds it", Command("init")
+)
 
 
 class Expected(Frozen):
@@ -229,7 +232,7 @@ def refuse_split_as_classes(listed: Sequence[ListedImage]) -> None:
     if len(folders) > 1 and all(map(part_named, folders)):
         parts = f"{' and '.join(sorted(folders))} are parts of a split"
         message = f"{min(folders.values())} contains images without classes: {parts}"
-        raise DataError(message, hint=f"{LAYOUT}, or list the images in a table")
+        raise DataError(message, hint=LAYOUT + ", or list the images in a table")
 
 
 def _domain_folders(root: Path, places: Mapping[str, Sequence[str]], expected: Expected | None) -> dict[str, Path]:
@@ -261,4 +264,5 @@ def refuse_unexpected(root: Path, listed: Sequence[ListedImage], expected: Expec
             where = ", ".join(d for d, found in classes.items() if found == labels) or "all domains together"
             wrong.append(f"{len(labels)} classes, not {expected.classes}, in {where}: {shorten(', '.join(labels))}")
     if wrong:
-        raise DataError(f"{root}: {'; '.join(wrong)}", hint="to accept this: --set data.params.expect=null")
+        hint = "to accept this: " + Flag("set", {"data.params.expect": None})
+        raise DataError(f"{root}: {'; '.join(wrong)}", hint=hint)

@@ -1,7 +1,6 @@
 """Builds the `Images` of a recipe: renames classes, checks the files, and completes the groups and the split."""
 
 import os
-import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -32,6 +31,7 @@ from quorate.data.reading.rows import ImageRows
 from quorate.data.reading.tables import TableFile, is_group_name, plain
 from quorate.data.train_test_split import PARTS, complete_split
 from quorate.infra.formats.json_tables import ALL_CHOICES
+from quorate.schemas.advice import Flag, Wording
 from quorate.schemas.names import reading
 
 
@@ -131,11 +131,12 @@ def _lists_as_classes(images: Images, rows: ImageRows) -> Iterator[Finding]:
     for column in columns_in(*rows.recipe.roles.get("class", ())):
         if (title := column.title.removesuffix(".choices") + ALL_CHOICES) in rows.fields.table(column.table).header:
             text = f"some images have several choices, which {column} does not give as labels"
-            option = f"add --role {shlex.quote(f'class={title}')}"
+            option = "add " + Flag("role", {"class": title})
             yield Finding("lists as classes", text, f"give the column {title} the role `labels`", option)
     if lists := list(filter(CHOICES.fullmatch, images.classes)):
         text = f"lists of several choices are read as one class each: {examples(lists)}"
-        yield Finding("lists as classes", text, "give that column the role `labels`", "add --column labels=NAME")
+        option = Wording("add " + Flag("column", {"labels": "NAME"}), datasets="pass a list of labels")
+        yield Finding("lists as classes", text, "give that column the role `labels`", option)
 
 
 def unused_columns(file: TableFile, recipe: Recipe) -> list[str]:
@@ -175,7 +176,7 @@ def _unused_groups(file: TableFile, recipe: Recipe) -> Iterator[Finding]:
         if len(set(ids)) < len(ids):
             text = f"the column {title!r} seems to name a patient, part or video"
             fix = f"keep them together with `roles: {{group: {title}}}`"
-            option = f"keep them together with --role {shlex.quote(f'group={title}')}"
+            option = "keep them together with " + Flag("role", {"group": title})
             text += ", whose images may now be both trained and tested on"
             yield Finding("unused groups", text, fix, option, role="group")
             return

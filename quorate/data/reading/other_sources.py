@@ -5,10 +5,11 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.errors import DataError
 
 TABLE_HINT = "export the labels as a table with the columns path and label"
-JSON_HINT = f"{TABLE_HINT}; for plain records, `quorate init FOLDER` lists their fields"
+JSON_HINT = advise("{}; for plain records, `{}` lists their fields", TABLE_HINT, Command("init", "FOLDER"))
 
 FORMATS = (
     (r"zip|tar|tgz|tar\.(gz|bz2|xz|zst)|7z|rar", "is an archive", "unpack it"),

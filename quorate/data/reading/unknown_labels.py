@@ -7,6 +7,7 @@ from typing import Annotated, Any, Literal, cast, get_args
 from pydantic import BeforeValidator
 
 from quorate.data.findings import Finding, note
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.validation_errors import shorten
 
 Kind = Literal["empty", "uncertain", "no_column"]
@@ -76,7 +77,7 @@ def unknown_findings(counts: Counts, meanings: Meanings) -> Iterator[Finding]:
     if ticked := sorted(label for label, state in by_meaning["absent"] if state == "unticked"):
         text = f"an empty cell means absent where a column or an owner has no zeros: {_some(ticked)}"
         fix = "if not, set `unknown_labels: {empty: unknown}` in data.params"
-        yield Finding("ticks", text, fix, "if not, add --unknown empty=unknown", level="note")
+        yield Finding("ticks", text, fix, "if not, add " + Flag("unknown", {"empty": "unknown"}), level="note")
     labels = {meaning: _by_label(own).keys() for meaning, own in by_meaning.items()}
     if one_sided := sorted((labels["present"] & labels["unknown"]) - labels["absent"]):
         kinds = _by_kind(Counter({key: n for key, n in by_meaning["unknown"].items() if key[0] in one_sided}))
@@ -96,7 +97,7 @@ def _advice(kinds: Counter[Kind]) -> tuple[str, str]:
     kind = max(kinds, key=kinds.__getitem__)
     return (
         f"to count them, set `unknown_labels: {{{kind}: absent}}` or present in data.params",
-        f"to count them, add --unknown {kind}=absent or =present",
+        advise("to count them, add {}, or the same with present", Flag("unknown", {kind: "absent"})),
     )
 
 

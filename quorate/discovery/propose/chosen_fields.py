@@ -16,6 +16,7 @@ from quorate.discovery.propose.fields import ColumnField, Field
 from quorate.discovery.propose.files import Files
 from quorate.discovery.propose.tables import JOINED_NAME
 from quorate.discovery.reading import ROLES
+from quorate.schemas.advice import Flag
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.validation_errors import suggestion
 
@@ -104,7 +105,7 @@ class ChosenFields:
         if role in SELECTIONS and not chosen.values and len(fields[0].counts) > 1:
             example = Option(roles={role: (f"{name}={max(fields[0].counts)}",)})
             raise ConfigError(
-                f"--role {role}={name} needs some values of that field", hint=f"write {example}, for example"
+                Flag("role", {role: name}) + " needs some values of that field", hint=f"write {example}, for example"
             )
         return chosen
 
@@ -149,4 +150,4 @@ def _neighbours(name: str) -> NeighbourRule:
         return NeighbourRule.model_validate({"neighbours": name.removeprefix(NEIGHBOURS)})
     except ValueError:
         hint = "write neighbours:20 for blocks of 20 running numbers, or neighbours:5min for visits"
-        raise ConfigError(f"--role group={name} names no count and no duration", hint=hint) from None
+        raise ConfigError(Flag("role", {"group": name}) + " names no count and no duration", hint=hint) from None

@@ -25,6 +25,7 @@ from quorate.discovery.propose.tables import JOINED_NAME, TABLE_NAME, Family, Ta
 from quorate.discovery.reading import Choices
 from quorate.infra.disk.file_status import exists, is_dir, is_file
 from quorate.infra.formats import json_tables
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import DataError
 
 AnyField = TypeVar("AnyField", bound=Field)
@@ -60,7 +61,8 @@ class Files:
         self.source, self.choices = source, choices
         self.is_table = not is_dir(source) and (exists(source) or has_fields(str(source)))
         if choices.root and not self.is_table:
-            raise DataError(f"{source} is no table", hint="leave out --root, which says where a table's images are")
+            hint = advise("leave out {}, which says where a table's images are", Flag("root"))
+            raise DataError(f"{source} is no table", hint=hint)
         listing = _listed(source, self.is_table, replace(choices, columns={}, classes={}, roles={}, unknown_labels={}))
         self.tree, self.masks, self.masked = listing.tree, listing.masks, listing.masked
         self.is_huggingface = listing.is_huggingface

@@ -13,6 +13,7 @@ from quorate.discovery.propose.tables import Family, TableSearch
 from quorate.discovery.reading import Choices
 from quorate.infra.formats.tables import WITH_SPACES, open_table
 from quorate.pixels import image_files
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import DataError
 
 
@@ -70,6 +71,6 @@ def _without_images(file: Path, tree: FileTree, choices: Choices) -> DataError:
     if len(rows) < 2:
         what = "has only one row" if rows else "is empty"
         return DataError(f"{file} {what}", hint="write a header such as path,label and below it a row for each image")
-    hint = "name their folder with --root, or the column with --column path=NAME"
+    hint = advise("name their folder with {}, or the column with {}", Flag("root"), Flag("column", {"path": "NAME"}))
     hint += "; if its rows are patients, name the folder in place of the table"
     return DataError(f"{file}: no column names images under {tree.root}", hint=hint)

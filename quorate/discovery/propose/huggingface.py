@@ -15,6 +15,7 @@ from quorate.discovery.propose.columns import CAPTION_NAMES, ROLE_NAMES, likely_
 from quorate.discovery.propose.titles import label_rank
 from quorate.discovery.reading import COLUMN_OF, Choices, Reading
 from quorate.infra.formats.tables import open_table
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Data
 from quorate.schemas.validation_errors import suggestion
@@ -60,7 +61,9 @@ def huggingface_reading(tree: FileTree, choices: Choices, cache: Path) -> Readin
     reading = Reading(
         Recipe(root=tree.root), len(tree.images), huggingface=Data(name="huggingface", params=dict(params))
     )
-    text = f"columns that were not used: {', '.join(unused)} (--role ROLE=NAME gives them a role)"
+    text = advise(
+        "columns that were not used: {} ({} gives them a role)", ", ".join(unused), Flag("role", {"ROLE": "NAME"})
+    )
     return reading.with_findings(note("ignored columns", text)) if unused else reading
 
 
@@ -83,7 +86,11 @@ def _target(types: dict[str, str], folder: Path) -> dict[str, str]:
         return {"label" if types[labels[0]] in ("Value", "ClassLabel") else "labels": labels[0]}
     if captions := [name for name in types if plain(name) in CAPTION_NAMES] or likely_captions(types):
         return {"caption": captions[0]}
-    hint = f"--column label=NAME, with one of: {', '.join(types)}" if types else "it has none besides the images"
+    hint = (
+        advise("{}, with one of: {}", Flag("column", {"label": "NAME"}), ", ".join(types))
+        if types
+        else "it has none besides the images"
+    )
     raise DataError(f"{folder}: which column has the classes?", hint=hint)
 
 

@@ -32,6 +32,7 @@ from quorate.discovery.propose.layout_roles import (
 from quorate.discovery.propose.tables import Family
 from quorate.discovery.reading import COLUMN_OF, Reading
 from quorate.infra.terminal.formatting import listed
+from quorate.schemas.advice import Flag
 from quorate.schemas.errors import DataError
 
 
@@ -192,7 +193,7 @@ class Roles:
                 own = [field.values[place] for place in places]
                 if role == "class" and own == values:
                     message = f"{field.name} has the classes, and now has another role"
-                    raise DataError(message, hint="name the classes too, with --role class=FIELD")
+                    raise DataError(message, hint="name the classes too, with " + Flag("role", {"class": "FIELD"}))
                 if own == values or (role in ("owner", "domain") and divide_alike(own, values)):
                     yield role
 
@@ -228,17 +229,17 @@ def _lost_classes(unread: Counter[str], layout: str) -> Iterator[Finding]:
         owners = field_in(layout, "owner") if "owner" in placeholders_in(layout) else ""
         option = Option(layout=(ANY_DEPTH,), roles={"owner": (owners,)} if owners else {})
         dropped = sorted(placeholders_in(layout) & {"group", "split"})
-        cost = f", and name the {' and the '.join(dropped)} with --role" if dropped else ""
-        fix = f"if these are classes too, add {option}{cost}"
+        cost = f", and name the {' and the '.join(dropped)} with " + Flag("role") if dropped else ""
+        fix = "if these are classes too, add " + option.advice + cost
         yield Finding("lost classes", f"no image is read for {listed(lost)}", fix, role="class")
 
 
 def _changes(before: Sequence[str], after: Sequence[str]) -> Iterator[Finding]:
     """Warnings on what a layout has gained and lost, so that it finds the chosen classes."""
     if added := [text for text in after[1:] if text not in before]:
-        cure = "if these are illustrations or masks, leave them out with --exclude"
+        cure = "if these are illustrations or masks, leave them out with " + Flag("exclude")
         yield Finding("other depth", f"the images {listed(added)} lie at another depth, but are read too", cure)
     for role in ("owner", "group"):
         if role in placeholders_in(before[0]) - placeholders_in(after[0]):
             text = f"the {role}s of the layout {before[0]} are dropped, because it misses some images"
-            yield Finding("lost role", text, f"to keep them, add --role {role}=FIELD", role=role)
+            yield Finding("lost role", text, "to keep them, add " + Flag("role", {role: "FIELD"}), role=role)

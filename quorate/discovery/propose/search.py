@@ -34,6 +34,7 @@ from quorate.discovery.propose.split_lists import with_lists
 from quorate.discovery.propose.tables import JSON_NAME, tables_among
 from quorate.discovery.reading import Reading
 from quorate.infra.terminal.formatting import listed
+from quorate.schemas.advice import Flag, advise, joined
 from quorate.schemas.errors import DataError
 from quorate.schemas.names import separator_variants
 
@@ -48,7 +49,11 @@ MOST_OTHERS = 3
 MOSTLY = 0.8
 """The share that makes a rule."""
 
-LAYOUT_HINT = "say where the classes are, e.g. --layout '{class}_*' or --role class=FIELD, or name a table of labels"
+LAYOUT_HINT = advise(
+    "say where the classes are, e.g. {} or {}, or name a table of labels",
+    Flag("layout", "{class}_*"),
+    Flag("role", {"class": "FIELD"}),
+)
 
 _UNLABELLED = re.compile(r"(un|not?[ _-]?)(label+(ed|s)?|sorted|classified|annotated)([ _-]?(images|data))?", re.I)
 """The name of a folder whose images have no class yet."""
@@ -229,7 +234,7 @@ def _without_classes(files: Files) -> DataError:
         if error := next(filter(None, (family.members[0][0].too_few_captions() for family in families)), None):
             return error
         message += f"; tables that were seen but not used: {listed(tables, 4)}"
-    return DataError(message, hint="; or ".join(filter(None, (text_files_hint(tree), LAYOUT_HINT))))
+    return DataError(message, hint=joined("; or ", filter(None, (text_files_hint(tree), LAYOUT_HINT))))
 
 
 def _names_groups(field: Field, tree: FileTree) -> bool:

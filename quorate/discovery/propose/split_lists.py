@@ -20,13 +20,14 @@ from quorate.discovery.propose.tables import without_side_files
 from quorate.discovery.reading import Reading
 from quorate.infra.disk.files import open_regular
 from quorate.infra.terminal.formatting import listed
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import DataError
 
 LIST_NAME = re.compile(rf"(.*/)?([^/]*[ _-])??({PART_NAME})([ _-]?(?:list|files|split)?\.(?:txt|lst|csv))", re.I)
 LOOSE_NAME = re.compile(rf"(.*[ _-])?(?i:{PART_NAME}(list|val)?)(?![a-z]).*")
 """The name of a list with further words, such as `trainCT_COVID.txt`. It may be no split, so it is only named."""
 
-CURE = "add --role split=PATTERN, with {split} in place of train or test"
+CURE = advise("add {}, with {split} in place of train or test", Flag("role", {"split": "PATTERN"}))
 
 DEPTH, MOST_OPENED, MOST_NAMED = 6, 200, 12
 """How deep lists are looked for, how many text files are opened for that, and how many unused lists are named."""

@@ -10,6 +10,7 @@ from quorate.orchestrator.experiment.privacy_rules import MAX_IN_FLIGHT
 from quorate.orchestrator.outcome.confidence_intervals import share_interval
 from quorate.orchestrator.outcome.ranking import ClassIntervals
 from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.schemas.advice import Flag
 from quorate.schemas.errors import PluginError
 from quorate.schemas.experiment import Experiment
 from quorate.schemas.from_events.evaluations import Evaluations
@@ -35,7 +36,7 @@ def experiment_for(wanted: Wanted, sites: Sequence[str], overrides: Iterable[str
     for name in (facts.method.name, facts.backbone.name):  # a name in a file must not import code
         if ":" in name and wanted.plugins is not None and name not in wanted.plugins:
             message = f"the adapter needs {shorten(name)}, which is not part of Quorate"
-            raise PluginError(message, hint=f"if you trust it: --plugin {shorten(name)}")
+            raise PluginError(message, hint="if you trust it: " + Flag("plugin", shorten(name)))
     values = facts.model_dump(mode="json", include={"method", "objective", "seed"}) | {
         "name": f"{facts.run[:40]}-evaluation",
         "sites": list(dict.fromkeys(sites)),

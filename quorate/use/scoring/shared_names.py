@@ -19,6 +19,7 @@ from quorate.orchestrator.experiment.starting_model import folder_of
 from quorate.orchestrator.storage._lineage import _journal_before
 from quorate.orchestrator.storage.journal import read_journal
 from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.advice import Flag, advise
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import ContinuedEvent, first
 from quorate.use.labelled.source import Labelled, model_names
@@ -219,7 +220,11 @@ def _on_unclear_labels(
 def _on_unused_options(asked: Mapping[str, str], models: Sequence[Opened]) -> Iterator[str]:
     pairs = [pair for pair in asked.items() if all(_has(model, name) for model in models for name in pair)]
     if names := sorted({name for old, new in pairs if old != new for name in (old, new)}):
-        yield f"both models have {listed(names, 5)}, so --rename changes only the images' labels, and no answers"
+        yield advise(
+            "both models have {}, so {} changes only the images' labels, and no answers",
+            listed(names, 5),
+            Flag("rename"),
+        )
 
 
 def _renamed(images: Images, renamed: Mapping[str, str]) -> Images:
