@@ -35,10 +35,10 @@ class Advice(str):
         """The text as a surface spells it."""
         return "".join(render(part, surface) for part in self.parts)
 
-    def __add__(self, other: str) -> "Advice":
+    def __add__(self, other: str) -> str:
         return Advice(self, other)
 
-    def __radd__(self, other: str) -> "Advice":
+    def __radd__(self, other: str) -> str:
         return Advice(other, self)
 
     def __format__(self, spec: str) -> str:
@@ -84,7 +84,7 @@ class Command(Advice):
         return surface.command(self.parts[0], self.parts[1:])
 
     @property
-    def quoted(self) -> Advice:
+    def quoted(self) -> str:
         """The command in backticks."""
         return Advice("`", self, "`")
 
@@ -163,7 +163,7 @@ def for_caller(text: str) -> str:
     return render(text, caller())
 
 
-def advise(sentence: str, *values: object) -> Advice:
+def advise(sentence: str, *values: object) -> str:
     """Put a value into each `{}` of a sentence, as in `advise("use {} or {}", Flag("root"), Flag("layout"))`.
 
     Pass the user's texts as values too, because they may contain braces. Raises ValueError if the numbers differ.

@@ -6,13 +6,14 @@ from typing import Any
 from quorate.infra import plugins
 from quorate.infra.formats.yaml_files import Document
 from quorate.schemas.advice import Flag, Wording, advise
+from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Evaluate, Experiment, Model
 from quorate.schemas.rounds import Rounds
 
 OTHER_NAMES = {"learning_rate": "lr", "batch_size": "batch", "local_epochs": "epochs", "num_rounds": "versions"}
 """What other libraries call our settings."""
-SECTIONS = {"rounds": Rounds, "model": Model, "evaluate": Evaluate}
+SECTIONS: dict[str, type[Frozen]] = {"rounds": Rounds, "model": Model, "evaluate": Evaluate}
 STEP_SETTINGS = {"lr", "batch", "epochs", "optimiser"}
 WITH_STEPS = "fedavg"
 """The method to suggest for these settings, if the run's own method takes no gradient steps."""
