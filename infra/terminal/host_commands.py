@@ -99,8 +99,16 @@ def spelled(text: object) -> str:
     return render(text if isinstance(text, str) else str(text), surface)
 
 
+class _HostContext(click.Context):
+    @property
+    def command_path(self) -> str:
+        """The command in the line `Usage:`."""
+        return render(super().command_path, _host)
+
+
 def spell_help(command: click.Command) -> None:
     """Give the help of a command and of its subcommands the host's commands. Docstrings cannot hold values."""
+    command.context_class = _HostContext
     command.help = command.help and render(command.help, _host)
     command.epilog = command.epilog and render(command.epilog, _host)
     for option in command.params:

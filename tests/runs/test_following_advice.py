@@ -224,4 +224,6 @@ def test_compose_names_the_command_that_lists_the_runs():
 
 
 def test_the_help_in_compose_names_the_commands_of_the_host():
-    assert "docker compose exec service quorate demo" in on_host("docker compose exec service quorate --help").stdout
+    start = "docker compose exec service quorate"
+    assert f"{start} demo" in on_host(f"{start} --help").stdout
+    assert f"Usage: {start} keys rotate" in on_host(f"{start} keys rotate --help").stdout
