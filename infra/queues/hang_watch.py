@@ -3,12 +3,17 @@
 A child sends *pulses* through a pipe while its task advances. A task hangs if they stop, or if it is not begun.
 """
 
+from __future__ import annotations
+
 import os
 import struct
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from multiprocessing.connection import Connection
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from billiard.connection import Connection
 
 HUNG_S = 15.0
 """Seconds for which a child may be overdue."""

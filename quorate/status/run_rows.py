@@ -131,7 +131,8 @@ def _submitted(spool: Spool, job: Job, to_do: list[Action]) -> Row:
     """A run as the spool knows it."""
     progress, ending = job.progress(), job.ending()
     known = progress.model_dump(include={"version", "versions", "last"}) if progress else {}
-    reason, remark = ending.error if ending else "", Command("watch", job.name)
+    reason = ending.error if ending else ""
+    remark: str = Command("watch", job.name)
     doing = ""
     if ending:
         status, remark = "failed" if reason else "finished", reason or "its result was removed"

@@ -7,6 +7,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import ssl
 import subprocess
 import sys
@@ -20,6 +21,7 @@ import redis
 import urllib3
 from playwright.sync_api import Browser, Page, expect
 
+from quorate.cli.key_holder import DEFAULT_FOLDER
 from quorate.infra.access.keyring import read_keyring
 from quorate.infra.access.permissions import inbox
 from quorate.infra.local.child_process import Child, wait_for
@@ -28,6 +30,7 @@ from quorate.infra.local.local_servers import weed
 from quorate.infra.runtime import connect
 from quorate.infra.settings import read
 from quorate.infra.site_access import read_environment
+from quorate.infra.sites._classes import TERMS, announce_terms
 from quorate.infra.sites.certificates import private_certificate
 from quorate.infra.sites.events import EVENTS
 from quorate.infra.sites.invitation import Invitation, read_invitation
@@ -35,11 +38,16 @@ from quorate.infra.sites.joining import CREDENTIALS, JOIN, NewKey, check_connect
 from quorate.infra.sites.status import site_statuses
 from quorate.infra.state_store.redis_state import client
 from quorate.orchestrator.privacy.key_holder import KeyHolder
+from quorate.orchestrator.service.spool import FOLDER, Spool
 from quorate.schemas.base import canonical
+from quorate.schemas.causes import Stop
 from quorate.schemas.errors import StoreUnavailable
+from quorate.schemas.events import KEY_HOLDER
 from quorate.schemas.experiment import Setting
+from quorate.schemas.site_terms import SiteTerms
 from quorate.workers.execution.site import machine_digest, site_secret
-from tests.stack.servers import eventually, needed, needs_haproxy, refusing_writes
+from tests.stack.processes import Process, sessions
+from tests.stack.servers import HANGS_S, eventually, needed, needs_haproxy, refusing_writes
 from tests.support.fork_server import run, start
 from tests.support.site_federation import ledger_of
 from tests.support.site_images import write_site_images
@@ -56,6 +64,15 @@ model: {backbone: {name: tiny}}
 method: {name: fedclip}
 secure_aggregation: true
 rounds: {versions: 2, in_flight: 2, quorum: 2, floor: 2}
+"""
+ENDLESS = """
+name: endless
+defaults: "0.38"
+sites: [north, south]
+model: tiny
+method: logistic
+secure_aggregation: true
+rounds: {versions: 1000, tolerance: 0, floor: 2}
 """
 
 
@@ -349,8 +366,8 @@ def test_check_knows_which_sites_exist_and_which_are_online(coordinator: Coordin
 
 
 def test_a_site_and_a_key_holder_outlast_a_coordinator_that_cannot_write(coordinator: Coordinator) -> None:
-    env, (north, keys, *_) = read_environment(coordinator.keys / "env"), coordinator.children
-    with refusing_writes(env["QUORATE_STATE"].replace("://", f"://:{env['QUORATE_REDIS_PASSWORD']}@")):
+    north, keys, *_ = coordinator.children
+    with refusing_writes(as_operator(coordinator)):
         for child in (north, keys):
             ready(child, "it cannot write to its disk")
         with pytest.raises(StoreUnavailable, match="cannot work now: it cannot write to its disk"):
@@ -399,3 +416,88 @@ def test_the_settings_name_the_public_address_and_the_invited_key_holder(coordin
         "site:keys",
     )
     assert "key-holder" not in (coordinator.keys / "pids").read_text()
+
+
+def test_site_list_and_check_know_an_enrolment_with_an_earlier_key_holder(coordinator: Coordinator) -> None:
+    url = as_operator(coordinator)
+    present = KeyHolder(coordinator.root / "keys" / DEFAULT_FOLDER).public_key()
+    (coordinator.root / "coordinator/enrolled.yaml").write_text(EXPERIMENT.replace("old]", "absent]"))
+    for key, is_told in ((present, False), ("0" * 64, True)):
+        announce_terms(url, "absent", SiteTerms(is_enrolled=True), key)
+        for command in ("site list", "check enrolled.yaml --verbose"):
+            assert ("quorate key-holder enrol absent" in coordinator.type(f"quorate {command}")) == is_told
+    with client(url) as state:
+        state.delete(inbox("absent", TERMS))
+
+
+def as_operator(coordinator: Coordinator) -> str:
+    env = read_environment(coordinator.keys / "env")
+    return env["QUORATE_STATE"].replace("://", f"://:{env['QUORATE_REDIS_PASSWORD']}@")
+
+
+def test_check_names_a_site_with_classes_in_a_run_on_captions(coordinator: Coordinator) -> None:
+    document = "{name: c, sites: [north, absent], objective: captions, method: cca, model: tiny, defaults: '0.38'}"
+    (coordinator.root / "coordinator/captions.yaml").write_text(document)
+    found = coordinator.type("quorate check captions.yaml")
+    assert "north cannot take part" in found and "absent cannot" not in found
+
+
+@pytest.fixture
+def south(coordinator: Coordinator, monkeypatch: pytest.MonkeyPatch) -> Child:
+    """A second site. It touches the file `heartbeat` for health checks."""
+    coordinator.type("quorate site invite south")
+    coordinator.hand_over("south.invitation", "south")
+    write_site_images(coordinator.root / "south/images", seed=2)
+    with monkeypatch.context() as patched:
+        patched.setenv("QUORATE_HEARTBEAT", str(coordinator.root / "south/heartbeat"))
+        child = coordinator.keep_running("quorate join south.invitation images", "south")
+    ready(child)
+    return child
+
+
+def submit_endless(coordinator: Coordinator, name: str) -> None:
+    """Return when masked `logistic` at north and south has made a version."""
+    (coordinator.root / "coordinator/endless.yaml").write_text(ENDLESS)
+    coordinator.type(f"quorate submit endless.yaml --name {name}")
+    job = Spool(coordinator.root / "coordinator" / FOLDER).job(name)
+    eventually(lambda: (progress := job.progress()) and progress.version, "the run has a version")
+
+
+def test_the_waits_for_a_removed_key_holder_and_for_a_site_that_hangs_and_is_removed_end(
+    coordinator: Coordinator, south: Child
+) -> None:
+    submit_endless(coordinator, "keyless")
+    with Process(south).frozen():  # so that no sum is being unmasked
+        eventually(lambda: "waiting for south" in coordinator.type("quorate runs"), "the run waits")
+        assert "run keyless needs this key holder" in coordinator.type("quorate site remove keys")
+        eventually(lambda: '"stopped"' in events_of(coordinator, "keyless"), "the run stops")
+    assert Stop.REMOVED.words(KEY_HOLDER) in " ".join(coordinator.type("quorate watch keyless").split())
+    assert "there is no key holder keys" in coordinator.type("quorate submit endless.yaml", status=2)
+    coordinator.children[1].stop()
+    coordinator.type("quorate site invite keys --key-holder")
+    coordinator.hand_over("keys.invitation", "keys")
+    (coordinator.root / "keys/shell.log").unlink()
+    ready(coordinator.keep_running("quorate join keys.invitation", "keys"), "is connected")
+    coordinator.children[1] = coordinator.children.pop()
+
+    submit_endless(coordinator, "hung")
+    for child in set(sessions()[south.process.pid]) - {south.process.pid}:
+        os.kill(child, signal.SIGSTOP)
+    eventually(lambda: coordinator.states()["south"]["state"] == "hung", "the site says that it hangs")
+    (heartbeat := coordinator.root / "south/heartbeat").unlink()
+    assert "restart" in coordinator.type("quorate join --health", "south", status=1)
+    shown = r"south \(its worker hangs\), at most \d+ h more.*to do at south: restart"
+    eventually(lambda: re.search(shown, " ".join(coordinator.type("quorate runs").split())), "the run says so")
+    os.killpg(south.process.pid, signal.SIGINT)
+    assert south.process.wait(HANGS_S) == 0 and not heartbeat.exists()
+
+    in_compose = "QUORATE_COMMANDS='*: docker compose exec service quorate {}' quorate site remove south"
+    said_then = coordinator.type(in_compose)
+    assert re.search("run hung waits for south.*: docker compose exec service quorate watch hung", said_then)
+    assert Stop.REMOVED.words("south") in " ".join(coordinator.type("quorate watch hung").split())
+    assert "to do at south" not in coordinator.type("quorate runs") + coordinator.type("quorate site list")
+    coordinator.type("quorate audit hung")
+
+
+def events_of(coordinator: Coordinator, run: str) -> str:
+    return Spool(coordinator.root / "coordinator" / FOLDER).job(run).events.read_text()

@@ -3,11 +3,13 @@
 import os
 from math import inf
 from multiprocessing import Pipe
+from types import SimpleNamespace
 
 import pytest
 
 from quorate.infra.queues import hang_watch
 from quorate.infra.queues.hang_watch import HUNG_S, HangWatch, pulse, read_pulses, send_pulses_to
+from quorate.workers.execution import heartbeat
 
 CHILD = 7
 
@@ -57,3 +59,15 @@ def test_a_child_is_not_held_up_by_a_parent_that_reads_no_pulses(monkeypatch):
         assert read_pulses(reader) == {os.getpid(): 3.0}
         pulse(inf)
         assert read_pulses(reader) == {os.getpid(): inf}
+
+
+@pytest.mark.parametrize(("is_stalled", "idle_s", "pulses"), [(False, 0, 1), (True, 0, 0), (False, 61, 0)])
+def test_a_task_sends_pulses_only_while_it_advances_and_says_when_it_ends(monkeypatch, is_stalled, idle_s, pulses):
+    sent = []
+    monkeypatch.setattr(heartbeat, "pulse", sent.append)
+    monkeypatch.setattr(heartbeat, "INTERVAL_S", 3600.0)
+    stall = SimpleNamespace(is_stalled=lambda: is_stalled, idle_s=idle_s)
+    task = SimpleNamespace(run="r", attempt_id="a", deadline_s=60)
+    with heartbeat.beating(SimpleNamespace(beat=lambda *_: None), task, stall):
+        pass
+    assert sent == [heartbeat.HEARTBEAT_S] * pulses + [inf]

@@ -44,6 +44,8 @@ class MadeUpContext:
             blobs=SimpleNamespace(put=do_nothing),
             bus=SimpleNamespace(backlog=do_nothing),
             report_lost=do_nothing,
+            removed_sites=world.removed_sites,
+            is_key_holder_removed=lambda: False,
         )
         self.checked_at = -inf
 

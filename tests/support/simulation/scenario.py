@@ -30,6 +30,7 @@ class Habits:
     away: tuple[float, float] = (inf, inf)  # from when until when it has no worker
     pending: tuple[float, float] = (inf, inf)  # from when until when its owner has not approved the run
     refuses_from: float = inf
+    removed_at: float = inf  # only after it has died
     repeats: float = 0.0  # the share of its answers that arrive twice
     fails: float = 0.0  # the share of its attempts that fail
     faulty: float = 0.0  # the share of its updates that the loop rejects
@@ -178,9 +179,9 @@ def _habit(random, name, begin):
     length = random.choice((5, 12, 30, 100))
     return {
         "slow": {"task_s": (1, 4, length, length)},
-        "away": {"away": (begin, begin + length)},
-        "dead": {"away": (begin, inf)},
-        "late": {"away": (0, length)},
+        "away": {"away": (begin, begin + length), "removed_at": inf},
+        "dead": {"away": (begin, inf), "removed_at": begin + length if length < 100 else inf},
+        "late": {"away": (0, length), "removed_at": inf},
         "refusing": {"refuses_from": begin},
         "pending": {"pending": (begin, begin + length)},
         "twice": {"repeats": 0.7},

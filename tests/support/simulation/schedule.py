@@ -5,7 +5,7 @@ from dataclasses import fields
 from random import Random
 
 from quorate.infra.timer_queue import TimerQueue
-from quorate.orchestrator.engine.core.actions import End, Fail, Replay
+from quorate.orchestrator.engine.core.actions import End, Fail, Replay, Wait, WaitCause
 from quorate.orchestrator.engine.core.decide import decide, rounds
 from quorate.orchestrator.engine.core.ledger import Ledger
 from quorate.orchestrator.engine.core.start import Start
@@ -87,6 +87,9 @@ class Schedule:
         loop = SimulatedLoop(self.world, self.audit, self._may_crash)
         while not isinstance(step := self._decide(loop.state), End):
             self.audit.check_step(step)
+            if isinstance(step, Wait) and step.cause is WaitCause.PAUSE:
+                paused = loop.state.paused_for(self.world.now())
+                require(not paused or paused - loop.state.removed, "the run pauses only for removed sites")
             if _takes_turn(loop.state) and self.random.random() < REPLAY_RATE:
                 self._check_replay(loop.state)
             loop.follow(step)

@@ -67,6 +67,12 @@ class World:
     def load(self, run):
         return "the store is never emptied"
 
+    def removed_sites(self):
+        return frozenset(site for site, habits in self.scenario.habits.items() if habits.removed_at <= self.now())
+
+    def notes(self, run, attempt_ids):
+        return {}
+
     def owner(self, claim):
         """The worker that holds the claim of a site, and for how long. The claim outlasts a dead one."""
         begin, end = self._claims[claim].away
