@@ -46,7 +46,7 @@ def actions_here(spool: Spool, settings: Settings) -> list[Action]:
     """Who has to do what for the coordinator of this folder. What cannot be read is left out."""
     signs = " and ".join(_signs_of_full_disk(spool, settings))
     disks = {COORDINATOR: f"{signs}, so runs cannot go on"} if signs else {}
-    return [*actions(dict(_troubles(spool)), _versions(settings), disks), *_failures(spool)]
+    return [*actions(dict(_troubles(spool, _removed_sites(settings))), _versions(settings), disks), *_failures(spool)]
 
 
 def _failures(spool: Spool) -> Iterator[Action]:
@@ -99,12 +99,24 @@ def _signs_of_full_disk(spool: Spool, settings: Settings) -> Iterator[str]:
             yield "Valkey refuses writes"
 
 
-def _troubles(spool: Spool) -> Iterator[tuple[str, dict[str, Trouble]]]:
+def _troubles(spool: Spool, removed: frozenset[str]) -> Iterator[tuple[str, dict[str, Trouble]]]:
+    """A run that has no loop does not know yet which sites were removed."""
     for job in spool.jobs():
         with suppress(QuorateError, OSError):
             if job.is_open() and not job.is_cancelled() and (progress := job.progress()):
                 waits = job.has_loop() or spool.service()  # a stopped coordinator waits for nobody
-                yield job.name, {site: t for site, t in progress.troubles.items() if waits or t.kind != "absence"}
+                troubles = {site: t for site, t in progress.troubles.items() if site not in removed}
+                yield job.name, {site: t for site, t in troubles.items() if waits or t.kind != "absence"}
+
+
+def _removed_sites(settings: Settings) -> frozenset[str]:
+    if not settings.keys:
+        return frozenset()
+    from quorate.infra.access.keyring import LiveKeyring  # noqa: PLC0415 (it loads the library for signatures)
+
+    with suppress(QuorateError):
+        return LiveKeyring(Path(settings.keys)).removed()
+    return frozenset()
 
 
 def _versions(settings: Settings) -> dict[str, str]:
