@@ -3,6 +3,7 @@
 import io
 import json
 import re
+import shutil
 import threading
 import time
 from contextlib import suppress
@@ -31,7 +32,7 @@ from quorate.orchestrator.privacy.key_holder_server import answer
 from quorate.orchestrator.run import execute
 from quorate.orchestrator.service import loop_process
 from quorate.orchestrator.service.loop_process import Feed
-from quorate.orchestrator.service.spool import Job, Spool, Submission
+from quorate.orchestrator.service.spool import Job, Service, Spool, Submission
 from quorate.orchestrator.storage import lease, outages
 from quorate.orchestrator.storage.waiting import save_waiting
 from quorate.schemas.errors import KeyHolderUnavailable
@@ -179,10 +180,33 @@ def test_a_site_whose_worker_hangs_is_asked_to_restart_and_the_wait_has_a_limit(
     assert ["to do at south: restart the site" in shown.lower() for shown in found.shown[1:]] == [True] * 3
 
 
-def test_site_remove_names_the_runs_of_the_site(ticking, monkeypatch):
+@pytest.fixture
+def without_redis(monkeypatch):
+    """`site remove` deletes only the keys, and the loop sees that."""
     users = SimpleNamespace(delete=lambda _: True)
     monkeypatch.setattr("quorate.cli.site.folder_and_users", lambda: (KeyFolder(Path("keys")), users))
     monkeypatch.setattr(TickingSites, "removed_sites", lambda _: LiveKeyring(Path("keys")).removed())
+
+
+@pytest.mark.parametrize("is_submitted", [False, True])
+def test_a_run_without_a_loop_is_named_by_site_remove_and_ends_when_it_gets_one(ticking, without_redis, is_submitted):
+    def kill():
+        raise Killed
+
+    ticking.troubles = [Crash("south", "train", 1)]
+    with suppress(Killed):
+        watched(ticking, experiment(**LOGISTIC), 30, kill)
+    if not is_submitted:
+        shutil.rmtree(Spool().folder)
+    with Spool().as_service(Service(bus="redis", max_runs=0)):
+        assert ("to do at south" in printed("runs")) == is_submitted
+        assert re.search("run r (waits for|includes) south", printed("site", "remove", "south"))
+        assert "to do at south" not in printed("runs")
+    report = execute(plan(experiment(**LOGISTIC)), ticking.runtime(), "r", lambda _: None).report
+    assert (report.status, report.version) == ("finished", 1) and "south" in report.reason
+
+
+def test_site_remove_names_the_runs_of_the_site(ticking, without_redis):
     for name, sites in {"queued": FOUR, "other": ("east", "north", "west")}.items():
         Spool().job(name).submit(Submission(experiment={"sites": sites}), is_first=True)
     ticking.troubles, said = [Crash("south", "train", 1)], []
