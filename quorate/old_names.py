@@ -6,6 +6,7 @@ def _now_in(module: str, names: str) -> dict[str, str]:
 
 
 RENAMED = {
+    "quorate.api.hints": _now_in("compat.hints", "REWORDED FOR_DATASETS for_python for_datasets"),
     "quorate.old_paths": _now_in("old_modules", "IN_OTHER_FOLDERS MOVED"),
     "quorate.infra.clock": {"K": "infra.timer_queue.V", **_now_in("infra.timer_queue", "TimerQueue V")},
     "quorate.data.encoding.tensor_cache": {"ActivationCache": "TensorCache"},

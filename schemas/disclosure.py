@@ -301,6 +301,23 @@ DISCLOSURES = (
     ),
     FILLED_FOLDS,
     Disclosure(
+        "how many of its training images have changed since each of its last runs, and whether the runs share any",
+        {"Description": "changes", "ImageChanges": "added removed altered validation is_disjoint"},
+        kind=Kind.NAMES,
+        when="never with `privacy` or a `min_count`",
+        is_sent=lambda experiment: not experiment.get("privacy"),
+        is_allowed=lambda policy: policy.min_count == 1,
+    ),
+    Disclosure(
+        "the classes of those changed images, and which of these classes have one in every fold",
+        {"ImageChanges": "classes altered_classes filled_folds"},
+        kind=Kind.PER_CLASS,
+        with_captions="",
+        when="never with `privacy`, a `min_count` or the policy `per_class: false`",
+        is_sent=lambda experiment: not experiment.get("privacy"),
+        is_allowed=lambda policy: policy.allows_all_counts,
+    ),
+    Disclosure(
         "the new names of renamed, merged or split classes",
         {"SplitChanges": "relabelled"},
         kind=Kind.NAMES,
@@ -423,7 +440,7 @@ DISCLOSURES = (
     ),
     Disclosure(
         "digests of its images, labels and split under a secret key, which show whether these differ in two runs",
-        {"Description": "digests", "Digests": "key_id images training validation"},
+        {"Description": "digests", "Digests": "key_id images training validation version"},
         kind=Kind.DIGESTS,
         when="unless the sites add the noise of `privacy`",
         is_sent=shows_exact_sums,
@@ -459,7 +476,7 @@ POOL_ONLY = {
     "ClientResult": "pooled_recalls",
     "Description": "split stacks client_classes",
     "SplitRecord": "keys is_complete keeps_groups had_folds folds labels",
-    "SplitChanges": "copied grouped",
+    "SplitChanges": "copied grouped shared",
 }
 """Fields that only a simulation fills."""
 

@@ -9,7 +9,7 @@ from typing import Annotated, Any, Literal, get_args
 
 from pydantic import BeforeValidator
 
-Release = Annotated[Literal["0.3", "0.4", "0.29", "0.31", "0.32", "0.36", "0.38"], BeforeValidator(str)]
+Release = Annotated[Literal["0.3", "0.4", "0.29", "0.31", "0.32", "0.36", "0.38", "0.39"], BeforeValidator(str)]
 """A release that has its own defaults. To YAML, 0.3 without quotes is a number, and so there is no release 0.30."""
 
 RELEASES: tuple[Release, ...] = get_args(get_args(Release)[0])
@@ -64,6 +64,8 @@ class Switches:
 
     suits_captions = Since("0.38")  # `init` writes `cca` for them, and the linear adapter has a learning rate for them
     tolerates_slow_tasks = Since("0.38")  # one of them earns no short task, and does not delay FedCLIP's end
+
+    pauses_before_exposure = Since("0.39")  # otherwise a run that newly singles a site out only warns
 
 
 def as_stored(experiment: Any) -> Any:

@@ -312,9 +312,13 @@ class ClosedEvent(Facts):
 
 
 class ExposedEvent(Facts):
-    """The sums so far single these sites out. It replaces the earlier events of its kind."""
+    """The sums so far single these sites out. It replaces the earlier events of its kind.
+
+    note: what changed images show although they single nobody out.
+    """
 
     exposures: tuple[Exposure, ...] = ()
+    note: str = ""
 
 
 class RefinedEvent(Problem):
@@ -391,9 +395,10 @@ class InvitedEvent(Facts):
 
 
 class PausedEvent(Problem):
-    """The run cannot reach its floor without these sites."""
+    """The run cannot go on without these sites. unagreed: it can if an operator agrees to single those out."""
 
     sites: tuple[str, ...] = ()
+    unagreed: tuple[str, ...] = ()
 
 
 class OfflineEvent(Facts):

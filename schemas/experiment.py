@@ -110,7 +110,7 @@ class Model(Frozen):
     inner_blocks: also encode statistics of three intermediate layers of the image tower, which keep the texture that
     the embedding has lost. `logistic` and FedCLIP's preset `narrow` use them, and so does `standardise`.
     standardise: an opening round averages the means and variances of the features, and the method then trains on
-    standardised ones. It is on with `defaults: "0.38"`, a published backbone and one class per image, for the methods
+    standardised ones. It is on with `defaults: "0.39"`, a published backbone and one class per image, for the methods
     that docs/methods.md names. It needs the aggregator `mean`, a lossless codec, and neither transforms nor privacy.
     zero_shot_for_visitors: the highest weight of zero-shot's logits in the model for new and held-out owners.
     The run lowers it to keep every class. Methods that train the tower, variants or personal models cannot use it.

@@ -16,20 +16,34 @@ MOST_NAMED, LONGEST_SENTENCE, MOST_SENTENCES = 5, 600, 16
 
 ADDING = (
     "after a masked run, adding a site exposes it: the coordinator can compare the sums with and without it, and work "
-    "out its part, such as its class counts, mean feature or clipped update. Tell its owner first"
+    "out its part, such as its class counts, mean feature or clipped update. Enough new images at the other sites "
+    "lessen that (docs/add-data.md). Tell its owner first"
 )
 REMOVING = (
     "if {site} was in a masked run, any further sum without it exposes {site}: the coordinator can compare the sums "
-    "with and without it, and work out its part, such as its class counts, mean feature or clipped update. Tell its "
-    "owner first"
+    "with and without it, and work out its part, such as its class counts, mean feature or clipped update. Enough new "
+    "images at the other sites lessen that (docs/add-data.md). Tell its owner first"
 )
 
 Case = Literal["constants", "projection", "first_update", "missed", "steady", "images", "weight", "classes", "unmasked"]
-Cause = Literal["weighting", "labels", "unconfirmed_classes"]
+Cause = Literal["weighting", "labels", "unconfirmed_classes", "folds", "few_images", "unconfirmed_changes"]
 Kind = Case | Cause
 
-CASE_OF_CAUSE: dict[Cause, Case] = {"weighting": "constants", "labels": "constants", "unconfirmed_classes": "classes"}
+CASE_OF_CAUSE: dict[Cause, Case] = {
+    "weighting": "constants",
+    "labels": "constants",
+    "unconfirmed_classes": "classes",
+    "folds": "classes",
+    "few_images": "images",
+    "unconfirmed_changes": "images",
+}
 """Programs rely on the list of cases. So a newer kind of exposure has the nearest of them, and a cause."""
+
+OF_CLASSES: tuple[Kind, ...] = ("classes", "unconfirmed_classes", "folds")
+"""The kinds that are about rare classes."""
+
+UNCERTAIN: tuple[Kind, ...] = ("unconfirmed_classes", "few_images", "unconfirmed_changes")
+"""With these kinds, a run may well be sound. So it only warns, and neither pauses nor fails."""
 
 _SENTENCES: dict[Kind, str] = {
     "constants": "comparing this run with {runs} singles out {who}, so the coordinator can work out {their} constants "
@@ -51,7 +65,16 @@ _SENTENCES: dict[Kind, str] = {
     "coordinator can estimate {their} mean feature",
     "unconfirmed_classes": "the run cannot check that three sites train on {classes}, because per_class: false or a "
     "min_count hides that; if fewer do, {where} can show a lone image of {who}",
+    "folds": "fewer than three sites have changed images of {classes} in every fold, so {where} can show single "
+    "images of {who}",
+    "few_images": "few images have changed since {runs}, so the difference of the sums reveals much about those at "
+    "{who}",
+    "unconfirmed_changes": "the images of {who} have changed since {runs}, and the run cannot check that the changes "
+    "hide each other, so the difference of the sums may show single images",
 }
+
+_EARLIER = "{runs} had already singled out {who}"
+"""The sentence for what earlier runs show without this one."""
 
 _BEFORE_NOISE: dict[Kind, str] = {
     "first_update": "comparing this run with {runs} singles out {who}, so the coordinator can estimate {their} clipped "
@@ -91,6 +114,9 @@ class Exposure(Frozen):
         default=False, exclude_if=operator.not_, description="it takes a private run whose coordinator adds the noise"
     )
     cause: Cause | None = Field(default=None, exclude_if=operator.not_, description="a special form of the case")
+    is_earlier: bool = Field(
+        default=False, exclude_if=operator.not_, description="earlier runs have revealed this already"
+    )
 
     @classmethod
     def of(cls, kind: Kind, sites: tuple[str, ...], runs: tuple[str, ...] = ()) -> Self:
@@ -105,6 +131,11 @@ class Exposure(Frozen):
         """The cause, or else the case."""
         return self.cause or self.case
 
+    @property
+    def is_certain_news(self) -> bool:
+        """Whether this very run singles the sites out, and not only may do so."""
+        return not self.is_earlier and self.kind not in UNCERTAIN
+
     def __str__(self) -> str:
         return self._sentence(self.sites)
 
@@ -116,6 +147,8 @@ class Exposure(Frozen):
 
     @property
     def _template(self) -> str:
+        if self.is_earlier and self.kind in ("constants", "first_update", "images"):
+            return _EARLIER
         usual = _SENTENCES[self.kind]
         return f"{_BEFORE_NOISE.get(self.kind, usual)}; {WITHOUT_NOISE}" if self.before_noise else usual
 
@@ -142,12 +175,14 @@ class Digests(Frozen):
 
     images: of all, whatever their split, file names and owners are. training: of those that it trains on.
     validation: of those that it validates with, if the method sums them too.
+    version: of its images with their names, parts and folds. Later runs say what has changed since this version.
     """
 
     key_id: str = Field(max_length=64)
     images: str = Field(max_length=64)
     training: str = Field(max_length=64)
     validation: str = Field(default="", max_length=64, exclude_if=operator.not_)
+    version: str = Field(default="", max_length=64, exclude_if=operator.not_)
 
 
 class Notice(Frozen):
@@ -162,12 +197,39 @@ class Notice(Frozen):
     foreseen: Sentences = ()
 
 
+def news(exposures: Iterable[Exposure]) -> list[Exposure]:
+    """Return those that earlier runs have not revealed."""
+    return [exposure for exposure in exposures if not exposure.is_earlier]
+
+
+def warnings(exposures: Iterable[Exposure]) -> list[str]:
+    """Return a sentence for each new exposure. The rare classes of all sites share one."""
+    groups: dict[object, list[Exposure]] = {}
+    for exposure in news(exposures):
+        key = (exposure.kind, exposure.runs, exposure.before_noise) if exposure.kind in OF_CLASSES else exposure
+        groups.setdefault(key, []).append(exposure)
+    return [str(_merged(group)) for group in groups.values()]
+
+
+def _merged(exposures: Sequence[Exposure]) -> Exposure:
+    sites = sorted({site for exposure in exposures for site in exposure.sites})
+    classes = sorted({name for exposure in exposures for name in exposure.classes})
+    return exposures[0].model_copy(update={"sites": tuple(sites), "classes": tuple(classes)})
+
+
+def about_earlier_runs(exposures: Iterable[Exposure]) -> str:
+    """Return one line on the sites that earlier runs have exposed; empty if there are none."""
+    sites = sorted({site for exposure in exposures if exposure.is_earlier for site in exposure.sites})
+    return f"earlier runs have already exposed {joined(sites, MOST_NAMED)}" if sites else ""
+
+
 def told_to(site: str, exposures: Iterable[Exposure]) -> tuple[str, ...]:
-    """Return the sentences of those exposures that concern a site."""
-    return tuple(dict.fromkeys(found.told_to(site) for found in exposures if site in found.sites))[:MOST_SENTENCES]
+    """Return the sentences of the new exposures that concern a site."""
+    concerning = (found for found in news(exposures) if site in found.sites)
+    return tuple(dict.fromkeys(found.told_to(site) for found in concerning))[:MOST_SENTENCES]
 
 
 def notices(exposures: Sequence[Exposure]) -> dict[str, Notice]:
-    """Return a notice for each site that is named."""
-    sites = sorted({site for exposure in exposures for site in exposure.sites})
+    """Return a notice for each site that is newly exposed."""
+    sites = sorted({site for exposure in news(exposures) for site in exposure.sites})
     return {site: Notice(exposures=told_to(site, exposures)) for site in sites}

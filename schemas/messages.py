@@ -14,6 +14,7 @@ from quorate.old_paths import keep_released_names
 from quorate.schemas import releases
 from quorate.schemas.base import WIRE, Frozen, Label, Name, Sha256, Shown, Wire, canonical, digest
 from quorate.schemas.exposure import Digests, Notice
+from quorate.schemas.image_changes import ChangesByVersion
 from quorate.schemas.privacy import Protection, SealedSeed
 from quorate.schemas.scores._doubt import Margins, PooledDoubt
 from quorate.schemas.scores._paired import BY_AUC, Asked, Paired
@@ -394,6 +395,7 @@ class Description(Frozen):
     same_members: as in the site's policy. digests: of a site's clients, unless the sites add noise.
     filled_folds: with masks and folds, the classes that each client has in all its folds. None if the site withholds
     them, and from workers before 0.39.
+    changes: how a site's images differ from those of its last runs. Empty with privacy or a `min_count`.
     """
 
     site: Name | None = None
@@ -418,6 +420,7 @@ class Description(Frozen):
     same_members: bool = Field(default=False, exclude_if=operator.not_)
     digests: Digests | None = Field(default=None, exclude_if=operator.not_)
     filled_folds: dict[Name, tuple[Label, ...]] | None = Field(default=None, exclude_if=lambda filled: filled is None)
+    changes: ChangesByVersion = Field(default={}, exclude_if=operator.not_)
 
 
 class Rejected(Frozen):

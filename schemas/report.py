@@ -178,6 +178,8 @@ class Report(Frozen):
     hold: Hold | None = Field(None, exclude_if=operator.not_, description="if the run waited after an early model")
     early: EarlyModel | None = Field(None, exclude_if=operator.not_, description="if this version is an early model")
     exposures: tuple[Exposure, ...] = Field((), exclude_if=operator.not_, description="whom masked sums single out")
+    new_images: str = Field("", exclude_if=operator.not_, description="what changed images show if they expose nobody")
+    refusals: dict[str, str] = Field({}, exclude_if=operator.not_, description="why sites took no part")
     why_waited: str = Field("", exclude_if=operator.not_, description="if secure aggregation made all sites wait")
     cross_validated: tuple[Name, ...] = Field(
         (),

@@ -50,7 +50,7 @@ def counts_for(clients: int, least: int = 1, *, spares_one: bool = True) -> dict
 class Rounds(Frozen):
     """When a round closes and which updates are aggregated (docs/rounds.md). Times are in seconds of the run's clock.
 
-    With `defaults: "0.38"`, the method replaces some of the defaults below; `quorate check FILE --verbose` shows yours.
+    With `defaults: "0.39"`, the method replaces some of the defaults below; `quorate check FILE --verbose` shows yours.
     Unset `in_flight`, `quorum` and `floor` then follow the number of owners. A round asks all of
     them. Its quorum is three quarters of them, and its floor is half, both rounded up. With `min_updates` and no
     `privacy`, the quorum spares at least one owner if the floor allows it. A site counts as one owner, so several
@@ -79,7 +79,7 @@ class Rounds(Frozen):
     clients_per_task: the most owners in one task. They share a variant and a site, and a worker may train them
     together. In a file with `device: cuda` the default is a quarter of in_flight, if the method trains them together.
     tolerance: end when the model has converged: the version with each live owner's last update has changed the model
-    by less than this. With `defaults: "0.38"`, `logistic` ends sooner beside a slow owner if it converges fast
+    by less than this. With `defaults: "0.39"`, `logistic` ends sooner beside a slow owner if it converges fast
     (docs/reference/how-logistic-works.md). For FedCLIP's preset `narrow`, it bounds the error on the training
     images instead. Methods other than this and `logistic` make all versions.
     min_updates: how often each live owner must contribute to the run. If set, a slow owner has ten deadlines for a
@@ -91,11 +91,11 @@ class Rounds(Frozen):
     long tasks. The deadline does not cut it short. An owner that has already missed a round gets only `grace_s`.
     restart: for `fedclip` and `lora`. The ready sites train an early model without a slow one, and the training starts
     anew when that site is ready. The versions then count from there. If false, `lora` waits for a site that is still
-    encoding, and `fedclip` continues with that site later. It is on with `defaults: "0.38"`, if the run can spare a
+    encoding, and `fedclip` continues with that site later. It is on with `defaults: "0.39"`, if the run can spare a
     site and has no `privacy`. With secure aggregation, it has no effect and gives a warning.
     short_tasks: an owner that would miss the grace period takes fewer local steps, but at least a fifth of them. It
     needs `keep_latest`, and rounds that can go on without an owner. Such runs have it with sites and
-    `defaults: "0.38"`.
+    `defaults: "0.39"`.
     """
 
     versions: int = Field(default=20, ge=0, le=99_999_999)

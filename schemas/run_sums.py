@@ -8,6 +8,7 @@ from pydantic import Field
 
 from quorate.schemas.base import Frozen, Name
 from quorate.schemas.exposure import Digests
+from quorate.schemas.image_changes import ChangesByVersion, ImageChanges
 
 
 class Member(Frozen):
@@ -16,6 +17,7 @@ class Member(Frozen):
     unrecorded: the labels that the run learns, but whose sums lack this owner, because it does not record them.
     The rest is of its whole site. classes: those with training images; None if they are unknown.
     may_lack_classes: the site has not said which of `classes` it has only outside its training images.
+    filled_folds: the classes that one of its owners has in all folds.
     same_members: as in its policy; None if only a journal tells of the run.
     """
 
@@ -25,6 +27,7 @@ class Member(Frozen):
     classes: tuple[str, ...] | None = None
     may_lack_classes: bool = Field(default=False, exclude_if=operator.not_)
     unrecorded: tuple[str, ...] = Field(default=(), exclude_if=operator.not_)
+    filled_folds: tuple[str, ...] = Field(default=(), exclude_if=operator.not_)
     digests: Digests | None = None
     same_members: bool | None = Field(default=None, exclude_if=lambda demands: demands is None)
 
@@ -34,6 +37,7 @@ class RunSums(Frozen):
 
     began: Unix seconds. first: the sums with which a training began. has_constants: these hold the owners' constants.
     is_private: the sums hold clipped updates, and the coordinator has added noise to them afterwards.
+    changes: by site, what it has said about the images that differ from those of earlier runs.
     """
 
     run: Name
@@ -44,6 +48,7 @@ class RunSums(Frozen):
     owners: dict[Name, Member] = {}
     sums: tuple[tuple[Name, ...], ...] = ()
     first: tuple[tuple[Name, ...], ...] = ()
+    changes: dict[Name, ChangesByVersion] = Field(default={}, exclude_if=operator.not_)
 
     @classmethod
     def before_sums(cls, run: str, experiment: Mapping[str, Any], *, has_constants: bool, began: float = 0.0) -> Self:
@@ -74,10 +79,51 @@ class RunSums(Frozen):
         return self.sites_of(owner for members in self.sums for owner in members)
 
     @property
+    def first_sites(self) -> frozenset[str]:
+        """The sites that were in a sum with which a training began."""
+        return self.sites_of(owner for members in self.first for owner in members)
+
+    @property
+    def has_folds(self) -> bool:
+        """Whether its sums can be taken apart by fold, as far as the sites have said."""
+        return any(member.filled_folds for member in self.owners.values())
+
+    @property
+    def sums_validation(self) -> bool:
+        """Whether the validation images have sums of their own."""
+        return any(member.digests and member.digests.validation for member in self.owners.values())
+
+    @property
     def is_weighted_by_images(self) -> bool:
         """Whether the owners count by their training images, and not all alike."""
         return any(member.weight > 1 for member in self.owners.values())
 
+    @property
+    def is_exact(self) -> bool:
+        """Whether the first sums hold the constants of whole sites. If owners take turns, they hold only some."""
+        owners = {owner for members in self.first for owner in members}
+        return self.has_constants and not self.sites_of(owners) & self.sites_of(self.owners.keys() - owners)
+
     def at(self, site: str) -> list[Member]:
         """Return the owners of a site."""
         return [member for member in self.owners.values() if member.site == site]
+
+    @property
+    def by_site(self) -> dict[str, list[Member]]:
+        """The owners of each site that was in any sum."""
+        members: dict[str, list[Member]] = {site: [] for site in sorted(self.sites)}
+        for member in self.owners.values():
+            members.get(member.site, []).append(member)
+        return members
+
+    def changes_since(self, other: "RunSums", site: str) -> ImageChanges | None:
+        """Return how a site's images differ from those in another run; None if it has not said so in either."""
+        ours = self._version(site)
+        theirs = other._version(site)
+        if stated := self.changes.get(site, {}).get(theirs):
+            return stated
+        later = other.changes.get(site, {}).get(ours)  # runs that overlap may begin in one order, and sum in the other
+        return later.reversed() if later else None
+
+    def _version(self, site: str) -> str:
+        return next((member.digests.version for member in self.at(site) if member.digests), "")

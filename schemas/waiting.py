@@ -1,6 +1,7 @@
 """The event that says for whom a run waits, who has to act, and how the wait can end."""
 
 import operator
+from collections.abc import Collection
 from math import ceil
 from typing import Literal
 
@@ -14,9 +15,12 @@ MOST_NAMED = 8
 KEY_HOLDER = "the key holder"
 """Its name among the sites and the stores for which a run waits."""
 
+COORDINATOR = "the coordinator"
+"""Its name among those who have to act. No site has a space in its name."""
+
 
 class Trouble(Facts):
-    """What keeps a site from working until a person acts. reason: of a refusal; for an absence, the way out.
+    """What keeps a site from working until a person acts. reason: of a refusal; otherwise the way out, if any.
 
     is_hung: the worker of an absent site runs, but a task hangs there.
     """
@@ -116,3 +120,10 @@ def way_out(run: str, version: int, first_version: int = 0) -> str:
         return f"`quorate finish {run}` ends the run with version {version} and its scores"
     model = f"whose early model is {run}@{version - 1}" if version > 1 else "which has no model yet"
     return f"`quorate cancel {run}` ends the run, {model}"
+
+
+def way_out_of_objection(run: str, unagreed: Collection[str]) -> str:
+    """How to end a pause before a first sum. unagreed: the sites that it would single out, if an operator may agree."""
+    if not unagreed:
+        return way_out(run, 0)
+    return f"`quorate agree {run} {' '.join(sorted(unagreed))}` accepts that, and `quorate cancel {run}` ends the run"

@@ -38,7 +38,7 @@ required:
 
 ```yaml
 name: images
-defaults: "0.38"
+defaults: "0.39"
 data: {name: folder, params: {root: images}, partition: {name: by_domain}}
 model: {backbone: google/siglip-base-patch16-224}
 method: {name: fedclip, params: {epochs: 5}}
@@ -53,7 +53,7 @@ rounds: {versions: 10}
 
 ## Defaults
 
-`quorate init` writes `defaults: "0.38"`, and then only what you decide: data, backbone, method and protection. Each key
+`quorate init` writes `defaults: "0.39"`, and then only what you decide: data, backbone, method and protection. Each key
 that you leave out gets the best value for the method, or else the *plain* default from the tables of keys below. So
 editing `method`, passing `--set method=fedclip` and running `init --method fedclip` give the same run.
 

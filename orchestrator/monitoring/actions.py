@@ -9,9 +9,10 @@ from quorate.infra.terminal.formatting import one_line
 from quorate.schemas import releases
 from quorate.schemas.advice import Command
 from quorate.schemas.events import KEY_HOLDER, Trouble
+from quorate.schemas.waiting import COORDINATOR as COORDINATOR  # noqa: PLC0414
 
-COORDINATOR, HERE = "the coordinator", "this site"
-"""Who may have to act, besides the sites. No site has a space in its name."""
+HERE = "this site"
+"""Who has to act, as a site's own commands say it."""
 
 RESTART = "restart the site, whose worker hangs"
 
@@ -53,6 +54,8 @@ def after_failure(run: str, reason: str) -> Action:
 
 
 def _cure(run: str, site: str, trouble: Trouble) -> Action:
+    if site == COORDINATOR:
+        return Action(trouble.kind, site, f"decide whether run {run} may single out a site: {trouble.reason}", run)
     party = "it" if site == KEY_HOLDER else "the site"
     start = RESTART if trouble.is_hung else f"start {party}"
     texts = {

@@ -7,7 +7,7 @@ asked is missing: it may never have been there.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -131,6 +131,11 @@ def sentences(missing: Iterable[Absence], warnings: Sequence[str] = ()) -> Itera
         yield f"{listed(names, MOST_NAMED)} {fate.replace('was not', 'were not') if names[1:] else fate}"
     if more := sum(map(len, list(by_fate.values())[MOST_SENTENCES:])):
         yield f"{counted(more, 'more owner')} missed versions or scores"
+
+
+def refusals(reasons: Mapping[str, str]) -> list[str]:
+    """A sentence for each site that has refused, or that the run has refused."""
+    return [f"{site} did not take part: {reason}" for site, reason in reasons.items()]
 
 
 def not_counting(names: Sequence[str]) -> str:

@@ -18,12 +18,14 @@ from quorate.schemas.advice import Command, Flag
 from quorate.schemas.decisions import MEMBER_GONE, NO_SECOND_SUM
 from quorate.schemas.errors import RunFailed
 from quorate.schemas.events import AcceptedEvent, AnsweredEvent, AskedEvent, ClosedEvent, Update, of_type
+from quorate.schemas.exposure import MOST_NAMED
 from quorate.schemas.from_events._questions import Answers
 from quorate.schemas.from_events._reliability import ReportedDoubt
 from quorate.schemas.from_events.evaluations import Evaluations
 from quorate.schemas.from_events.protection import why_all_wait
 from quorate.schemas.from_events.totals import Totals
 from quorate.schemas.from_events.visitors import VisitorsChoice
+from quorate.schemas.names import joined
 from quorate.schemas.privacy import PrivacySpent
 from quorate.schemas.report import Best, Report
 from quorate.schemas.run_records import Event, LedgerEntry
@@ -133,11 +135,13 @@ def _warnings(events: Iterable[Event], evaluations: Evaluations) -> Iterator[str
         match facts:
             case kinds.WarnedEvent():
                 yield facts.reason
+            case kinds.PausedEvent() if facts.unagreed:
+                yield f"the run paused before a sum that would single out {joined(facts.unagreed, MOST_NAMED)}"
             case kinds.PausedEvent():
                 yield f"the run paused: {facts.reason}"
             case kinds.FinishedEvent() if facts.reason in (MEMBER_GONE, NO_SECOND_SUM):
                 yield f"the run has ended early, because {facts.reason}"
-    yield from (f"{site} did not take part: {reason}" for site, reason in evaluations.refused.items())
+    yield from absences.refusals(evaluations.refused)
     yield from stored_folds.warnings(evaluations)
 
 
@@ -177,6 +181,8 @@ def build_report(run: str, events: list[Event], adapter_sha256: str | None) -> R
         **_traffic(totals),
         split_numbers=started.split_numbers,
         exposures=kinds.exposures_in(events),
+        new_images=kinds.first(reversed(events), kinds.ExposedEvent).note,
+        refusals=dict(totals.evaluations.refused),
         wasted_share=totals.wasted_share,
         mean_staleness=sum(lag * n for lag, n in lagged.items()) / lagged.total() if lagged else 0.0,
         ledger=ledger(events, totals),

@@ -2,5 +2,9 @@
 
 `budget` does the accounting. `mechanism` turns protected updates into a step of the model, and `masked_sum` removes
 their masks. `packing_rule` keeps the scale of an older form of sums. `key_holder` is the second party, which
-`key_holder_server` serves and `key_holder_client` calls. `exposures` finds the sites that the sums single out.
+`key_holder_server` serves and `key_holder_client` calls.
+
+`exposures` finds the sites that the sums single out, in the records that `sum_records` makes. It applies `sum_rules` to
+each sum, and `weightings` to sums of the same members. `comparison` compares runs: exactly with `isolation`, and by the
+changed images with `differences`.
 """

@@ -4,8 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Self
 
-from quorate.infra import settings
-from quorate.infra.runtime import connect_blobs
+from quorate.api.agreeing import stored_sums
 from quorate.infra.site_access import keyed_settings
 from quorate.infra.sites._classes import announced, announced_terms
 from quorate.infra.sites.status import site_statuses
@@ -14,7 +13,8 @@ from quorate.orchestrator.experiment.constant_rules import sums_constants, weigh
 from quorate.orchestrator.experiment.plan import Plan
 from quorate.orchestrator.privacy import exposures
 from quorate.orchestrator.storage import sum_members
-from quorate.schemas.errors import BlobError, SettingsError
+from quorate.schemas import exposure
+from quorate.schemas.advice import Command, advise
 from quorate.schemas.names import unknown_names
 from quorate.schemas.run_sums import Member, RunSums
 
@@ -37,33 +37,57 @@ class Forecast:
         """Ask the stores. Returns None for a run whose sums are not compared."""
         if not (plan.versions and sum_members.is_kept(plan.experiment.model_dump())):
             return None
-        keyed, sites = keyed_settings(), plan.experiment.sites or ()
-        try:
-            records = sum_members.read_all(connect_blobs(keyed or settings.read()))
-        except (BlobError, SettingsError):
-            records = None
+        keyed = keyed_settings()
+        sites = plan.experiment.sites or ()
+        records = stored_sums()
         if keyed is None:
             return cls(plan, records)
         demanding = [site for site, terms in announced_terms(keyed, sites).items() if terms.same_members]
-        offline = [status.name for status in site_statuses(keyed) if status.name in sites and status.state == "offline"]
+        away = (status.name for status in site_statuses(keyed) if status.state in ("offline", "hung"))
+        offline = [site for site in away if site in sites]
         return cls(plan, records, announced(keyed, sites), demanding, offline)
 
     def warnings(self, run: str = "") -> Iterator[str]:
-        """Yield a sentence for each exposure. run: its name, if it may have made sums already."""
+        """Yield a sentence for each new exposure. run: its name, if it may have made sums already."""
         if self.records is None and self.plan.experiment.secure_aggregation:
             yield "the store cannot be read from here, so only the run can tell whom it exposes beside earlier runs"
-        others = [record for record in self.records or () if record.run != run]
         sites = set(self.plan.experiment.sites or ())
         planned = self._with_sum_of(sites, run)
-        found, avoidable = exposures.find(planned, others), exposures.avoidable(planned, others)
-        for exposure in found:
-            refusing = [site for site in exposure.sites if site in self.demanding and exposure in avoidable]
-            yield f"{exposure}" + "".join(f"; {site} has policy.same_members, and will refuse" for site in refusing)
+        others = self._others(run)
+        found = exposures.find(planned, others)
+        yield from exposure.warnings(found)
+        avoidable = {site for one in exposures.avoidable(planned, others) for site in one.sites}
+        for site in sorted(avoidable.intersection(self.demanding)):
+            yield f"{site} has policy.same_members, and will refuse this run"
         online = sites.difference(self.offline)
         if not self.demanding and self.plan.experiment.rounds.floor <= len(online) < len(sites):
-            for exposure in exposures.find(self._with_sum_of(online, run), others):
-                if exposure not in found:
-                    yield f"if the run begins without {listed(sorted(self.offline))}, {exposure}"
+            further = (one for one in exposures.find(self._with_sum_of(online, run), others) if one not in found)
+            for sentence in exposure.warnings(further):
+                yield f"if the run begins without {listed(sorted(self.offline))}, {sentence}"
+
+    def notes(self, run: str = "", agreed: Collection[str] = ()) -> Iterator[str]:
+        """Yield what the run does about the warnings, and a line on earlier exposures. agreed: as in `submit`."""
+        planned = self._with_sum_of(set(self.plan.experiment.sites or ()), run)
+        others = self._others(run)
+        found = exposures.find(planned, others)
+        news = exposure.news(found)
+        if any(one.runs and one.kind in ("constants", "first_update") for one in news):
+            yield "this assumes that no images have changed; enough new ones can hide a site (docs/add-data.md)"
+        unintended = exposures.unintended(planned, others) if self._may_pause(run) else ()
+        if unagreed := sorted({site for one in unintended for site in one.sites}.difference(agreed, self.demanding)):
+            command = Command("agree", run or "RUN", *unagreed)
+            yield advise("the run pauses before such a sum, until you type {}", command.quoted)
+        elif news and run and not unintended:
+            yield advise("to prevent further sums, type {}", Command("cancel", run).quoted)
+        if earlier := exposure.about_earlier_runs(found):
+            yield earlier
+
+    def _may_pause(self, run: str) -> bool:
+        has_summed = any(record.run == run for record in self.records or ())
+        return self.plan.experiment.switches.pauses_before_exposure and not has_summed
+
+    def _others(self, run: str) -> list[RunSums]:
+        return [record for record in self.records or () if record.run != run]
 
     def _with_sum_of(self, sites: set[str], run: str) -> RunSums:
         """The record after one more sum. Unless an earlier run had all of its sites, a new site counts as one owner."""

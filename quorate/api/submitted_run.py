@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from quorate.api.agreeing import check_agreement, stored_sums
 from quorate.api.result import Result
 from quorate.infra import settings
 from quorate.infra.site_access import coordinator_settings, keyed_settings
@@ -16,6 +17,7 @@ from quorate.orchestrator.service.follower import POLL_S, Follower, ending_of
 from quorate.orchestrator.service.overview import actions_here, obstacle
 from quorate.orchestrator.storage import run_folder
 from quorate.orchestrator.storage.journal import read_short_names
+from quorate.schemas.advice import Command
 from quorate.schemas.errors import AggregationError, Cancelled, ConfigError, QuorumError, RunFailed
 from quorate.schemas.from_events.short_names import shortened
 from quorate.schemas.report import Report
@@ -52,7 +54,8 @@ class SubmittedRun:
         self._job = self._spool.job(self.name)
         self._folder = (run_folder.FOLDER / self.name).absolute()
         if not self._job.exists():
-            raise ConfigError(f"no run {self.name!r} was submitted in this folder", hint="quorate runs lists all runs")
+            hint = Command("runs") + " lists all runs"
+            raise ConfigError(f"no run {self.name!r} was submitted in this folder", hint=hint)
 
     def __repr__(self) -> str:
         progress = self._job.progress()
@@ -113,6 +116,14 @@ class SubmittedRun:
         with settings.using(coordinator_settings()):
             ending = Follower(self._spool, self._job, stderr(), verbose=verbose, actions=self._actions).follow()
         return self._result(ending)
+
+    def agree(self, *sites: str) -> None:
+        """Let the run single these sites out, as `quorate agree` does. Raises ConfigError."""
+        if self.has_ended:
+            raise ConfigError(f"run {self.name} has already ended", hint="submit it again with agree=[...]")
+        with settings.using(coordinator_settings()):
+            check_agreement(sites, self._job.sites(), stored_sums())
+        self._job.agree(sites)
 
     def cancel(self) -> None:
         """Ask the run to stop, as `quorate cancel` does. Its last version stays. Does nothing if it has ended."""

@@ -3,15 +3,18 @@
 Imports torch only when an experiment is handed over.
 """
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from quorate.api.agreeing import check_agreement
 from quorate.api.findings import Findings
 from quorate.api.site_checks import checked_sites
 from quorate.infra import settings
 from quorate.infra.terminal.formatting import print_note, print_warning
 from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.service.spool import Job, Service, Spool
+from quorate.schemas.advice import Command, Either, advise
 from quorate.schemas.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -33,12 +36,18 @@ def running_service(spool: Spool) -> Service:
     """Return the service of a spool. Raises ConfigError if it does not run."""
     service = spool.service()
     if service is None:
-        raise ConfigError("no service runs in this folder", hint="start `quorate up` or `quorate service` here")
+        hint = advise("start {} here", Either(Command("up").quoted, Command("service").quoted))
+        raise ConfigError("no service runs in this folder", hint=hint)
     return service
 
 
-def hand_over(spool: Spool, service: Service, resolved: Resolved, name: str | None) -> HandedOver:
-    """Check an experiment, print its notes and warnings, and submit it. Raises ConfigError, DataError."""
+def hand_over(
+    spool: Spool, service: Service, resolved: Resolved, name: str | None, agree: Collection[str] = ()
+) -> HandedOver:
+    """Check an experiment, print its notes and warnings, and submit it. Raises ConfigError, DataError.
+
+    agree: the sites that the run may single out.
+    """
     from quorate.api.exposure_forecast import Forecast  # noqa: PLC0415
     from quorate.orchestrator.service import submission  # noqa: PLC0415
 
@@ -50,10 +59,15 @@ def hand_over(spool: Spool, service: Service, resolved: Resolved, name: str | No
     for warning in warnings:
         print_warning(warning)
     forecast = Forecast.read(plan)
+    check_agreement(agree, plan.experiment.sites or (), forecast.records if forecast else ())
     job, outcome = submission.submit(spool, plan, name, service)
+    job.agree(agree)
     resolved.announce()
     exposures = list(forecast.warnings(job.name)) if forecast else []
-    _warn_of_exposures(exposures, job)
+    for warning in exposures:
+        print_warning(warning)
+    for note in forecast.notes(job.name, job.agreed()) if forecast else ():
+        print_note(note)
     if job.progress():
         print_note(KEEPS_LABELS)
     return HandedOver(job, outcome, (*warnings, *resolved.warnings, *exposures))
@@ -86,10 +100,3 @@ def _warnings(plan: "Plan", findings: Findings) -> list[str]:
         *submission_warnings(plan, settings.read()),
         *findings.warnings,
     ]
-
-
-def _warn_of_exposures(warnings: list[str], job: Job) -> None:
-    for warning in warnings:
-        print_warning(warning)
-    if warnings:
-        print_note(f"to prevent further sums, type `quorate cancel {job.name}`; `quorate check FILE` warns of this too")

@@ -108,8 +108,8 @@ def init(
     method: such as "fedclip". backbone: "OWNER/NAME" on the hub, open_clip's "MODEL:TAG", or "small" for icons.
     public: a folder of unlabelled images of no owner, for "fedmd", "feddf" and "perada".
     test: a folder or a table with one [central test set](../data.md#one-test-set-for-all) for all owners.
-    defaults: "0.38" gives what `quorate init` writes, and "0.4" spells the settings out. epsilon: a privacy budget,
-    which implies "0.38". verbose: print what was found on stderr. fields: list them too. Raises DataError, ConfigError.
+    defaults: "0.39" gives what `quorate init` writes, and "0.4" spells the settings out. epsilon: a privacy budget,
+    which implies "0.39". verbose: print what was found on stderr. fields: list them too. Raises DataError, ConfigError.
     """
     logs.set_up_library()
     from quorate.api.central_test import named_test  # noqa: PLC0415

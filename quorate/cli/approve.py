@@ -1,5 +1,6 @@
 """`quorate approve`: the owner of a site reads experiments, and approves or refuses them. Never imports torch."""
 
+import sys
 import textwrap
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -12,8 +13,10 @@ from quorate.cli.options import SITE
 from quorate.infra import settings
 from quorate.infra.plugins import about
 from quorate.infra.terminal import formatting
-from quorate.infra.terminal.formatting import ago, listed, one_line, print_lines, print_warning
+from quorate.infra.terminal.formatting import ago, echo, listed, one_line, print_lines, print_warning
+from quorate.schemas.advice import Command, Either, Flag
 from quorate.schemas.disclosure import disclosures
+from quorate.schemas.earlier_defaults import PLAIN_DEFAULTS
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.policy import Policy
@@ -22,6 +25,7 @@ from quorate.schemas.site_records import ApprovalRequest
 from quorate.workers.governance import _exposure
 from quorate.workers.governance.approvals import SHOWN, Approvals, terms_of
 from quorate.workers.governance.ledger import Ledger
+from quorate.workers.governance.refusal_cost import refusal_cost
 from quorate.workers.governance.site_file import SITE_FILE, read_site_file
 from quorate.workers.governance.summary import summary
 
@@ -31,7 +35,7 @@ if TYPE_CHECKING:
 
 @click.command()
 @click.argument("experiment", metavar="[RUN|HASH]", required=False)
-@click.option("--yes", is_flag=True, help="Approve without asking.")
+@click.option("--yes", is_flag=True, help="Approve or refuse without asking.")
 @click.option("--refuse", is_flag=True, help="Take no part. The coordinator is told, and stops waiting.")
 @click.option("--revoke", is_flag=True, help="Take an approval or a refusal back.")
 @SITE
@@ -49,8 +53,10 @@ def approve(experiment: str | None, yes: bool, revoke: bool, site: Path | None, 
     approvals = Approvals(here.private)
     if experiment is None:
         if yes or revoke or refuse:
-            raise ConfigError("name the experiment by its run or its hash", hint="quorate approve lists them")
+            raise ConfigError("name the experiment by its run or its hash", hint=Command("approve") + " lists them")
         _print_list(approvals, is_required=here.policy.approve)
+        if any(_state(approvals, sha256, one.experiment) == "waits" for sha256, one in approvals.requests().items()):
+            _warn_of_refusing(here.private)
         return
     sha256, request = _find(approvals.requests(), experiment, here.private)
     if revoke:
@@ -60,8 +66,7 @@ def approve(experiment: str | None, yes: bool, revoke: bool, site: Path | None, 
             click.echo("this site asks for no approval, so it works for the experiment; to stop that, use --refuse")
         return
     if refuse:
-        approvals.refuse(sha256)
-        click.echo(f"refused {sha256[:SHOWN]}: the coordinator is told when its run next asks this site")
+        _refuse(approvals, sha256, refusal_cost(here.private), is_sure=yes)
         return
     _print_summary(request, here)
     _print_experiment(request, here.policy)
@@ -70,11 +75,29 @@ def approve(experiment: str | None, yes: bool, revoke: bool, site: Path | None, 
         click.echo()
         _print_summary(request, here)
     _warn_of_weak_units(request.experiment, site or SITE_FILE)
+    if not yes:
+        _warn_of_refusing(here.private)
     if yes or _is_confirmed(sha256):
         approvals.approve(sha256)
         click.echo(f"approved {sha256[:SHOWN]}: the site works for it from the next task on")
     else:
-        click.echo(f"nothing has changed; to say no, type: quorate approve {sha256[:SHOWN]} --refuse")
+        echo("nothing has changed; to say no, type: " + Command("approve", sha256[:SHOWN], Flag("refuse")))
+
+
+def _warn_of_refusing(private: Path) -> None:
+    if cost := refusal_cost(private):
+        print_warning(cost)
+
+
+def _refuse(approvals: Approvals, sha256: str, cost: str, *, is_sure: bool) -> None:
+    """A person is asked once more if the refusal has a cost. A script is only warned."""
+    if cost:
+        print_warning(cost)
+    if cost and not is_sure and sys.stdin.isatty() and not click.confirm("Refuse anyway?"):
+        click.echo("nothing has changed")
+        return
+    approvals.refuse(sha256)
+    click.echo(f"refused {sha256[:SHOWN]}: the coordinator is told when its run next asks this site")
 
 
 def _print_list(approvals: Approvals, *, is_required: bool) -> None:
@@ -88,7 +111,8 @@ def _print_list(approvals: Approvals, *, is_required: bool) -> None:
     if not is_required:
         click.echo("this site asks for no approval: set `policy: {approve: true}` in site.yaml")
     elif any("waits" in row for row in rows):
-        click.echo("`quorate approve RUN` or `quorate approve HASH` shows an experiment, and asks you")
+        ways = Either(Command("approve", "RUN").quoted, Command("approve", "HASH").quoted)
+        echo(ways + " shows an experiment, and asks you")
     else:
         click.echo("no experiment waits")
 
@@ -109,7 +133,8 @@ def _find(requests: Mapping[str, ApprovalRequest], name: str, private: Path) -> 
         asked = {record.experiment for record in Ledger(private).records(lambda _: None) if record.run == name}
         found = [sha256 for sha256, request in requests.items() if request.run == name or sha256 in asked]
     if not found:
-        raise ConfigError(f"no experiment here has the hash or the run {name!r}", hint="quorate approve lists them")
+        hint = Command("approve") + " lists them"
+        raise ConfigError(f"no experiment here has the hash or the run {name!r}", hint=hint)
     if len(found) > 1:
         hashes = listed([sha256[:SHOWN] for sha256 in found])
         raise ConfigError(f"{name!r} stands for several experiments", hint=f"name one by its hash: {hashes}")
@@ -124,6 +149,8 @@ def _print_summary(request: ApprovalRequest, site: SiteData) -> None:
 def _print_experiment(request: ApprovalRequest, policy: Policy) -> None:
     terms, console = terms_of(request.experiment), formatting.stdout()
     set_keys = {key: value for key, value in terms.items() if value not in (None, [])}
+    if set_keys.get("defaults") == PLAIN_DEFAULTS:  # a task spells out the values of any newer defaults
+        del set_keys["defaults"]
     print_lines(console, yaml.safe_dump(set_keys, sort_keys=False, allow_unicode=True, default_flow_style=None))
     experiment = request.experiment
     lines = [
@@ -134,7 +161,7 @@ def _print_experiment(request: ApprovalRequest, policy: Policy) -> None:
     ]
     print_lines(console, "\n".join(lines), wrap=True)
     for item in disclosures(terms, policy):
-        click.echo(textwrap.fill(str(item), console.width, initial_indent="- ", subsequent_indent="  "))
+        echo(textwrap.fill(str(item), console.width, initial_indent="- ", subsequent_indent="  "))
 
 
 def _print_updates(experiment: Experiment, site: Path, policy: Policy) -> None:
@@ -143,7 +170,7 @@ def _print_updates(experiment: Experiment, site: Path, policy: Policy) -> None:
     sends = next((p.facts.get("sends") for p in about("quorate.learning.methods") if p.name == name), None)
     print_lines(console, f"The updates of {name}. {sends or 'The method does not say what they hold.'}", wrap=True)
     for line in _exposure_of(experiment, site, policy):
-        click.echo(textwrap.fill(line, console.width, initial_indent="- ", subsequent_indent="  "))
+        echo(textwrap.fill(line, console.width, initial_indent="- ", subsequent_indent="  "))
 
 
 def _exposure_of(experiment: Experiment, site: Path, policy: Policy) -> Iterator[str]:

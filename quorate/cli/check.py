@@ -110,6 +110,8 @@ def _check_experiment(
     check_sites(experiment, findings, is_new_run=True)
     if forecast := Forecast.read(plan):
         findings.warnings[:0] = forecast.warnings()
+        for note in forecast.notes():
+            findings.add_fact(note, is_main=True)
     add_adjustments(resolved, findings)
     return document, "submit" if experiment.sites and Spool().service() else "run"
 

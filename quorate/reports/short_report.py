@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from quorate.infra.terminal.formatting import ago, counted, duration, listed, percent, plain, wrapped
-from quorate.orchestrator.outcome import overall, private_scores, reviews, untested
+from quorate.orchestrator.outcome import absences, overall, private_scores, reviews, untested
 from quorate.orchestrator.outcome._sentences import (
     MOST_NAMED,
     TOO_FEW,
@@ -23,6 +23,7 @@ from quorate.reports import _sections, retrieval
 from quorate.reports._tables import COLUMNS, WITHIN_OWNERS
 from quorate.reports.next_steps import has_untrained_shared
 from quorate.reports.screen import HEIGHT, Step, screen
+from quorate.schemas import exposure
 from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.events import COARSE_NUMBERS, WaitingEvent, exposures_in
 from quorate.schemas.from_events.evaluations import EarlyStart
@@ -41,7 +42,7 @@ _UNCLEAR = "unclear"
 _LONGEST_LIST = 80
 """Characters of a list of owners with their accuracies. Of a longer one, only the lowest and the highest are named."""
 _MOST_EXPOSURES = 5
-"""So many are shown beside the first other worry, even if they do not fit the screen."""
+"""So many refusals and exposures are shown beside the first other worry, even if they do not fit the screen."""
 _NO_AUC = "The AUC needs scores per class, which evaluate.per_class or the sites' policies withhold."
 
 
@@ -52,7 +53,8 @@ def lines(report: Report, steps: Sequence[Step], width: int, facts: Sequence[str
         head += ["", *retrieval.short_table(report.retrieval.main, COLUMNS[_scored_with(report, method)])]
     joining = [*_questions(report, method), *(line for text in _legend(report) for line in wrapped(text, width, "  "))]
     doubts, more = worries(report), Command("report", report.run, Flag("verbose"))
-    kept = min(len(report.exposures), _MOST_EXPOSURES) + len(_about_last_bits(report)) + 1
+    grave = len(report.refusals) + len(exposure.warnings(report.exposures))
+    kept = min(grave, _MOST_EXPOSURES) + len(_about_last_bits(report)) + 1
     whole = screen([head, joining], doubts, steps, width, more, kept=kept)
     if len(whole) > HEIGHT and (report.retrieval or any(_over_all_images(report))):  # they replace the second step
         return screen([head, joining], doubts, steps[:1], width, more, kept=kept)
@@ -174,7 +176,7 @@ def so_far(
         said += [f"{run.waiting.way_out}."] if run.waiting.way_out else []
     if run.waiting and run.waiting.meanwhile:
         said.append(_sentence(run.waiting.meanwhile))
-    said += [f"Watch out: {exposure}." for exposure in exposures_in(events)]
+    said += [f"Watch out: {sentence}." for sentence in exposure.warnings(exposures_in(events))]
     return said + ([f"Its last event was {ago(run.last)}."] if run.last else [])
 
 
@@ -190,15 +192,15 @@ def waiting_for(waiting: WaitingEvent) -> str:
 
 
 def worries(report: Report) -> list[str]:
-    """What may be wrong: first with the scores, then with the run, which often explains the faults of the model."""
+    """What may be wrong: refusals and exposures, then the scores, then the run, which often explains the rest."""
     said = {
         section.key: [s for s in section.sentences if not isinstance(s, Answer | Detail)]
         for section in _sections.sections(report)
     }
     keys = ("exposed", "early", "review", "missing", "trust", "untested", "private")
-    last_bits = _about_last_bits(report)
-    first = [*last_bits, *(sentence for key in keys for sentence in said.pop(key, []))]
-    first += (warning for warning in report.warnings if warning not in last_bits)
+    gravest = [*absences.refusals(report.refusals), *_about_last_bits(report)]
+    first = [*gravest, *(sentence for key in keys for sentence in said.pop(key, []))]
+    first += (warning for warning in report.warnings if warning not in gravest)
     if skipped := sum(report.skipped.values()):
         first.append(f"left out {counted(skipped, 'file')} that cannot be read as images")
     return [*first, *(sentence for sentences in said.values() for sentence in sentences)]

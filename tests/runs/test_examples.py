@@ -1,11 +1,8 @@
 """Every code block of the documentation runs, or says why not. CONTRIBUTING.md explains the comments above blocks."""
 
 import json
-import os
 import re
-import shlex
 import shutil
-import subprocess
 import sys
 import textwrap
 from collections.abc import Iterator
@@ -14,20 +11,17 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from click.testing import CliRunner
 
-from quorate.cli.app import quorate
 from quorate.infra.formats.yaml_files import Document
 from quorate.orchestrator.experiment import loader
 from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.loader import resolve_document
 from quorate.schemas.base import Choice
 from quorate.schemas.experiment import Data
+from tests.support.page_examples import FENCE, ROOT, type_line
 
-ROOT = Path(__file__).parents[2]
 TUTORIAL = ROOT / "docs/tutorial.md"  # tests/stack/test_tutorial.py types it
 PAGES = sorted({*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("experiments/*.ipynb")} - {TUTORIAL})
-FENCE = re.compile(r"^(?: *<!-- ([^\n]*) -->\n)? *```([^\n]*)\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
 FIRST_PAGES = ("README.md", "first-steps.md")
 WITHOUT_BASELINE = ("add-data.md", "first_steps.ipynb", "predict.md", "python.md")
 """Their examples read nothing of the models that each owner fits alone, which take half of a short run."""
@@ -67,23 +61,6 @@ def follow(page: Path) -> None:
             assert (comment, language) == ("", "sh"), f"say why this is not run: {text}"
             for line in text.replace("\\\n", "").splitlines():
                 type_line(line)
-
-
-def type_line(line: str) -> None:
-    """Run a command; `quorate` in this process, which has loaded torch already."""
-    words, env = shlex.split(line, comments=True), {}
-    while words and re.match(r"[A-Z_0-9]+=", words[0]):
-        env.update([words.pop(0).split("=", 1)])
-    match words:
-        case ["quorate", *arguments]:
-            done = CliRunner().invoke(quorate, arguments, env=env, catch_exceptions=False)
-            assert done.exit_code == 0, f"{line}\n{done.output}"
-        case ["python", *arguments]:
-            subprocess.run([sys.executable, *arguments], env=os.environ | env, check=True)
-        case ["cp" | "mkdir" | "mv" | "rm" | "head" | "cat" | "ls", *_]:
-            subprocess.run(["sh", "-c", line], check=True)
-        case _:
-            assert not words, f"say why this is not run: {line}"
 
 
 def shortened(document: Document, folder: Path) -> Resolved:

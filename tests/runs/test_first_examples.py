@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import quorate
-from tests.runs.test_examples import FENCE, ROOT, type_line
+from tests.support.page_examples import FENCE, ROOT, type_line
 
 pytestmark = pytest.mark.slow
 NOISE = 1.5

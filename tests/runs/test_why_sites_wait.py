@@ -9,7 +9,7 @@ from quorate.orchestrator.experiment.straggler_policy import about_slow_sites
 from quorate.schemas.from_events.protection import protection_label
 from tests.support.hospitals import BACKBONE
 
-UPGRADE = 'In a new run with defaults: "0.38" and four or more sites, the others go on.'
+UPGRADE = 'In a new run with defaults: "0.39" and four or more sites, the others go on.'
 
 
 @pytest.mark.parametrize(

@@ -80,7 +80,7 @@ def test_an_unmasked_update_is_a_sum_of_one():
 
 def test_changed_images_make_no_other_site():
     assert cases(run_of("abc", changed="a"), run_of("abc")) == [("images", "a")]
-    assert cases(run_of("abcd", changed="abc"), run_of("abc")) == [("constants", "d"), ("images", "abc")]
+    assert cases(run_of("abcd", changed="abc"), run_of("abc")) == [("constants", "d"), ("unconfirmed_changes", "abc")]
 
 
 def test_changed_images_show_beside_any_run_of_their_site():
@@ -234,7 +234,7 @@ def test_a_site_refuses_only_a_new_weighting():
     [
         ("abcd", "d", []),
         ("abc", "c", ["ab"]),
-        ("abc", "bc", ["a", "bc"]),
+        ("abc", "bc", ["abc"]),
         ("abc", "abc", ["abc"]),
     ],
 )

@@ -6,9 +6,8 @@ from collections.abc import Iterable
 from quorate import __version__
 from quorate.data.images import Images
 from quorate.data.label_matrix import present_classes
-from quorate.data.splitting.owners import Owner, Owners
+from quorate.data.splitting.owners import Owners
 from quorate.data.splitting.split_gaps import filled_folds, site_test
-from quorate.learning.linear.cca import SET_ASIDE
 from quorate.schemas import releases
 from quorate.schemas.disclosure import FILLED_FOLDS
 from quorate.schemas.experiment import Experiment
@@ -20,6 +19,7 @@ from quorate.workers.execution.resources import Resources
 from quorate.workers.execution.run_data import split_fields
 from quorate.workers.execution.site import Site, recorded_by_client, shared_domains, site_secret
 from quorate.workers.execution.site_result import split_of
+from quorate.workers.privacy.image_history import Version, changes_since_earlier_runs, validation_images
 from quorate.workers.privacy.protected_update import trial_seed
 
 
@@ -34,7 +34,7 @@ def describe(
     test = site_test(owners, experiment) if releases.SITE_TESTS.is_known_to(sender) else None
     tells_release = (releases.SITE_RELEASE if site else releases.POOL_RELEASE).is_known_to(sender)
     lists_filled = FILLED_FOLDS.is_sent(experiment.model_dump()) and releases.FILLED_FOLDS.is_known_to(sender)
-    return Description(
+    described = Description(
         site=site.name if site else None,
         clients={name: split_of(owner) for name, owner in owners.clients.items()},
         held_out={name: split_of(owner) for name, owner in owners.held_out.items()},
@@ -55,6 +55,19 @@ def describe(
         digests=_digests(owners, site, experiment) if site and releases.NOTICES.is_known_to(sender) else None,
         filled_folds=filled_folds(owners) if lists_filled else None,
     )
+    if site and releases.IMAGE_CHANGES.is_known_to(sender) and not experiment.evaluate.all_images:
+        return _with_changes(described, owners, site)
+    return described
+
+
+def _with_changes(described: Description, owners: Owners, site: Site) -> Description:
+    """The description with the version of the site's images, and what has changed since the earlier ones."""
+    secret = site_secret(site.data.private)
+    version = Version.of(owners)
+    has_labels = owners.objective == "multi_label"
+    changes = changes_since_earlier_runs(site.data.private, secret, version, has_labels=has_labels)
+    digests = described.digests and described.digests.model_copy(update={"version": version.digest(secret)})
+    return described.model_copy(update={"digests": digests, "changes": changes})
 
 
 def with_trial_seeds(
@@ -72,17 +85,13 @@ def _classes_by_client(owners: Owners) -> dict[str, tuple[str, ...]]:
 def _digests(owners: Owners, site: Site, experiment: Experiment) -> Digests:
     secret, clients = site_secret(site.data.private), owners.clients.values()
     sums_validation = experiment.method_profile.sums_validation_images
+    validation = (owner.images.take(validation_images(owner)) for owner in clients)
     return Digests(
         key_id=_digest(secret, ()),
         images=_digest(secret, (owner.images for owner in clients)),
         training=_digest(secret, (owner.images.take(owner.parts.train) for owner in clients)),
-        validation=_digest(secret, map(_validation_images, clients)) if sums_validation else "",
+        validation=_digest(secret, validation) if sums_validation else "",
     )
-
-
-def _validation_images(owner: Owner) -> Images:
-    """As in `cca.with_validation`."""
-    return owner.images.take(owner.parts.val if len(owner.parts.val) else owner.parts.train[::SET_ASIDE])
 
 
 def _digest(secret: bytes, parts: Iterable[Images]) -> str:

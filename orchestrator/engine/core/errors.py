@@ -2,10 +2,13 @@
 
 from collections import Counter
 from collections.abc import Collection
+from math import inf
 
 from quorate.infra.terminal.formatting import listed
-from quorate.orchestrator.engine.core import owners
+from quorate.orchestrator.engine.core import owners, pauses
+from quorate.orchestrator.engine.core.mode import Objection
 from quorate.orchestrator.engine.core.state import RunState
+from quorate.schemas.advice import Command, Flag, advise
 from quorate.schemas.causes import Cause, classify
 from quorate.schemas.errors import QuorumError
 from quorate.schemas.run_records import LedgerEntry
@@ -45,6 +48,18 @@ def lacking_member(state: RunState, cause: str) -> QuorumError:
     rule = state.rules.policy.explain(reason) if reason else "every version needs certain owners"
     hint = f"its last model is {run}@{state.version}" if state.version else ""
     return QuorumError(f"run {run}: {rule}, but {cause}", hint=hint)
+
+
+def objected_to(state: RunState, objection: Objection) -> QuorumError:
+    """Return the error for a run that has paused in vain before its first version."""
+    run = state.rules.run
+    lacking = pauses.with_excuses(state, objection.awaited, state.refusals(), -inf)
+    without = f" without {listed(lacking, NAMED)}" if lacking else ""
+    message = f"run {run}: it has made no sum{without}, because {objection.because}"
+    if not objection.unagreed:
+        return QuorumError(message, hint="no agreement overrides that; ask the owner")
+    command = Command("submit", Flag("resume", run), Flag("agree", sorted(objection.unagreed)))
+    return QuorumError(message, hint=advise("to accept that, type {}", command.quoted))
 
 
 def refused_by_too_many(state: RunState, willing: int, floor: int) -> QuorumError:

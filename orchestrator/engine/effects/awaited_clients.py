@@ -11,6 +11,8 @@ from math import inf
 
 from quorate.infra.terminal.formatting import duration
 from quorate.orchestrator.engine.core import owners, pauses, site_status, start, stragglers
+from quorate.orchestrator.engine.core.decide import objections
+from quorate.orchestrator.engine.core.mode import Objection
 from quorate.orchestrator.engine.core.pauses import BUSY
 from quorate.orchestrator.engine.core.round_rule import deadline_at
 from quorate.orchestrator.engine.core.site_status import busy_sites
@@ -22,6 +24,7 @@ from quorate.schemas.activity import Activity
 from quorate.schemas.causes import Cause, Stop
 from quorate.schemas.events import KEY_HOLDER, Trouble, held_versions, way_out
 from quorate.schemas.run_records import Event, OpenTask
+from quorate.schemas.waiting import COORDINATOR, way_out_of_objection
 
 NAMED = 8
 """Most clients that are named."""
@@ -46,6 +49,9 @@ USUAL_WORK = {
 def show_start(context: Context, now: float) -> None:
     """Announce for whom the start waits. The limit covers the wait, the pause, and one more wait."""
     state = context.state
+    if state.objection:
+        context.journal.announce(for_objection(state, state.objection, now))
+        return
     until = max(now, start.waits_until(state))
     pause_s = start.pause_s(state, until, start.sites_without_worker(state))
     if pause_s or state.paused_for(now):
@@ -107,6 +113,9 @@ def _why_not_begun(task: OpenTask) -> str:
 def show_rounds(context: Context, now: float, delivered: int | None) -> None:
     """Announce for whom the rounds wait. delivered: the latest version that was delivered."""
     state = context.state
+    if state.objection:
+        context.journal.announce(for_objection(state, state.objection, now))
+        return
     waiting = in_round(state, now, needed_until=pauses.needed_until(state, now), delivered=delivered)
     waiting = waiting or for_nobody(now, state.version)
     if context.plan.experiment.simulate:
@@ -263,6 +272,18 @@ def for_key_holder(run: str, now: float, version: int, left_s: float) -> Event:
 # --- at any time
 
 
+def for_objection(state: RunState, objection: Objection, now: float) -> Event | None:
+    """The pause before a sum that a mode objects to."""
+    refusals = start.described(state).refused if state.start else {}
+    who = pauses.with_excuses(state, objection.awaited, refusals, now) or ["an agreement"]
+    until = objections.ends_at(state)
+    waiting = _waiting(who, objection.awaited, now, state.version, until, paused=True, reasons=[objection.because])
+    command = way_out_of_objection(state.rules.run, objection.unagreed)
+    if objection.unagreed:
+        waiting.facts["troubles"] = {COORDINATOR: Trouble(kind="approval", reason=command).model_dump()}
+    return with_troubles(waiting, state, state.rules.run, command)
+
+
 def in_pause(state: RunState, now: float, until: float | None = None) -> Event | None:
     """The sites for which the run pauses and that are not back yet; None if there are none."""
     idle = {task.site for task in state.open.values() if task.started_at is None or state.notes(task).excuse}
@@ -273,7 +294,7 @@ def in_pause(state: RunState, now: float, until: float | None = None) -> Event |
     return _waiting(who, sites, now, state.version, until or state.pause.until, paused=True)
 
 
-def with_troubles(waiting: Event | None, state: RunState, run: str = "NAME") -> Event | None:
+def with_troubles(waiting: Event | None, state: RunState, run: str = "NAME", command: str = "") -> Event | None:
     """The event with all sites that cannot work until a person acts, and how to end a wait for them.
 
     A wait without a limit names that command too, once it has outlasted a deadline.
@@ -281,7 +302,7 @@ def with_troubles(waiting: Event | None, state: RunState, run: str = "NAME") -> 
     if waiting is None:
         return None
     facts = waiting.facts
-    command = way_out(run, state.version, state.first_version)
+    command = command or way_out(run, state.version, state.first_version)
     awaited = set(facts.get("sites", ()))
     offline = state.offline_sites()
     started = ((task.site, task.started_at) for task in state.open.values())
@@ -295,7 +316,7 @@ def with_troubles(waiting: Event | None, state: RunState, run: str = "NAME") -> 
         facts = facts | {"way_out": command}
     troubles |= {site: Trouble(kind="refusal", reason=reason) for site, reason in state.refusals().items()}
     dumped = {site: trouble.model_dump() for site, trouble in troubles.items() if site not in state.removed}
-    return waiting.model_copy(update={"facts": facts | {"troubles": dumped}})
+    return waiting.model_copy(update={"facts": facts | {"troubles": dumped | facts.get("troubles", {})}})
 
 
 def _excuses(state: RunState) -> dict[str, str]:

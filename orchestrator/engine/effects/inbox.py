@@ -45,7 +45,7 @@ class Inbox:
         if is_check_due := self.context.lease.renewal_due():
             yield from self._check_health()
             yield facts.HealthChecked(self.clock.now())
-        troubles = site_status.troubles(self.state), self.state.refusals()
+        troubles = site_status.troubles(self.state), self.state.refusals(), self.state.objection
         if is_check_due or troubles != self._shown_troubles:  # short rounds never get a check
             self._shown_troubles = troubles
             yield Show(self.clock.now())
@@ -134,7 +134,8 @@ class Inbox:
 
     def _setback(self, task: OpenTask, failure: TaskFailure, at: float) -> facts.Setback | None:
         """None if the worker says that the task cannot be done at all."""
-        if failure.pending and task.site:
+        is_reconsidered = failure.refused and any(mode.asks_again(self.state, task) for mode in self.state.rules.modes)
+        if task.site and (failure.pending or is_reconsidered):
             return facts.Setback(task.task_id, classify(Cause, failure.message), failure.message, at, is_pending=True)
         if has_outlived_keys(self.context.runtime.blobs, failure):
             return facts.Setback(task.task_id, Cause.KEYS_RENEWED, Cause.KEYS_RENEWED.words(), at)

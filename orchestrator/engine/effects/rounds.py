@@ -11,6 +11,7 @@ from quorate.orchestrator.engine.effects.admission import Admission
 from quorate.orchestrator.engine.effects.aggregation import Aggregation
 from quorate.orchestrator.engine.effects.context import Context, Effects
 from quorate.orchestrator.engine.effects.delivery import Delivery
+from quorate.orchestrator.engine.effects.other_sums import OtherSums
 from quorate.orchestrator.engine.effects.protected_rounds import ProtectedRounds
 from quorate.orchestrator.engine.effects.publisher import Publisher
 from quorate.orchestrator.engine.effects.refinement import Refinement
@@ -38,6 +39,7 @@ class RoundEffects(Effects):
         self.refinement = Refinement(context, self.aggregation)
         self.registration = Registration(context, self.versions)
         self.delivery = Delivery(context)
+        self.other_sums = OtherSums(context)
         self.publisher = Publisher(context.run, experiment, runtime.blobs, runtime.bus, images_of=self.state.images_of)
         self.handlers = {
             actions.Send: self._send,
@@ -52,7 +54,7 @@ class RoundEffects(Effects):
             facts.Resumed: lambda _: self._send_notices(),
             facts.HealthChecked: self._after_health_check,
             facts.Waiting: lambda waiting: self.delivery.deliver(waiting.at),
-            facts.Observed: self._look_for_finish_flag,
+            facts.Observed: self._after_observation,
             decisions.Offline: self._look_for_finish_flag,
             decisions.Paused: self._look_for_finish_flag,
             actions.Show: self._show,
@@ -168,6 +170,10 @@ class RoundEffects(Effects):
     def _after_health_check(self, checked: facts.HealthChecked) -> Iterator[Action]:
         unwanted_tasks.withdraw(self.context.runtime.sent, self.state)
         yield self._finish_flag()
+
+    def _after_observation(self, observed: facts.Observed) -> Iterator[Action]:
+        yield from self.other_sums.look(observed)
+        yield from self._look_for_finish_flag(observed)
 
     def _look_for_finish_flag(self, _: Action) -> Iterator[Action]:
         """A run that waits for sites must end at once on request."""

@@ -16,6 +16,7 @@ from quorate.orchestrator.engine.core.start import Describe, Init, Stage, start_
 from quorate.orchestrator.engine.core.state import ATTEMPTS
 from quorate.orchestrator.engine.effects import awaited_clients, encoding, first_version, older_workers
 from quorate.orchestrator.engine.effects.context import Context, Effects
+from quorate.orchestrator.engine.effects.other_sums import OtherSums
 from quorate.orchestrator.engine.effects.publisher import OUTPUTS, Publisher
 from quorate.orchestrator.engine.effects.registration import read_description
 from quorate.orchestrator.experiment import label_rules
@@ -58,6 +59,7 @@ class Startup(Effects):
         self.handlers = {
             EndStage: self._go_on,
             Send: self._send,
+            facts.Observed: OtherSums(context).look,
             Show: lambda show: awaited_clients.show_start(context, show.at),
         }
 
@@ -308,7 +310,7 @@ class Startup(Effects):
         setting = self.context.plan.first_setting
         describes = task.kind == "describe"
         if describes and older_workers.dispensable_needs(failure.message, setting):
-            yield facts.StageAnswered(task, failure.message, at, description=failure.message)
+            yield facts.StageAnswered(task, failure.message, at, description=failure.message, is_provisional=True)
             return
         reason = older_workers.why_refused(failure.message, setting)
         refusing_site = task.site if task.site and older_workers.is_refusal(failure, task.site) else None

@@ -1,30 +1,28 @@
 """Records the members of each sum before it is unmasked, and tells the journal and the sites whom the sums expose."""
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 
 from quorate.orchestrator.engine.core.state import RunState
-from quorate.orchestrator.experiment import label_rules
-from quorate.orchestrator.experiment.constant_rules import sums_constants, weights_by_images
+from quorate.orchestrator.experiment.constant_rules import sums_constants
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.privacy import exposures
+from quorate.orchestrator.privacy import exposures, sum_records
 from quorate.orchestrator.storage import sum_members
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal
 from quorate.schemas import releases
 from quorate.schemas.errors import RunFailed
-from quorate.schemas.exposure import Exposure, Notice, notices, told_to
-from quorate.schemas.messages import Description
+from quorate.schemas.exposure import Exposure, Notice, news, notices, told_to
 from quorate.schemas.run_records import OpenTask
-from quorate.schemas.run_sums import Member, RunSums
+from quorate.schemas.run_sums import RunSums
 
 
 @dataclass(eq=False)
 class SumWatch:
     """The sums of one run. Its methods raise BlobError.
 
-    exposed: the exposures so far. journalled: those that the journal has got since the loop loaded a commit.
+    exposed: the exposures so far. journalled: what the journal has got since the loop loaded a commit, with its note.
     posted: those of the last `take_news`.
     """
 
@@ -33,7 +31,7 @@ class SumWatch:
     state: RunState
     journal: Journal
     exposed: tuple[Exposure, ...] = ()
-    journalled: tuple[Exposure, ...] = ()
+    journalled: tuple[tuple[Exposure, ...], str] = ((), "")
     posted: tuple[Exposure, ...] = ()
 
     @cached_property
@@ -50,8 +48,8 @@ class SumWatch:
         records = sum_members.read_all(self.commits.blobs)
         self._record = next((record for record in records if record.began == began), new)
         self._others = [record for record in records if record.began != began]
-        self.exposed = self._find(self._record)
-        self.journalled = ()
+        self._examine()
+        self.journalled = (), ""
 
     def note(self, members: Collection[str], at: float) -> None:
         """Record the sum that is about to be unmasked; without masks, the updates that have arrived.
@@ -63,7 +61,7 @@ class SumWatch:
         record = self._with_sum(members if self.plan.experiment.secure_aggregation else self._senders())
         if (record.sums, record.first) != (self._record.sums, self._record.first):
             self._store(record, members)
-        if self.exposed != self.journalled:
+        if (self.exposed, self._note) != self.journalled:
             self._tell_journal(at)
 
     def notice(self, task: OpenTask) -> Notice | None:
@@ -95,7 +93,7 @@ class SumWatch:
         sum_members.write(self.commits.blobs, record)
         self._read_others()
         self._record = record
-        self.exposed = self._find(record)
+        self._examine()
 
     def _read_others(self) -> None:
         self._others = [
@@ -118,44 +116,41 @@ class SumWatch:
         return [client for client, e in self.state.ledger.entries.items() if e.accepted or e.late or e.rejected]
 
     def _with_sum(self, members: Collection[str]) -> RunSums:
-        sites = self.state.descriptions
-        unrecorded = label_rules.unrecorded(self.plan.experiment, sites)
-        owners = {owner: member for site in sites for owner, member in self._members(site, unrecorded)}
-        record = self._record.model_copy(update={"owners": self._record.owners | owners})
-        return record.with_sum(owners.keys() & set(members), is_first=self.state.is_first_round)
+        state = self.state
+        return sum_records.with_sum(self._record, self.plan, state.descriptions, members, is_first=state.is_first_round)
 
-    def _members(self, site: Description, unrecorded: Mapping[str, tuple[str, ...]]) -> Iterator[tuple[str, Member]]:
-        plan = self.plan
-        untrained = site.gaps.without_training if site.gaps else ()
-        by_images = weights_by_images(plan)
-        trains_on_all = not site.held_out and all(split.train == split.images for split in site.clients.values())
-        may_lack_classes = not (site.gaps or trains_on_all or plan.experiment.privacy)  # a private run asks nobody
-        classes = tuple(name for name in site.classes if name not in untrained)
-        for owner, split in site.clients.items():
-            if site.site and split.train:
-                member = Member(
-                    site=site.site,
-                    images=split.images,
-                    weight=split.train if by_images else 1,
-                    classes=() if plan.experiment.objective == "captions" else classes,
-                    may_lack_classes=may_lack_classes,
-                    unrecorded=unrecorded.get(owner, ()),
-                    digests=site.digests,
-                    same_members=site.same_members,
-                )
-                yield owner, member
+    def _examine(self) -> None:
+        self.exposed = self._find(self._record)
+        self._note = exposures.note(self._record, self._others)
 
     def _find(self, record: RunSums) -> tuple[Exposure, ...]:
-        return exposures.find(record, self._others, spans_features=self.plan.straggler_policy.has_same_members)
+        """Of two runs that overlap and reveal the same, the one that began first calls it news in any case."""
+        find = partial(exposures.find, record, spans_features=self.plan.straggler_policy.has_same_members)
+        found = find(self._others)
+        older = [other for other in self._others if other.began < record.began]
+        if len(older) == len(self._others):
+            return found
+        return tuple(dict.fromkeys((*news(find(older)), *found)))
 
     def _tell_journal(self, at: float) -> None:
         state = self.state
-        self.journalled = self.exposed
+        self.journalled = self.exposed, self._note
         dumped = [exposure.model_dump(mode="json") for exposure in self.exposed]
-        self.journal.record("exposed", at, state.version, exposures=dumped)
-        reached = {site.site for site in state.descriptions if releases.NOTICES.is_known_to(site.release)}
-        for site in sorted(notices(self.exposed).keys() - reached):
-            reason = (
-                f"{site} learns that it is singled out only if it connects with release 0.38 or later: tell its owner"
-            )
-            self.journal.record("warned", at, state.version, reason=reason)
+        note = {"note": self._note} if self._note else {}
+        self.journal.record("exposed", at, state.version, exposures=dumped, **note)
+        for site in sorted(notices(self.exposed)):
+            if reason := self._why_untold(site):
+                self.journal.record("warned", at, state.version, reason=f"{reason}: tell its owner")
+
+    def _why_untold(self, site: str) -> str:
+        """Why the owner of an exposed site may not learn of it; empty if its ledger gets the notice."""
+        if site not in self.state.rules.sites:
+            return f"{site} is not in this run, so it learns that it is singled out only if it still connects"
+        described = next((one for one in self.state.descriptions if one.site == site), None)
+        sent_digests = any(member.digests for other in self._others for member in other.at(site))
+        takes_notices = releases.NOTICES.is_known_to(described.release) if described else sent_digests
+        return (
+            ""
+            if takes_notices
+            else f"{site} learns that it is singled out only from release {releases.NOTICES.release} on"
+        )

@@ -30,6 +30,7 @@ from quorate.orchestrator.storage.outages import warn_once
 from quorate.orchestrator.storage.run_folder import read_report
 from quorate.orchestrator.storage.snapshots import is_snapshot
 from quorate.schemas.adapter import AdapterFacts
+from quorate.schemas.advice import Flag
 from quorate.schemas.base import Choice
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.events import StartedEvent, first
@@ -208,7 +209,7 @@ def export_file(file: Path, wanted: Wanted, to: Path, *, onnx: bool = False, sin
     onnx: add model.onnx. single_output: leave the flags out of it. Raises ConfigError, OSError.
     """
     if single_output and not onnx:
-        raise ConfigError("only the ONNX model can have a single output", hint="add --onnx")
+        raise ConfigError("only the ONNX model can have a single output", hint="add " + Flag("onnx"))
     check_target(to)
     if onnx:
         onnx_model.require_libraries()
@@ -249,7 +250,7 @@ def _export_opened(opened: Opened, to: Path, *, onnx: bool, single_output: bool)
     clients = personal_adapters(adapter, events, connect_blobs(environment, warn_once)) if are_stored else {}
     for name, own in clients.items():
         if own.facts.backbone != adapter.facts.backbone:  # an export holds only one
-            raise ConfigError(f"{name} has its own backbone", hint="export one owner at a time, with --owner")
+            raise ConfigError(f"{name} has its own backbone", hint="export one owner at a time, with " + Flag("owner"))
     ancestors = _lineage.lineage(adapter.facts.run, adapter.facts.version, events)
     lineage = [run.model_dump(mode="json") for run in ancestors]
     with new_export(opened, to, lineage, clients) as part:

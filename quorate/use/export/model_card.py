@@ -443,7 +443,8 @@ def _personal_accuracy(card: CardData, evaluations: Evaluations) -> Iterator[str
 
 def sections(report: Report) -> Iterator[str]:
     """The paragraphs for the report of the exported version. A card has no warnings, and begins with `early`."""
-    for section in _sections.sections(report.model_copy(update={"warnings": (), "early": None, "exposures": ()}), ROOM):
+    left_out = {"warnings": (), "early": None, "exposures": (), "new_images": ""}
+    for section in _sections.sections(report.model_copy(update=left_out), ROOM):
         yield f"## {section.title}"
         if section.sentences:
             yield "\n".join(f"- {text(sentence)}" for sentence in section.sentences)

@@ -5,7 +5,7 @@ from typing import Literal
 
 from quorate.orchestrator.engine.core import start
 from quorate.orchestrator.engine.core.actions import End, EndStage, Read, Step, Wait, WaitCause
-from quorate.orchestrator.engine.core.decide import removal
+from quorate.orchestrator.engine.core.decide import objections, removal
 from quorate.orchestrator.engine.core.facts import StagePaused, StageResumed
 from quorate.orchestrator.engine.core.pauses import pause_reason
 from quorate.orchestrator.engine.core.start import start_of
@@ -20,7 +20,9 @@ def next_step(state: RunState, now: float) -> Step:
         return End()
     if start_of(state).stage is None:  # the first one is yet to begin
         return [EndStage()]
-    return Read() if state.observation is None else removal.at_start(state, now) or _in_stage(state, now)
+    if state.observation is None:
+        return Read()
+    return removal.at_start(state, now) or objections.next_step(state, now) or _in_stage(state, now)
 
 
 def _in_stage(state: RunState, now: float) -> Step:
