@@ -2,11 +2,12 @@
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from quorate.old_paths import keep_released_names
 from quorate.schemas.advice import Advice, Flag, Surface, called_from, caller, render
 from quorate.schemas.errors import QuorateError
 
@@ -151,46 +152,6 @@ def _literal(value: object) -> object:
     return value if isinstance(value, int | float | None) else str(value)
 
 
-REWORDED = {
-    r"quorate run --resume waits for it": "wait until it has ended, or choose another name",
-    r"quorate run --resume ([\w.-]+)": r"the same call with name='\1'",
-    r"--plugin (\S+)": r"quorate.load(..., plugins=['\1'])",
-    r"--set data\.params\.expect=null": "data={'params': {'expect': None}}",
-    r"--data site\.yaml": "site='site.yaml'",
-    r"--column '?label=(.+?)'?(?= \(|,|$)": r"columns={'label': '\1'}",
-    r"--column '?(\w+)=(.*?)'?(?= \(| or | --|$)": r"columns={'\1': '\2'}",
-    r"\} columns=\{": ", ",
-    r"--role '?(\w+)=(.*?)'?(?= \(| or | --|$)": r"roles={'\1': '\2'}",
-    r"\} roles=\{": ", ",
-    r"--rename '?(.+?)=(.+?)'?(?= \(| or | --|$)": r"rename={'\1': '\2'}",
-    r"\} rename=\{": ", ",
-    r"--encoding ([\w-]+)": r"encoding='\1'",
-    r"use --(method|backbone) ([\w./-]+)": r"use \1='\2'",
-    r"--public FOLDER": "public=FOLDER",
-    r"(leave out|or) --(public|epsilon)\b": r"\1 \2",
-    r"--method\b": "method",
-    r"--layout ": "layout=",
-    r"--keep-shares\b": "keep_shares=True",
-    r"--share CLASS=0\.05": "shares={CLASS: 0.05}",
-    r"--onnx\b": "onnx=True",
-    r"--root\b": "root=",
-    r"(?<!\S)--name\b": "name",
-    r"(?<!\S)--(variant|owner|group|client|weights)\b": r"quorate.load(..., \1=)",
-}
-
-FOR_DATASETS = {
-    r"^(fields;|folders;| ).*": "",
-    r"^captions from .*": "the images have captions",
-    r"^(\S+ images?( in \S+ groups?)?), (labels from|layout) .*": r"\1",
-    r"; from the column .*| from the column '\w+'( of .*\.csv)?": "",
-    r" \([^(]*--role class=.*| with --exclude": "",
-    r"\([^(]*(--role '?group=|no field keeps).*": "(give the items of one patient or scene the same `group`)",
-    r"\([^(]*--role split=\)": "(pass the items without a split, and Quorate makes one)",
-    r"\([^(]*--rename .*": "(classes={OLD: NEW} renames them)",
-    "add --column labels=NAME": "pass a list of labels",
-}
-
-
 @contextmanager
 def python_hints(kind: type[Python] = Python) -> Iterator[None]:
     """Spell for Python what the block prints, and the error that it raises. `run` within `train` keeps its surface."""
@@ -204,7 +165,7 @@ def python_hints(kind: type[Python] = Python) -> Iterator[None]:
         except QuorateError as error:
             for own in (error, *getattr(error, "others", ())):
                 own.message = render(own.message, surface)
-                own.hint = for_python(render(own.hint, surface))
+                own.hint = render(own.hint, surface)
                 own.args = (own.message,)
             raise
 
@@ -215,18 +176,4 @@ def name_items(table: Path, items: Mapping[str, str]) -> None:
         surface.learn(table, items)
 
 
-def for_python(text: str) -> str:
-    """The text with Python's arguments in place of the options of a command."""
-    for option, argument in REWORDED.items():
-        text = "; ".join(re.sub(option, argument, clause) for clause in text.split("; "))
-    return text
-
-
-def for_datasets(lines: Iterable[str]) -> Iterator[str]:
-    """What `init` says about the copy of `train`, for a caller who has items and has never seen its table."""
-    for line in lines:
-        text = line
-        for pattern, wording in FOR_DATASETS.items():
-            text = re.sub(pattern, wording, text)
-        if text:
-            yield text
+keep_released_names(__name__)
