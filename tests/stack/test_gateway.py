@@ -6,14 +6,12 @@ Leaves docs/images/flower.png when QUORATE_SCREENSHOTS is set (`make screenshots
 import json
 import os
 import re
-import shutil
 import signal
 import ssl
 import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
@@ -24,7 +22,7 @@ from playwright.sync_api import Browser, Page, expect
 from quorate.cli.key_holder import DEFAULT_FOLDER
 from quorate.infra.access.keyring import read_keyring
 from quorate.infra.access.permissions import inbox
-from quorate.infra.local.child_process import Child, wait_for
+from quorate.infra.local.child_process import Child
 from quorate.infra.local.free_ports import free_port
 from quorate.infra.local.local_servers import weed
 from quorate.infra.runtime import connect
@@ -33,7 +31,7 @@ from quorate.infra.site_access import read_environment
 from quorate.infra.sites._classes import TERMS, announce_terms
 from quorate.infra.sites.certificates import private_certificate
 from quorate.infra.sites.events import EVENTS
-from quorate.infra.sites.invitation import Invitation, read_invitation
+from quorate.infra.sites.invitation import read_invitation
 from quorate.infra.sites.joining import CREDENTIALS, JOIN, NewKey, check_connection
 from quorate.infra.sites.status import site_statuses
 from quorate.infra.state_store.redis_state import client
@@ -47,8 +45,8 @@ from quorate.schemas.experiment import Setting
 from quorate.schemas.site_terms import SiteTerms
 from quorate.workers.execution.site import machine_digest, site_secret
 from tests.stack.processes import Process, sessions
+from tests.stack.public_coordinator import Coordinator, ready
 from tests.stack.servers import HANGS_S, eventually, needed, needs_haproxy, refusing_writes
-from tests.support.fork_server import run, start
 from tests.support.site_federation import ledger_of
 from tests.support.site_images import write_site_images
 from tests.support.toys import Office, experiment
@@ -74,51 +72,6 @@ method: logistic
 secure_aggregation: true
 rounds: {versions: 1000, tolerance: 0, floor: 2}
 """
-
-
-@dataclass
-class Coordinator:
-    """`quorate up --public` in the folder `coordinator`; the other folders are those of its sites."""
-
-    root: Path
-    port: int
-    children: list[Child] = field(default_factory=list)
-
-    @property
-    def keys(self) -> Path:
-        return self.root / "coordinator/.quorate/up"
-
-    def type(self, line: str, where: str = "coordinator", status: int = 0) -> str:
-        (self.root / where).mkdir(exist_ok=True)
-        done = run(as_command(line), cwd=self.root / where, env=os.environ, timeout=400)
-        assert done.returncode == status, done.stdout + done.stderr
-        return done.stdout + done.stderr
-
-    def keep_running(self, line: str, where: str) -> Child:
-        command = as_command(line, stays=True)
-        self.children.append(start("shell", command, self.root / where, cwd=self.root / where))
-        return self.children[-1]
-
-    def hand_over(self, name: str, where: str) -> None:
-        (self.root / where).mkdir(exist_ok=True)
-        shutil.copy(self.keys / "sites" / name, self.root / where)
-
-    def states(self) -> dict[str, dict]:
-        return {site["name"]: site for site in json.loads(self.type("quorate site list --json"))}
-
-    def redis_of(self, credentials: Invitation) -> redis.Redis:
-        return redis.Redis.from_url(credentials.state, password=credentials.password, ssl_ca_data=credentials.ca)
-
-
-def as_command(line: str, *, stays: bool = False) -> list[str]:
-    """A command that can be forked, unless the line needs a shell."""
-    if re.fullmatch(r"quorate [\w ./-]+", line):
-        return [sys.executable, "-m", *line.split()]
-    return ["sh", "-c", line.replace("quorate ", "exec quorate ", 1) if stays else line]
-
-
-def ready(child: Child, text: str = '"event": "ready"') -> None:
-    wait_for(lambda: text in child.log.read_text(), child, 400)
 
 
 @pytest.fixture(scope="module")

@@ -1,0 +1,92 @@
+"""Four invited sites and a key holder go through their first months: all take part, all grow, and one refuses."""
+
+import json
+from collections.abc import Iterator
+from types import SimpleNamespace
+
+import pytest
+
+from quorate.infra.local.free_ports import free_port
+from tests.stack.public_coordinator import Coordinator, ready
+from tests.stack.servers import eventually, needs_haproxy
+from tests.support.four_sites import FOUR
+from tests.support.growing_sites import grow
+from tests.support.up_process import up
+
+pytestmark = [pytest.mark.stack, pytest.mark.timeout(1200)]
+SUBMIT = "quorate submit joint.yaml --set rounds.versions=2"
+
+
+@pytest.fixture(scope="module")
+def consortium(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Coordinator]:
+    """South's owner approves each experiment."""
+    needs_haproxy()
+    found = Coordinator(tmp_path_factory.mktemp("consortium"), free_port())
+    (found.root / "coordinator").mkdir()
+    add_images(found, "old")
+    sites = [word for site in FOUR for word in ("--site", site)]
+    public = ("--public", f"127.0.0.1:{found.port}", "--listen", "127.0.0.1", "--workers", "0")
+    with up(found.root / "coordinator", *public, *sites, "--key-holder", "keys"):
+        try:
+            for name in (*FOUR, "keys"):
+                found.hand_over(f"{name}.invitation", name)
+                if name != "keys":
+                    site = {"data": {"params": {"root": f"../images/{name}"}}, "policy": {"approve": name == "south"}}
+                    (found.root / name / "site.yaml").write_text(json.dumps(site))
+                found.keep_running(f"quorate join {name}.invitation", name)
+            for child in found.children:
+                ready(child, "is connected" if child is found.children[-1] else '"event": "ready"')
+            found.type("quorate init --backbone tiny")
+            yield found
+        finally:
+            for child in found.children:
+                child.stop()
+
+
+def add_images(consortium: Coordinator, stem: str) -> None:
+    grow(SimpleNamespace(images=consortium.root / "images"), FOUR, 15, stem=stem)
+
+
+def words(consortium: Coordinator, line: str, where: str = "coordinator", status: int = 0) -> str:
+    return " ".join(consortium.type(line, where, status).split())
+
+
+def decide(consortium: Coordinator, run: str, option: str) -> str:
+    """Answer at south when it is asked. Returns what its owner has read before and meanwhile."""
+    eventually(lambda: f" {run} logistic waits" in words(consortium, "quorate approve", "south"), "south is asked")
+    return words(consortium, "quorate approve", "south") + words(consortium, f"quorate approve {run} {option}", "south")
+
+
+def report(consortium: Coordinator, run: str) -> dict:
+    return json.loads((consortium.root / "coordinator/runs" / run / "report.json").read_text())
+
+
+def test_three_runs(consortium: Coordinator) -> None:
+    consortium.type(SUBMIT)
+    assert "refusal" not in decide(consortium, "joint", "--yes"), "a refusal would not reveal anything yet"
+    consortium.type("quorate watch joint")
+    assert report(consortium, "joint")["cross_validated"] and "exposures" not in report(consortium, "joint")
+
+    add_images(consortium, "new")
+    said = words(consortium, f"{SUBMIT} --name grown --set start_from=joint")
+    decide(consortium, "grown", "--yes")
+    said += words(consortium, "quorate watch grown")
+    assert "120 training images at 4 sites have changed" in said
+    assert "warning" not in said and "exposures" not in report(consortium, "grown")
+
+    consortium.type(f"{SUBMIT} --name third --set start_from=grown")
+    assert "a refusal can expose this site" in decide(consortium, "third", "--refuse")
+    eventually(lambda: "quorate agree third south" in words(consortium, "quorate runs"), "the run pauses")
+    assert not (consortium.root / "coordinator/runs/third/report.json").exists()
+    assert "south" in words(consortium, "quorate agree third soutj", status=2)
+    consortium.type("quorate agree third south")
+    worries = words(consortium, "quorate watch third").split("Watch out:")[1]
+    assert worries.startswith(" - south did not take part: its owner has refused")
+    assert "singles out south" in worries
+    eventually(lambda: "singles out south" in words(consortium, "quorate ledger", "south"), "south is told")
+
+    said = words(consortium, f"{SUBMIT} --name fourth --set sites=[east,north,west] --set start_from=third")
+    said += words(consortium, "quorate watch fourth")
+    assert "singles out" not in said and "already exposed south" in said
+    for run in ("joint", "grown", "third", "fourth"):
+        assert "none missing (finished)" in words(consortium, f"quorate audit {run}")
