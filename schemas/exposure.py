@@ -17,12 +17,12 @@ MOST_NAMED, LONGEST_SENTENCE, MOST_SENTENCES = 5, 600, 16
 ADDING = (
     "after a masked run, adding a site exposes it: the coordinator can compare the sums with and without it, and work "
     "out its part, such as its class counts, mean feature or clipped update. Enough new images at the other sites "
-    "lessen that (docs/add-data.md). Tell its owner first"
+    "lessen that (docs/grow.md). Tell its owner first"
 )
 REMOVING = (
     "if {site} was in a masked run, any further sum without it exposes {site}: the coordinator can compare the sums "
     "with and without it, and work out its part, such as its class counts, mean feature or clipped update. Enough new "
-    "images at the other sites lessen that (docs/add-data.md). Tell its owner first"
+    "images at the other sites lessen that (docs/grow.md). Tell its owner first"
 )
 
 Case = Literal["constants", "projection", "first_update", "missed", "steady", "images", "weight", "classes", "unmasked"]

@@ -1,4 +1,4 @@
-"""What a site says about the images that have changed since an earlier run (docs/add-data.md)."""
+"""What a site says about the images that have changed since an earlier run (docs/grow.md)."""
 
 import operator
 from typing import Annotated, Self

@@ -26,7 +26,7 @@ SECTIONS: dict[str, type[BaseModel]] = {
 _OF_SITE = ("site.yaml", "policy", "key_holder")
 """The parts that are on the page about site.yaml."""
 
-FAMILY_OF_KEY = {"public": "dataset", "transforms": "transform"}
+FAMILY_OF_KEY = {"public": "dataset", "test": "dataset", "transforms": "transform"}
 """Families of plugins whose key has another name."""
 
 START = """\

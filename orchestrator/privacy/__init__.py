@@ -4,7 +4,6 @@
 their masks. `packing_rule` keeps the scale of an older form of sums. `key_holder` is the second party, which
 `key_holder_server` serves and `key_holder_client` calls.
 
-`exposures` finds the sites that the sums single out, in the records that `sum_records` makes. It applies `sum_rules` to
-each sum, and `weightings` to sums of the same members. `comparison` compares runs: exactly with `isolation`, and by the
-changed images with `differences`.
+`exposures` finds the sites that the sums single out. It applies `sum_rules` to each sum, and `weightings` to sums of
+the same members. `comparison` compares runs: exactly with `isolation`, and by the changed images with `differences`.
 """

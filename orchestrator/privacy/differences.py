@@ -1,4 +1,4 @@
-"""Judges the difference between the first sums of two runs as a sum of its own (docs/add-data.md). No I/O.
+"""Judges the difference between the first sums of two runs as a sum of its own (docs/grow.md). No I/O.
 
 Its members are the sites that have joined or left, with all their images, and the others with their changed images. It
 must meet the rules of any sum: three sites, none with most of the weight, and three for each class and fold.

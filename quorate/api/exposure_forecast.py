@@ -72,7 +72,7 @@ class Forecast:
         found = exposures.find(planned, others)
         news = exposure.news(found)
         if any(one.runs and one.kind in ("constants", "first_update") for one in news):
-            yield "this assumes that no images have changed; enough new ones can hide a site (docs/add-data.md)"
+            yield "this assumes that no images have changed; enough new ones can hide a site (docs/grow.md)"
         unintended = exposures.unintended(planned, others) if self._may_pause(run) else ()
         if unagreed := sorted({site for one in unintended for site in one.sites}.difference(agreed, self.demanding)):
             command = Command("agree", run or "RUN", *unagreed)

@@ -16,7 +16,6 @@ from quorate.infra.terminal import formatting
 from quorate.infra.terminal.formatting import ago, echo, listed, one_line, print_lines, print_warning
 from quorate.schemas.advice import Command, Either, Flag
 from quorate.schemas.disclosure import disclosures
-from quorate.schemas.earlier_defaults import PLAIN_DEFAULTS
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, SiteData
 from quorate.schemas.policy import Policy
@@ -149,7 +148,7 @@ def _print_summary(request: ApprovalRequest, site: SiteData) -> None:
 def _print_experiment(request: ApprovalRequest, policy: Policy) -> None:
     terms, console = terms_of(request.experiment), formatting.stdout()
     set_keys = {key: value for key, value in terms.items() if value not in (None, [])}
-    if set_keys.get("defaults") == PLAIN_DEFAULTS:  # a task spells out the values of any newer defaults
+    if request.experiment.switches.names_defaults:  # a task spells out the values, and always names the plain ones
         del set_keys["defaults"]
     print_lines(console, yaml.safe_dump(set_keys, sort_keys=False, allow_unicode=True, default_flow_style=None))
     experiment = request.experiment

@@ -73,7 +73,8 @@ def test_the_column_and_the_names_of_the_run_are_scored(model):
     found = quorate.evaluate(model, listed("new", "noisy"), by="unit")
     assert found.accuracy == 1 and len(found.by["unit"]) == 14
     assert found.options_of_run.endswith("--rename 2=green --role class=final --role group=unit")
-    assert f"read as for training, with {found.options_of_run}" in found.notes
+    arguments = "rename={'0': 'amber', '1': 'blue', '2': 'green'}, roles={'class': 'final', 'group': 'unit'}"
+    assert f"read as for training, with {arguments}" in found.notes
 
 
 def test_the_users_column_wins_and_the_next_step_reads_the_same(model):

@@ -57,9 +57,9 @@ def test_no_run_is_shown_as_waiting_once_its_experiment_is_approved_in_the_other
     asked, other = (experiment_hash(federated().with_all_labels(uses)) for uses in (uses_all, not uses_all))
     approvals.revoke(asked)
     refusal = SimpleNamespace(what="refusal", experiment=asked, content={"pending": True}, time=datetime.now(UTC))
-    assert site_runs._state(Path("private"), "r", [refusal]) == site_runs.WAITS
+    assert site_runs.own_state(Path("private"), "r", [refusal]) == site_runs.WAITS
     approvals.approve(other)
-    assert site_runs._state(Path("private"), "r", [refusal]) == "approved"
+    assert site_runs.own_state(Path("private"), "r", [refusal]) == "approved"
 
 
 def test_a_run_that_drops_tuning_images_needs_no_second_answer(approvals):

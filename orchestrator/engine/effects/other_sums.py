@@ -6,7 +6,7 @@ from math import inf
 from quorate.orchestrator.engine.core import facts
 from quorate.orchestrator.engine.core.site_status import POLL_S
 from quorate.orchestrator.engine.effects.context import Context
-from quorate.orchestrator.privacy.sum_records import pauses_before_exposure
+from quorate.orchestrator.experiment.sum_records import pauses_before_exposure
 from quorate.orchestrator.storage import agreements, keys, sum_members
 from quorate.schemas.run_sums import RunSums
 

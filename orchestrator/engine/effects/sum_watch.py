@@ -5,9 +5,10 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 
 from quorate.orchestrator.engine.core.state import RunState
+from quorate.orchestrator.experiment import sum_records
 from quorate.orchestrator.experiment.constant_rules import sums_constants
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.privacy import exposures, sum_records
+from quorate.orchestrator.privacy import exposures
 from quorate.orchestrator.storage import sum_members
 from quorate.orchestrator.storage.commits import Commits
 from quorate.orchestrator.storage.journal import Journal

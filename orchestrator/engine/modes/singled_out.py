@@ -14,8 +14,9 @@ from quorate.orchestrator.engine.core.mode import NO_DEMAND, Demand, Mode, Objec
 from quorate.orchestrator.engine.core.start import Describe, Outlook, active_clients, described, start_of
 from quorate.orchestrator.engine.core.state import RunState
 from quorate.orchestrator.engine.modes import Setup
+from quorate.orchestrator.experiment import sum_records
 from quorate.orchestrator.experiment.plan import Plan
-from quorate.orchestrator.privacy import exposures, sum_records
+from quorate.orchestrator.privacy import exposures
 from quorate.orchestrator.storage.sum_members import demanding_sites
 from quorate.schemas.exposure import Exposure, warnings
 from quorate.schemas.messages import Description

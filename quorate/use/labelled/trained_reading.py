@@ -25,7 +25,7 @@ from quorate.data.reading.tables import plain
 from quorate.discovery.options import Option
 from quorate.discovery.propose.layout_roles import field_in
 from quorate.discovery.reading import COLUMN_OF, Choices
-from quorate.schemas.advice import Flag, advise, joined
+from quorate.schemas.advice import Flag, advise, for_caller, joined
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.objective import Objective
 from quorate.use.labelled.source import Labelled, model_names, possibly_missing, read_labelled
@@ -96,7 +96,7 @@ class TrainedReading:
         how = f"in {self._trained.file}" if self._trained.file else "for training"
         added = [f"read as {how}, with " + self.added.advice] if str(self.added) else []
         warnings = [f"warning: {offer}; {advice}" for offer, advice in self._offers.items()]
-        notes = (*added, *found.notes, *warnings, *self._not_on_record(found))
+        notes = tuple(map(for_caller, (*added, *found.notes, *warnings, *self._not_on_record(found))))
         return replace(found, notes=notes, offers=tuple(self._offers))
 
     def _not_on_record(self, found: Labelled) -> Iterator[str]:
