@@ -37,6 +37,7 @@ class RunSums(Frozen):
 
     began: Unix seconds. first: the sums with which a training began. has_constants: these hold the owners' constants.
     is_private: the sums hold clipped updates, and the coordinator has added noise to them afterwards.
+    listed: the sites of the experiment.
     changes: by site, what it has said about the images that differ from those of earlier runs.
     """
 
@@ -48,6 +49,7 @@ class RunSums(Frozen):
     owners: dict[Name, Member] = {}
     sums: tuple[tuple[Name, ...], ...] = ()
     first: tuple[tuple[Name, ...], ...] = ()
+    listed: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
     changes: dict[Name, ChangesByVersion] = Field(default={}, exclude_if=operator.not_)
 
     @classmethod
@@ -60,6 +62,7 @@ class RunSums(Frozen):
             is_masked=bool(experiment.get("secure_aggregation")),
             has_constants=has_constants and not is_private,
             is_private=is_private,
+            listed=tuple(experiment.get("sites") or ()),
         )
 
     def with_sum(self, owners: Collection[str], *, is_first: bool = False) -> Self:
@@ -101,8 +104,14 @@ class RunSums(Frozen):
     @property
     def is_exact(self) -> bool:
         """Whether the first sums hold the constants of whole sites. If owners take turns, they hold only some."""
+        return self.has_constants and not self.left_out
+
+    @property
+    def left_out(self) -> frozenset[str]:
+        """The owners that the first sums lack, although they have other owners of the same site."""
         owners = {owner for members in self.first for owner in members}
-        return self.has_constants and not self.sites_of(owners) & self.sites_of(self.owners.keys() - owners)
+        sites = self.sites_of(owners)
+        return frozenset(owner for owner, member in self.owners.items() if member.site in sites and owner not in owners)
 
     def at(self, site: str) -> list[Member]:
         """Return the owners of a site."""

@@ -4,7 +4,7 @@ The model and the split are taken over. Clients begin without private state, gro
 server keeps beside the model. Moments that are part of the model go on if the earlier method had them too.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -15,6 +15,7 @@ import torch
 from quorate.compute.tensors import Tensors, cloned, omit, prefixed
 from quorate.infra.disk.file_status import is_file
 from quorate.infra.plugins import load
+from quorate.infra.terminal.formatting import listed
 from quorate.learning.inference.adapter_file import Adapter, by_group, of_group
 from quorate.learning.linear.folds import left_out_name, next_fold
 from quorate.learning.linear.model_tensors import ModelTensors, needs_statistics
@@ -25,7 +26,7 @@ from quorate.orchestrator.storage.model_lookup import Wanted, find_model
 from quorate.schemas.advice import Wording, for_caller
 from quorate.schemas.errors import ConfigError
 from quorate.schemas.experiment import Experiment, Setting
-from quorate.schemas.messages import ALL, VISITORS
+from quorate.schemas.messages import ALL, VISITORS, Description
 from quorate.schemas.method_profile import profile_of
 from quorate.schemas.names import reading, unknown_names
 from quorate.schemas.scores.class_changes import EarlierClasses
@@ -207,9 +208,9 @@ def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Ite
             "record, or images passed in memory may have been cropped; if it had some of these, the model may have "
             "trained on this run's test images"
         )
-    elif changes.new:
+    elif changes.new and not site:
         yield (
-            f"start_from: the data{where} have changed (new images: {changes.new:,}); earlier images keep "
+            f"start_from: the data have changed (new images: {changes.new:,}); earlier images keep "
             "their parts unless both name and content are new; the earlier run's accuracy is of other test images"
         )
     if changes.not_tested:
@@ -227,6 +228,14 @@ def split_warnings(changes: SplitChanges | None, site: str | None = None) -> Ite
                 f"{count:,} of the test images {'has' if count == 1 else 'have'} {relation} in training, so the "
                 f"accuracy will look better than it is{to_see}"
             )
+
+
+def about_new_images(sites: Iterable[Description]) -> str:
+    """Return a note on the images that the sites have got since the earlier run; empty if there are none."""
+    new = {site.site: site.split_changes.new for site in sites if site.site and site.split_changes}
+    if not (counts := [f"{site} {count:,}" for site, count in new.items() if count]):
+        return ""
+    return f"start_from: new images at {listed(counts)}; the earlier run's accuracy is of other test images"
 
 
 def warnings(

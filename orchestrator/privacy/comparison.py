@@ -1,14 +1,15 @@
 """Compares the first sums of a run with those of the other runs, and keeps apart what is new. No I/O."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from math import inf
 
-from quorate.orchestrator.privacy.differences import Changed, Difference, changed_site
+from quorate.orchestrator.privacy.differences import Changed, Difference, Known, changed_site
 from quorate.orchestrator.privacy.isolation import Equations, Isolated, Sites, change, first_sums, is_combination, peers
-from quorate.orchestrator.privacy.sum_rules import exposure
+from quorate.orchestrator.privacy.sum_rules import exposure, facts
 from quorate.schemas.exposure import FEW, Exposure, Kind
-from quorate.schemas.run_sums import Member, RunSums
+from quorate.schemas.run_sums import RunSums
 
 SINGLING_OUT: tuple[Kind, ...] = ("constants", "first_update", "images")
 
@@ -42,6 +43,7 @@ class Comparison:
         yield from self._isolated(self.others, "first_update")
         yield from (found for found in self._judged if found.kind in SINGLING_OUT)
         yield from self._resplit()
+        yield from self._by_owners()
 
     def other_exposures(self) -> Iterator[Exposure]:
         """Yield how the differences break the other rules for a sum."""
@@ -86,6 +88,18 @@ class Comparison:
                 found.append(exposure("images", changed, [other]))
         yield from found
 
+    def _by_owners(self) -> Iterator[Exposure]:
+        """A site with several owners may lack some of them in only one of two first sums."""
+        masked = [other for other in reversed(self.others) if other.is_masked and self.run.is_masked]
+        if any(other.first == self.run.first and other.has_constants >= self.run.has_constants for other in masked):
+            return
+        for other in masked:
+            uneven = self.run.left_out ^ other.left_out
+            sites = {(self.run.owners | other.owners)[owner].site for owner in uneven}
+            sites &= self.run.first_sites & other.first_sites
+            if sites and len(sites | (self.run.first_sites ^ other.first_sites)) <= FEW:
+                yield exposure("first_update", sites, [other])
+
     # --- differences in which changed images may hide a site
 
     @cached_property
@@ -103,17 +117,38 @@ class Comparison:
         if not (self.others and self._has_news):
             return []
         few = [one for one in self._pairs if len(one.sites) <= FEW]
-        differences = [*few, *filter(None, [self._nearest])]
-        found = [found for one in differences for found in one.exposures(_kind_of_whole([self.run, *one.runs]))]
-        return found + [found for one, kind in self._of_several_runs() for found in one.exposures(kind)]
+        found = [found for one in (*few, *filter(None, [self._nearest])) for found in _exposures_of(one)]
+        found += (found for one, kind in self._of_several_runs() for found in one.exposures(kind))
+        further = (one for one in self._pairs if len(one.sites) > FEW and one is not self._nearest)
+        found += (found for one in further if one.images < inf for found in self._news_in(one))
+        return [*found, *self._withdrawals()]
+
+    def _news_in(self, difference: Difference) -> list[Exposure]:
+        """A further difference also has what has changed among the earlier runs, and that may have been lopsided.
+
+        It has news of its own if sites have removed images that hid those of another.
+        """
+        found = [one for one in _exposures_of(difference) if one.is_certain_news]
+        if not found:
+            return []
+        (other,) = difference.runs
+        masked = (run for run in self.others if run.is_masked and run is not other)
+        earlier = [one for run in masked for one in _exposures_of(Difference.between(run, other, {}))]
+        shown = {fact for one in earlier for fact in facts(one)}
+        alone = {site for one in earlier if one.kind in SINGLING_OUT for site in one.sites}
+        return [one for one in found if any(fact not in shown and fact[1] not in alone for fact in facts(one))]
+
+    def _withdrawals(self) -> Iterator[Exposure]:
+        """Removed images may have hidden others in a combination of three or more runs, which no rule here covers."""
+        if len(self._pairs) < 2:
+            return
+        latest = self._pairs[0]
+        if any(one.changes and one.changes.removed > one.changes.added for one in latest.changed):
+            yield exposure("unconfirmed_changes", latest.changed_sites, latest.runs)
 
     @cached_property
-    def _known(self) -> Sites:
-        """The sites whose parts the coordinator has without this run."""
-        alike = self._as_telling
-        isolated = Equations(alike, new=len(alike)).newly_isolated()
-        alone = {site for group in isolated if len(group.sites) == 1 for site in group.whole}
-        return frozenset(alone).union(*(other.sites for other in alike if not other.is_masked))
+    def _known(self) -> Known:
+        return Equations(self._as_telling).known_sites()
 
     @cached_property
     def _pairs(self) -> list[Difference]:
@@ -124,7 +159,7 @@ class Comparison:
 
     @cached_property
     def _nearest(self) -> Difference | None:
-        """Any other difference also has what has changed among the earlier runs, which is no news."""
+        """The one with the fewest images."""
         return min((one for one in self._pairs if one.sites), key=lambda one: one.images, default=None)
 
     def _of_several_runs(self) -> Iterator[tuple[Difference, Kind]]:
@@ -135,19 +170,20 @@ class Comparison:
         least = list(filter(None, map(self._least_change, sorted(self.run.first_sites))))
         exact = first_sums(other for other in (*self.others, self.run) if other.is_exact)
         for group in self._parted or [frozenset()]:
-            whole = self._latest_members(group)
+            apart = dict.fromkeys(group, next(run for run in (self.run, *reversed(self.others)) if group <= run.sites))
             changed = [one for one in least if one.site not in group]
             is_exact = self.run.is_exact and is_combination(group, exact)
-            yield Difference(self.run, runs, whole, changed), "constants" if is_exact else "first_update"
+            yield (
+                Difference.of(self.run, runs, apart, changed, self._known),
+                "constants" if is_exact else "first_update",
+            )
 
     @cached_property
     def _parted(self) -> list[Sites]:
         """The groups of masked sites that are together in all first sums, if this run has made them such."""
-        runs = [*self.others, self.run]
-        before = first_sums(self.others)
-        unmasked = {site for run in runs if not run.is_masked for site in run.sites}
-        old = {*peers(before), *first_sums([self.run])}
-        groups = (group for group in peers(first_sums(runs)) if group not in old and not group & unmasked)
+        before = first_sums(other for other in self.others if other.is_masked)
+        ours = first_sums([self.run]) if self.run.is_masked else []
+        groups = (group for group in peers([*before, *ours]) if group not in {*peers(before), *ours})
         return [group for group in groups if not is_combination(group, before)]
 
     def _least_change(self, site: str) -> Changed | None:
@@ -157,11 +193,6 @@ class Comparison:
             return None
         return min(filter(None, changes), key=lambda one: one.images)
 
-    def _latest_members(self, group: Sites) -> list[Member]:
-        """The owners of sites that were always together, as of their latest run."""
-        latest = next(run for run in (self.run, *reversed(self.others)) if group <= run.sites)
-        return [member for member in latest.owners.values() if member.site in group]
-
 
 def _among(runs: Sequence[RunSums], kind: Kind) -> Iterator[Exposure]:
     """What earlier runs have revealed."""
@@ -170,9 +201,10 @@ def _among(runs: Sequence[RunSums], kind: Kind) -> Iterator[Exposure]:
             yield found.model_copy(update={"is_earlier": True})
 
 
-def _kind_of_whole(runs: Iterable[RunSums]) -> Kind:
+def _exposures_of(difference: Difference) -> Iterator[Exposure]:
     """Even without constants, an owner's first updates are alike in two runs."""
-    return "constants" if all(run.is_exact for run in runs) else "first_update"
+    is_exact = all(run.is_exact for run in (difference.run, *difference.runs))
+    return difference.exposures("constants" if is_exact else "first_update")
 
 
 def _with_any(runs: Sequence[RunSums], sites: Sites) -> list[RunSums]:

@@ -4,7 +4,7 @@ Its members are the sites that have joined or left, with all their images, and t
 must meet the rules of any sum: three sites, none with most of the weight, and three for each class and fold.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
 
@@ -19,6 +19,9 @@ from quorate.schemas.run_sums import Member, RunSums
 MANY = 50
 MANY_PER_CLASS = 10
 """A difference has many images from so many on, if its classes also have so many on average. Both are conventions."""
+
+Known = Mapping[str, Sequence[RunSums]]
+"""For some sites, the runs in which the coordinator knows their parts already."""
 
 
 @dataclass(frozen=True)
@@ -72,14 +75,38 @@ class Difference:
     changed: Sequence[Changed]
 
     @classmethod
-    def between(cls, run: RunSums, other: RunSums, known: Collection[str]) -> "Difference":
-        """Return that of two runs. known: sites whose parts the coordinator has already, and can subtract."""
+    def between(cls, run: RunSums, other: RunSums, known: Known) -> "Difference":
+        """Return that of two runs."""
         ours = run.first_sites
         theirs = other.first_sites
-        joining = [member for site in sorted(ours - theirs) if site not in known for member in run.at(site)]
-        leaving = [member for site in sorted(theirs - ours) if site not in known for member in other.at(site)]
-        changed = [changed_site(run, other, site) for site in sorted(ours & theirs)]
-        return cls(run, [other], [*joining, *leaving], list(filter(None, changed)))
+        apart = dict.fromkeys(ours - theirs, run) | dict.fromkeys(theirs - ours, other)
+        changed = (changed_site(run, other, site) for site in sorted(ours & theirs))
+        return cls.of(run, [other], apart, filter(None, changed), known)
+
+    @classmethod
+    def of(
+        cls,
+        run: RunSums,
+        runs: Sequence[RunSums],
+        apart: Mapping[str, RunSums],
+        changed: Iterable[Changed],
+        known: Known,
+    ) -> "Difference":
+        """apart: the sites that do not cancel, each with the run whose images it has.
+
+        The coordinator can subtract a part that it knows. Then only what has changed since remains of that site.
+        """
+        whole: list[Member] = []
+        parts = list(changed)
+        for site, its_run in sorted(apart.items()):
+            since_known = [changed_site(its_run, exposing, site) for exposing in known.get(site, ())]
+            if not all(since_known):
+                continue
+            if stated := [one for one in since_known if one and one.changes]:
+                parts.append(min(stated, key=lambda one: one.images))
+            else:
+                whole += its_run.at(site)
+        return cls(run, runs, whole, parts)
 
     @property
     def whole_sites(self) -> Sites:
@@ -109,7 +136,7 @@ class Difference:
         if self.whole and is_bare:
             yield exposure(of_whole, self.whole_sites, self.runs)
         if not is_few:
-            yield from () if self.whole and is_bare else self._lopsided()
+            yield from () if self.whole and is_bare else (*self._absent(), *self._lopsided())
             yield from self._doubts()
         elif self.changed_sites:
             yield exposure("images", self.changed_sites, self.runs)
@@ -139,6 +166,12 @@ class Difference:
             return 0
         return sum(abs(changes.added - changes.removed) for changes in self._stated)
 
+    def _absent(self) -> Iterator[Exposure]:
+        """New images hide a site only roughly. So they may hide one that has left, but none that is merely absent."""
+        absent = self.whole_sites.intersection(self.run.listed) - self.run.sites
+        if absent and len(self.whole_sites) <= FEW:
+            yield exposure("first_update", absent, self.runs)
+
     def _lopsided(self) -> Iterator[Exposure]:
         members = [*self.whole, *(one.as_member() for one in self.changed)]
         heavy = sum_rules.heavy_sites(self.whole, beside=self._growth)
@@ -166,10 +199,17 @@ class Difference:
         is_unstated = self.images == inf or (has_classes and any(one.classes is None for one in self._stated))
         is_mostly_altered = 2 * sum(one.altered for one in self._stated) > max(self.images, 2 * MANY)
         classes = {name for one in self._stated for name in (*(one.classes or ()), *one.altered_classes)}
-        if is_unstated or is_mostly_altered:
+        if is_unstated or is_mostly_altered or self._may_be_a_move:
             yield exposure("unconfirmed_changes", self.changed_sites, self.runs)
         elif self.images < max(MANY, MANY_PER_CLASS * len(classes)):
             yield exposure("few_images", self.sites, self.runs)
+
+    @property
+    def _may_be_a_move(self) -> bool:
+        """Whether most of it would cancel if some sites had gained the very images that others have lost."""
+        growth = [changes.added - changes.removed for changes in self._stated]
+        moved = min(sum(count for count in growth if count > 0), -sum(count for count in growth if count < 0))
+        return 2 * moved > self.images / 2
 
     def _of_validation(self) -> Iterator[Exposure]:
         """With captions, the validation images have a sum of their own."""

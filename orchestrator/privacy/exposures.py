@@ -9,12 +9,9 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from quorate.orchestrator.privacy import sum_rules, weightings
 from quorate.orchestrator.privacy.comparison import Comparison, comparable
-from quorate.orchestrator.privacy.sum_rules import exposure, of_classes
-from quorate.schemas.exposure import FEW, OF_CLASSES, UNCERTAIN, Exposure, Kind, news
+from quorate.orchestrator.privacy.sum_rules import Fact, exposure, facts, of_classes
+from quorate.schemas.exposure import FEW, OF_CLASSES, UNCERTAIN, Exposure, news
 from quorate.schemas.run_sums import RunSums
-
-Fact = tuple[Kind, str, str]
-"""A kind of exposure, a site, and one of the classes that it is about."""
 
 
 def find(run: RunSums, others: Sequence[RunSums], *, spans_features: bool = False) -> tuple[Exposure, ...]:
@@ -67,20 +64,14 @@ def _find(run: RunSums, others: Sequence[RunSums], *, spans_features: bool) -> l
     return [*found, *_unmasked_before(run, others)] if run.is_masked else found
 
 
-def _facts(found: Exposure) -> set[Fact]:
-    """What it says of each site. To give constants away is one way of singling a site out."""
-    kind: Kind = "first_update" if found.kind == "constants" else found.kind
-    return {(kind, site, name) for site in found.sites for name in found.classes or ("",)}
-
-
 def _unsaid(candidates: Iterable[Exposure], said: Iterable[Exposure]) -> list[Exposure]:
     """Those that add something. What is new adds to what was earlier."""
-    facts = {(fact, one.is_earlier) for one in said for fact in _facts(one)}
+    told = {(fact, one.is_earlier) for one in said for fact in facts(one)}
     unsaid = []
     for candidate in candidates:
-        own = _facts(candidate)
-        if any(facts.isdisjoint([(fact, False), (fact, candidate.is_earlier)]) for fact in own):
-            facts.update((fact, candidate.is_earlier) for fact in own)
+        own = facts(candidate)
+        if any(told.isdisjoint([(fact, False), (fact, candidate.is_earlier)]) for fact in own):
+            told.update((fact, candidate.is_earlier) for fact in own)
             unsaid.append(candidate)
     return unsaid
 
@@ -109,7 +100,7 @@ def _of_own_sums(run: RunSums, others: Sequence[RunSums], *, spans_features: boo
         yield exposure("projection" if spans_features else "missed", missing)
         if 0 < len(steady := run.sites - missing) <= FEW:
             yield exposure("steady", steady)
-    known = {fact for other in others if other.is_masked for flaw in _flaws(other) for fact in _facts(flaw)}
+    known = {fact for other in others if other.is_masked for flaw in _flaws(other) for fact in facts(flaw)}
     for flaw in _flaws(run):
         if flaw.kind != "steady" or not missing:
             yield from _by_age(flaw, known)
@@ -130,7 +121,7 @@ def _flaws(run: RunSums) -> Iterator[Exposure]:
 
 def _by_age(flaw: Exposure, known: set[Fact]) -> Iterator[Exposure]:
     """The part of a flaw that is new, or all of it as earlier."""
-    new = _facts(flaw) - known
+    new = facts(flaw) - known
     if not new:
         yield flaw.model_copy(update={"is_earlier": True})
     elif flaw.kind in OF_CLASSES:

@@ -77,6 +77,7 @@ class Equations:
 
     def __init__(self, runs: Sequence[RunSums], *, new: int = 1) -> None:
         sums = list(_sums_of_versions(runs))
+        self._runs = list(zip(runs, sums, strict=True))
         self._before = _System(sums[: len(runs) - new])
         self._after = _System(sums)
 
@@ -91,6 +92,15 @@ class Equations:
         pairs = combinations([site for site in candidates if site not in alone], FEW)
         groups = [*({site} for site in alone), *(set(pair) for pair in pairs if self._gain(pair) > 0)]
         return [self._isolated(frozenset(group)) for group in groups]
+
+    def known_sites(self) -> dict[str, list[RunSums]]:
+        """Return for each site the runs in which its part follows from the sums."""
+        known = self._after.known_versions()
+        runs = defaultdict[str, list[RunSums]](list)
+        for run, sums in self._runs:
+            for version in known.intersection(version for one in sums for version in one.versions):
+                runs[version.site].append(run)
+        return dict(runs)
 
     def _gain(self, group: Collection[str]) -> int:
         """How many more independent combinations leave only the group."""
@@ -122,6 +132,15 @@ class _System:
         """A combination has all the versions of a column, or none."""
         groups = ({version.site for version in versions - self.unmasked} for versions in self.columns.values())
         return {site for group in groups if len(group) <= FEW for site in group}
+
+    def known_versions(self) -> set[Version]:
+        """Those that a combination leaves alone."""
+        lone = {column: versions for column, versions in self.columns.items() if len(versions) == 1}
+        masked = (column for column, versions in lone.items() if not versions <= self.unmasked)
+        needed = (
+            column for column in masked if _rank([other for other in self.columns if other != column]) < self.rank
+        )
+        return self.unmasked.union(*(lone[column] for column in needed))
 
     def freedom(self, group: Collection[str]) -> int:
         """How many independent combinations leave only the group, beside its unmasked updates."""

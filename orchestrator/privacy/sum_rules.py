@@ -12,10 +12,19 @@ from quorate.schemas.run_sums import Member, RunSums
 SiteClass = tuple[str, str]
 """A site, and one of its classes."""
 
+Fact = tuple[Kind, str, str]
+"""A kind of exposure, a site, and one of the classes that it is about."""
+
 
 def exposure(kind: Kind, sites: Iterable[str], runs: Iterable[RunSums] = ()) -> Exposure:
     """Return an exposure of these sites. runs: the other runs that it takes."""
     return Exposure.of(kind, tuple(sorted(sites)), tuple(dict.fromkeys(other.run for other in runs)))
+
+
+def facts(found: Exposure) -> set[Fact]:
+    """Return what an exposure says of each site. To give constants away is one way of singling a site out."""
+    kind: Kind = "first_update" if found.kind == "constants" else found.kind
+    return {(kind, site, name) for site in found.sites for name in found.classes or ("",)}
 
 
 def of_classes(kind: Kind, pairs: Iterable[SiteClass], runs: Sequence[RunSums] = ()) -> Iterator[Exposure]:

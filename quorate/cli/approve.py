@@ -59,6 +59,8 @@ def approve(experiment: str | None, yes: bool, revoke: bool, site: Path | None, 
         return
     sha256, request = _find(approvals.requests(), experiment, here.private)
     if revoke:
+        if here.policy.approve and approvals.is_covered(sha256):
+            _warn_of_refusing(here.private)
         approvals.revoke(sha256)
         click.echo(f"experiment {sha256[:SHOWN]} is not approved any more, nor refused")
         if not here.policy.approve:

@@ -134,6 +134,7 @@ def test_enough_new_images_everywhere_get_a_note_and_no_warning(sites, changes):
     note = outcome.report.new_images
     assert not outcome.report.exposures and not ledger_exposures(sites)
     assert "4 sites" in note and "run first" in note and "test whether" in note
+    assert not any("start_from" in warning for warning in outcome.report.warnings)
     assert note[1:] in shown(sites, outcome, made)
     if made.use_all_labels:
         assert str(4 * 2 * 15) in note
@@ -258,3 +259,37 @@ def test_three_runs_together_can_show_what_no_two_do(sites):
     assert not news(sites.run(logistic(), name="hidden"))
     assert not news(sites.run(logistic(sites=others), name="apart"))
     assert news(sites.run(logistic(sites=(*THREE, *others)))) == [("constants", "south")]
+
+
+@slow
+@pytest.mark.parametrize("exposing", [{"secure_aggregation": None}, {"sites": THREE}])
+def test_a_site_that_was_exposed_when_it_was_small_is_protected_once_it_has_grown(sites, exposing):
+    sites.run(logistic(**exposing), name="pilot")
+    sites.run(logistic(), name="small")
+    grow(sites, FOUR, 50)
+    assert "400 training images" in sites.run(logistic(), name="grown").report.new_images
+    grow(sites, THREE, 10, stem="later")
+    assert ("weight", "south") in news(sites.run(logistic(sites=THREE)))
+
+
+@slow
+def test_withdrawn_images_no_longer_hide_those_of_another_site(sites):
+    first_run(sites, sites=THREE, use_all_labels=False)
+    grow(sites, THREE, 30)
+    grow(sites, THREE, 20, ["red"])
+    add_images(sites, "south", 3, ["red"])
+    assert not news(sites.run(logistic(use_all_labels=False), name="february"))
+    for site in THREE:
+        shutil.rmtree(sites.images / site / "red")
+    exposures = sites.run(logistic(use_all_labels=False)).report.exposures
+    assert any((one.sites, one.classes, one.is_earlier) == (("south",), ("red",), False) for one in exposures)
+
+
+@slow
+def test_images_that_move_between_sites_hide_nobody(sites):
+    add_images(sites, "south", 20, stem="moving")
+    sites.run(logistic(), name="first")
+    for file in list((sites.images / "south").glob("*/moving*")):
+        file.rename(sites.images / "east" / file.parent.name / file.name)
+    add_images(sites, "west", 5)
+    assert ("unconfirmed_changes", "east", "south", "west") in news(sites.run(logistic()))

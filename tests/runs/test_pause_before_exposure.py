@@ -2,6 +2,7 @@
 
 import contextlib
 import shutil
+from dataclasses import replace
 
 import pytest
 
@@ -17,7 +18,7 @@ from tests.support.crashes import NEVER, places
 from tests.support.embedded import Fuse, Killed
 from tests.support.four_sites import FOUR, NARROW
 from tests.support.growing_sites import add_images, grow, logistic, news, replace_images, sites
-from tests.support.hospitals import PENDING, REFUSES, Trouble
+from tests.support.hospitals import PENDING, REFUSES, Bus, Trouble
 from tests.support.slow_encoder import SLOW_BACKBONE
 from tests.support.small_runs import events
 
@@ -267,3 +268,52 @@ def test_no_crash_lets_a_run_make_the_sum(sites, tmp_path, sweep, kind, failure)
             federation.run(logistic(), fuse=Fuse(place, after))
         outcome = federation.run(logistic())
         assert sums(outcome) == [FOUR] and outcome.report.adapter_sha256 == expected, f"killed at operation {place}"
+
+
+@slow
+def test_new_images_do_not_hide_a_site_that_is_only_absent(sites):
+    sites.run(logistic(), name="first")
+    grow(sites, THREE, 15)
+    sites.troubles = [Trouble("south", "describe", seconds=700.0)]
+    outcome = sites.run(logistic())
+    assert objections(outcome)[0].facts["unagreed"] == ["south"] and sums(outcome) == [FOUR]
+
+
+@slow
+def test_round_one_waits_for_the_last_owner_of_a_site(sites, monkeypatch):
+    sites.partition = {"name": "iid", "params": {"clients": 2}}
+    sites.run(fedclip(rounds={"versions": 1, "in_flight": 8, "quorum": 8}), name="first")
+    work = Bus._work
+
+    def dying(self, site, task, *more):
+        has_trained = any((at, done.run, done.kind) == ("south", "r", "train") for at, done in sites.done)
+        if not (site == "south" and has_trained):
+            work(self, site, task, *more)
+
+    monkeypatch.setattr(Bus, "_work", dying)
+    outcome = sites.run(fedclip(pause_s=50, rounds={"versions": 1, "in_flight": 8, "quorum": 6}))
+    assert outcome.report.status == "failed" and "south" in outcome.report.reason and not has_summed(sites)
+
+
+@slow
+def test_the_reason_names_every_site_that_needs_an_agreement(sites):
+    sites.run(logistic(), name="first")
+    (sites.images / "south").rename(sites.images / "fifth")
+    add_images(sites, "east", 1, ["red"])
+    (paused,) = objections(sites.run(logistic(sites=(*THREE, "fifth"), pause_s=0)))
+    assert paused.facts["unagreed"] == ["east", "fifth", "south"]
+    assert all(site in paused.facts["reason"] for site in paused.facts["unagreed"])
+
+
+@slow
+def test_removing_a_site_ends_the_pause_and_is_no_agreement(sites, monkeypatch):
+    sites.run(logistic(), name="first")
+    sites.troubles = [Trouble("south", "describe")]
+    removed = set()
+    runtime = sites.runtime
+    monkeypatch.setattr(
+        sites, "runtime", lambda *fuse: replace(runtime(*fuse), removed_sites=lambda: frozenset(removed))
+    )
+    outcome = sites.run(logistic(), watch=lambda event: event.facts.get("unagreed") and removed.add("south"))
+    assert outcome.report.status == "failed" and "south (removed)" in outcome.report.reason and not has_summed(sites)
+    assert outcome.events[-1].at < objections(outcome)[0].at + 10

@@ -101,7 +101,7 @@ def test_three_newcomers_or_leavers_are_a_sum_of_their_own(earlier, now):
 
 def test_constants_are_not_exact_if_a_first_sum_has_only_a_part_of_a_site():
     earlier = run_of(["a.1", *"bc"], ["a.2", *"bc"])
-    assert cases(run_of(["a.1", "a.2", *"bcd"]), earlier) == [("first_update", "d")]
+    assert cases(run_of(["a.1", "a.2", *"bcd"]), earlier) == [("first_update", "d"), ("first_update", "a")]
 
 
 def test_a_site_does_not_refuse_a_sum_that_the_coordinator_has_already():

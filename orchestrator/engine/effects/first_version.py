@@ -138,6 +138,8 @@ def record_described(
     context.journal.record("described", context.clock.now(), 0, **facts)
     for reason in (*warnings, *running_sum.warnings(plan, descriptions)):
         context.warn(reason)
+    if text := starting_model.about_new_images(descriptions):
+        context.note(text)
     if text := masked_folds.about_first_sum(plan.experiment, plan.least_for_folds):
         context.note(text)
     if plan.members:

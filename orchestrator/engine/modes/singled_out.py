@@ -46,14 +46,13 @@ class SingledOut(Mode):
         """Object to the sum that the run would make if it went on now."""
         sites, clients = self._at_start(state) if state.start else self._in_round(state)
         found = self._unagreed(state, sites, clients)
-        present = {site.site for site in sites if not clients.isdisjoint(site.clients)}
-        awaited = frozenset(self._may_return(state) - present - state.agreed)
+        awaited = frozenset(_lacking_sites(state, sites, clients) - state.agreed)
         is_left_to_round = state.start and not awaited and self._is_masked  # the split may still change until then
         if not found or is_left_to_round:
             return None
         exposed = {site for exposure in found for site in exposure.sites}
         demanding = sorted(exposed & _demanding(state, sites))
-        words = "; ".join(warnings(found)[:2])
+        words = "; ".join(warnings(found))
         if demanding:
             return Objection(f"{words}; {demanding[0]} has policy.same_members", awaited)
         return Objection(words, awaited, unagreed=frozenset(exposed - state.agreed))
@@ -120,12 +119,6 @@ class SingledOut(Mode):
     def _is_masked(self) -> bool:
         return bool(self.plan.experiment.secure_aggregation)
 
-    def _may_return(self, state: RunState) -> set[str]:
-        """The sites that are still asked. One that has missed the start cannot be waited for in the rounds."""
-        if state.start:
-            return set(state.rules.sites)
-        return {site for client in _consenting(state) if (site := state.roster.sites[client])}
-
     def _unagreed(self, state: RunState, sites: Sequence[Description], clients: Set[str]) -> list[Exposure]:
         """How a first sum of these clients would newly single out a site without an agreement."""
         if not (clients and state.other_sums):
@@ -141,6 +134,13 @@ class SingledOut(Mode):
 
 def _consenting(state: RunState) -> set[str]:
     return {client for group in state.rounds for client in owners.consenting_clients(state, group)}
+
+
+def _lacking_sites(state: RunState, sites: Sequence[Description], clients: Set[str]) -> set[str]:
+    """Those that may still come. One that has missed the start cannot be waited for in the rounds."""
+    if state.start:
+        return set(state.rules.sites).difference(site.site for site in sites)
+    return {site for client in _consenting(state) - clients if (site := state.roster.sites[client])}
 
 
 def _demanding(state: RunState, sites: Sequence[Description]) -> set[str]:
