@@ -68,6 +68,11 @@ class Switches:
     pauses_before_exposure = Since("0.39")  # otherwise a run that newly singles a site out only warns
 
 
+def differ_only_in_pauses(one: str, other: str) -> bool:
+    """Whether two different values of `defaults` give an experiment the same settings."""
+    return {one, other} == {"0.38", "0.39"}
+
+
 def as_stored(experiment: Any) -> Any:
     """The values of an experiment that a run has stored. Releases up to 0.3 did not store `defaults`."""
     return {"defaults": "0.3", **experiment} if isinstance(experiment, Mapping) else experiment

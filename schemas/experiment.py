@@ -34,7 +34,7 @@ from quorate.schemas.base import (
     resumed_choice,
     without_params,
 )
-from quorate.schemas.earlier_defaults import PLAIN_DEFAULTS, Release, Switches, as_stored
+from quorate.schemas.earlier_defaults import PLAIN_DEFAULTS, Release, Switches, as_stored, differ_only_in_pauses
 from quorate.schemas.method_profile import MethodProfile, profile_of
 from quorate.schemas.names import alike, difference
 from quorate.schemas.objective import StoredObjective
@@ -296,6 +296,8 @@ class Experiment(Frozen):
     def continuing(self, stored: "Experiment") -> Self:
         """This experiment as it continues a stored one, which decides the unset keys whose defaults have changed."""
         inherited, changes = ["defaults"], dict[str, object](method=resumed_choice(self.method, stored.method))
+        if differ_only_in_pauses(self.defaults, stored.defaults):  # `train` and `init` always name the newest
+            changes["defaults"] = stored.defaults
         if self.start_from:
             inherited += ["model.prompts", "model.inner_blocks", "model.standardise"]
             changes["model.classes"] = self.model.classes or stored.model.classes

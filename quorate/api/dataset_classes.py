@@ -112,10 +112,18 @@ class Naming:
             return True
         if all(self._is_listed(self._by_dataset(number)) for number in numbers):
             return False
+        if self._may_lack_classes():
+            return False
         # A list of the same length that moves some names is more likely a slip than another numbering.
         places = {reading(name): number for number, name in self.given.items()}
         is_moved = any(places.get(reading(self.own[number]), str(number)) != str(number) for number in numbers)
         return not (is_moved and (self.is_certain or len(self.own) == len(self.given)))
+
+    def _may_lack_classes(self) -> bool:
+        """Whether the dataset has other classes than `classes`, so that their numbers cannot be matched."""
+        has_more_labels = any(isinstance(label, int) and label not in self.own for label in self.used)
+        is_shorter = len(self.own) < len(self.given) and not has_more_labels
+        return is_shorter or (self.is_certain and len(self.own) != len(self.given))
 
 
 class ClassNames:
@@ -148,6 +156,18 @@ class ClassNames:
                 return naming
         self.namings.append(Naming(len(self.namings), own, self._given, folders, is_certain))
         return self.namings[-1]
+
+    def names(self) -> list[dict[Label, str]]:
+        """Return the names of each naming's labels. Raises DataError if one class would get two names."""
+        names = [naming.names() for naming in self.namings]
+        renamed: dict[str, str] = {}
+        for naming, own in zip(self.namings, names, strict=True):
+            for number, old in naming.own.items():
+                if number in own and not naming.folders and renamed.setdefault(old, own[number]) != own[number]:
+                    message = f"`classes` would call the class {old!r} both {renamed[old]!r} and {own[number]!r}"
+                    hint = f"the datasets number their classes differently; rename each, as in classes={{{old!r}: NEW}}"
+                    raise DataError(message, hint=hint)
+        return names
 
     def warnings(self) -> Iterator[str]:
         """Yield each warning once, after all items were read."""

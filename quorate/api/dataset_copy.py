@@ -11,7 +11,7 @@ import io
 import json
 import shutil
 import tempfile
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -38,8 +38,11 @@ from quorate.orchestrator.run import spent_so_far, stored_experiment
 from quorate.orchestrator.storage import keys
 from quorate.orchestrator.storage.commits import Commits
 from quorate.pixels import decoding
+from quorate.schemas.base import digest
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.names import reading
+from quorate.schemas.scores.central_test import CENTRAL_TEST
+from quorate.schemas.splits import shared_tests_warning
 
 Row = dict[str, Any]
 NAMING, PLACE = "naming", "place"
@@ -48,8 +51,13 @@ NAMING, PLACE = "naming", "place"
 KINDS = {"label": "one label", "labels": "a list of labels", "caption": "captions"}
 
 
-def copy_datasets(owners: Any, classes: Classes | ClassNames, cache: Path) -> tuple[Path, Choices]:
-    """Return the table of the copy, and how to read it. Holds one image at a time. Raises ConfigError, DataError."""
+def copy_datasets(
+    owners: Any, classes: Classes | ClassNames, cache: Path, *, is_quiet: bool = False
+) -> tuple[Path, Choices]:
+    """Return the table of the copy, and how to read it. Holds one image at a time. Raises ConfigError, DataError.
+
+    is_quiet: nothing else will be printed, so it warns of shared test images too.
+    """
     datasets, kept = _by_owner(owners), cache.absolute() / FOLDER
     names = classes if isinstance(classes, ClassNames) else ClassNames(classes)
     with os_errors(DataError, f"cannot copy the images to {kept}", hint="QUORATE_CACHE chooses another folder"):
@@ -66,6 +74,8 @@ def copy_datasets(owners: Any, classes: Classes | ClassNames, cache: Path) -> tu
             shutil.rmtree(building, ignore_errors=True)
     for warning in rows.warnings():
         print_warning(warning)
+    if is_quiet and (shared := sum(len(testers) > 1 for testers in rows.testers.values())):
+        print_warning(shared_tests_warning(shared))
     for key, role in rows.likely_roles.items():
         if role not in (key, *columns):
             warn(f"the key {key!r} is not used; if it gives the {role}, rename it to `{role}`")
@@ -111,6 +121,8 @@ class _Rows:
         self.places: dict[str, str] = {}
         self.has_only_originals = True
         self.list_lengths: set[int] = set()
+        self.test_files: dict[str, Path] = {}  # by their pixels
+        self.testers = defaultdict[str, set[str]](set)
 
     def __iter__(self) -> Iterator[Row]:
         """The labels are still as the datasets gave them, because only all of them tell which names fit."""
@@ -121,13 +133,27 @@ class _Rows:
                 self.has_only_originals &= item.image.is_original
                 # Without its number, an image that comes once for each of its captions is one image.
                 prefix = "" if item.column == "caption" else f"{number}-"
-                file = cached_image(item.image.data, self.folder / folder, _suffix(at, item), prefix)
+                if item.split == "test" or owner == CENTRAL_TEST:
+                    file = self._store_test_image(at, item, owner, self.folder / folder, prefix)
+                else:
+                    file = cached_image(item.image.data, self.folder / folder, _suffix(at, item), prefix)
                 row = {"path": file.relative_to(self.folder).as_posix(), "client": owner, item.column: item.texts}
                 yield row | {"group": item.group, "split": item.split, NAMING: item.naming.index, PLACE: at}
 
+    def _store_test_image(self, at: str, item: Item, owner: str, folder: Path, prefix: str) -> Path:
+        """The same pixels get the same bytes, whether they came as a file or as an array. So they count once."""
+        data, suffix = item.image.data, _suffix(at, item)
+        pixels = decoding.decode(data, min_side=0)
+        key = f"{pixels.size} {digest(pixels.tobytes())}"
+        if first := self.test_files.get(key):
+            data, suffix = first.read_bytes(), first.suffix
+        self.testers[key].add(owner)
+        self.test_files[key] = cached_image(data, folder, suffix, prefix)
+        return self.test_files[key]
+
     def named(self, rows: Iterable[Row]) -> Iterator[Row]:
         """The same rows with their final cells, once all have been read. Raises DataError."""
-        names = [naming.names() for naming in self.classes.namings]
+        names = self.classes.names()
         column = self.first[1].column if self.first else "label"
         labels = Counter[str]()
         count = 0
@@ -177,8 +203,9 @@ def _items_of(owner: str, dataset: Any, classes: ClassNames) -> Iterator[tuple[s
     """The items of an owner, each with its place in words and its index. Raises DataError."""
     is_split = isinstance(dataset, Mapping)
     is_empty = True
+    whose = "`test`" if owner == CENTRAL_TEST else f"owner {owner!r}"
     for name, part in sorted(dataset.items(), key=lambda pair: str(pair[0])) if is_split else [("", dataset)]:
-        where, number = f"owner {owner!r}{f' ({name})' if name else ''}", 0
+        where, number = f"{whose}{f' ({name})' if name else ''}", 0
         if name in ("image", *KINDS):
             raise DataError(f"owner {owner!r} has a dict of columns", hint="pass zip(images, labels)")
         split = parse_cell("split", str(name), f"owner {owner!r}: ") if is_split else ""
@@ -194,7 +221,7 @@ def _items_of(owner: str, dataset: Any, classes: ClassNames) -> Iterator[tuple[s
             hint = "repair the dataset, or leave the item out"
             raise DataError(f"item {number} of {where}: {type(e).__name__}: {e}", hint=hint) from e
     if is_empty:
-        raise DataError(f"owner {owner!r} has no items", hint="leave it out; a generator can be read only once")
+        raise DataError(f"{whose} has no items", hint="leave it out; a generator can be read only once")
 
 
 def _suffix(at: str, item: Item) -> str:

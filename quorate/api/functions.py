@@ -1,5 +1,6 @@
 """The functions of `import quorate` that run experiments and use models. Imports torch only when it is needed."""
 
+import os
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack
@@ -237,7 +238,7 @@ def evaluate(
     site = model._wanted.site if isinstance(model, Result) else None
     with standard_settings(), ExitStack() as stack:
         models = _compared(_opened(model, stack), against, stack)
-        found = evaluation.evaluate(models, Path(images), choices, [by] if isinstance(by, str) else by, site)
+        found = evaluation.evaluate(models, _labelled(images), choices, [by] if isinstance(by, str) else by, site)
     if html is not None:
         evaluation.write_page(shortened(found, read_short_names(models[0].file.parent)), Path(html).expanduser())
     return found
@@ -280,10 +281,18 @@ def adapt(
     adapting.check_target(folder)
     with standard_settings(), ExitStack() as stack:
         parent = _opened(model, stack, check_objective)
-        adapted = adapting.adapt_and_export(parent, Path(images), choices, folder, keep=keep)
+        adapted = adapting.adapt_and_export(parent, _labelled(images), choices, folder, keep=keep)
     if verbose:
         print(*map(plain, map(spelled, (*adapted.notes, *adapting.summary(adapted)))), sep="\n", file=sys.stderr)
     return Result(folder, weights=parent.wanted.weights, plugins=parent.wanted.plugins, site=parent.wanted.site)
+
+
+def _labelled(images: object) -> Path:
+    """The folder or the table of `evaluate` and `adapt`. Raises ConfigError."""
+    if not isinstance(images, str | os.PathLike):
+        hint = "for an ImageFolder, pass its `root`; to score a dataset, pass it to train as `test`"
+        raise ConfigError(f"the images must be the path of a folder or a table, not {type(images).__name__}", hint=hint)
+    return Path(images)
 
 
 def _opened(model: str | Path | Result, stack: ExitStack, check: "Check | None" = None) -> "Opened":

@@ -22,7 +22,7 @@ from quorate.api.hugging_face import PlainDataset, is_hugging_face, with_arrays
 from quorate.api.user_warnings import warn
 from quorate.data.datasets._library_files import is_library_path, read_library_file
 from quorate.pixels import image_files
-from quorate.pixels.decoding import FORMATS, MAX_FILE_SIZE, SUFFIXES, decode
+from quorate.pixels.decoding import FORMATS, MAX_FILE_SIZE, SUFFIXES, decode, find_images
 from quorate.pixels.folder_walk import SYSTEM_FILES
 from quorate.schemas.errors import DataError
 
@@ -50,7 +50,7 @@ REMOVE_NORMALIZE = "remove Normalize from the transform, or divide floats from 0
 
 @dataclass(frozen=True)
 class ImageFile:
-    """name: its path, or words in its place. is_original: we have not encoded its pixels ourselves."""
+    """name: its path, or words in its place. is_original: it is known to be a file of the user's, unchanged."""
 
     data: bytes
     name: str = "the image"
@@ -65,9 +65,16 @@ def temporary_files(images: Images) -> Iterator[list[Path]]:
 
 
 def as_files(images: Images, folder: Path) -> Iterator[Path]:
-    """The file of each image. Those in memory are written into the folder. Raises DataError."""
+    """The file of each image. Those in memory are written into the folder. Raises DataError.
+
+    The path of a folder stands for the images in it, sorted by their paths.
+    """
     for number, image in enumerate(each_image(images)):
-        yield as_file(image, folder / f"image-{number}")
+        path = as_file(image, folder / f"image-{number}")
+        files, _ = find_images([path])
+        if not files:
+            raise DataError(f"there is no image in {path}")
+        yield from files
 
 
 def as_file(image: Any, spare: Path) -> Path:
@@ -80,6 +87,9 @@ def as_file(image: Any, spare: Path) -> Path:
 
 def each_image(images: Any) -> Iterator[Any]:
     """The single images in an argument. An item of a list is always one image, or a zip file. Raises DataError."""
+    if isinstance(images, zipfile.ZipFile):
+        yield from _in_archive(images)
+        return
     for image in _items(images):
         path = _path(image)
         yield from _zipped(path) if path and path.suffix.lower() == ".zip" and zipfile.is_zipfile(path) else [image]
@@ -98,7 +108,8 @@ def image_file(image: Any, *, is_strict: bool = False) -> ImageFile:
         return ImageFile(image_files.read(path), str(path))
     try:
         if (data := _original(image)) is not None:
-            return ImageFile(data, str(stored_path)) if stored_path else ImageFile(data)
+            has_file = isinstance(image, Image.Image | zipfile.Path)  # other bytes may have been encoded anew
+            return ImageFile(data, str(stored_path)) if stored_path else ImageFile(data, is_original=has_file)
         if isinstance(image, Image.Image):
             return ImageFile(_saved(image), is_original=False)
         if _is_array(image):
@@ -122,12 +133,21 @@ def _items(images: Any) -> Iterable[Any]:
     if hasattr(images, "iloc") and hasattr(images, "columns"):
         raise DataError("a DataFrame is not a list of images", hint="pass its column of images")
     if isinstance(images, Mapping):
-        return _items(images["image"]) if "image" in images else [images] if _is_stored(images) else images
+        return _of_mapping(images)
     if _is_array(images):
         stack: Iterable[Any] = images if _is_stack(images) else [images]
         return stack
     is_file = isinstance(images, str | bytes | bytearray | memoryview) or hasattr(images, "read")
     return images if isinstance(images, Iterable) and not is_file else [images]
+
+
+def _of_mapping(images: Mapping[str, Any]) -> Iterable[Any]:
+    """A row or a slice of a dataset, one stored image, or a dict whose keys are paths."""
+    if "image" in images:
+        return _items(with_arrays(images["image"]))
+    if any(map(is_hugging_face, images.values())):
+        raise DataError("these are several splits", hint=f"pass one, as in dataset[{next(iter(images))!r}]")
+    return [images] if _is_stored(images) else images
 
 
 def _is_array(image: Any) -> bool:
@@ -148,7 +168,7 @@ def _is_stack(array: Any) -> bool:
             f"pass list(images) for {first} grey images, or [image] for one"
         )
     is_stack = axis is None and (columns >= MIN_SIDE or first != rows == columns)
-    if is_stack and first == rows != columns:
+    if is_stack and rows != columns and (first == rows or columns < min(first, rows)):
         warn(
             f"the shape {shape} is read as {first} grey images of {rows} x {columns} pixels; pass list(images) if that "
             f"is right, or else choose one or three of the {columns} channels"
@@ -163,10 +183,14 @@ def _zipped(path: Path) -> Iterator[zipfile.Path]:
     except (OSError, zipfile.BadZipFile) as e:
         raise DataError(f"cannot read {path}: {e}") from None
     with archive:
-        names = sorted(filter(_is_image_name, archive.namelist()))
-        if not names:
-            raise DataError(f"there is no image in {path}")
-        yield from (zipfile.Path(archive, name) for name in names)
+        yield from _in_archive(archive)
+
+
+def _in_archive(archive: zipfile.ZipFile) -> list[zipfile.Path]:
+    names = sorted(filter(_is_image_name, archive.namelist()))
+    if not names:
+        raise DataError(f"there is no image in {archive.filename or 'the zip file'}")
+    return [zipfile.Path(archive, name) for name in names]
 
 
 def _is_image_name(name: str) -> bool:
@@ -273,6 +297,8 @@ def _in_range(pixels: Array, *, is_strict: bool) -> Array:
     is_colour = pixels.shape[2] > 1
     if pixels.dtype.kind != "f" and not (is_colour and pixels.min() < 0):
         return pixels
+    if not is_strict and np.isnan(pixels).all():  # a run refuses any NaN
+        raise DataError("all pixels of an image are NaN", hint="check the transform, or leave the image out")
     low, high = float(pixels.min()), float(pixels.max())
     is_unit = -OVERSHOOT <= low <= high <= 1 + OVERSHOOT
     message = (

@@ -63,7 +63,7 @@ def train(
         raise ConfigError("classes is neither a list nor a dict", hint="pass names, as in classes=['cat', 'dog']")
     training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
     names = ClassNames(classes)  # shared, so that a label has the same name in the test set
-    table, choices = copy_datasets(owners, names, settings.read().cache)
+    table, choices = copy_datasets(owners, names, settings.read().cache, is_quiet=not verbose)
     training = replace(training, test=copied_test(test, names, settings.read().cache))
     if name is not None:
         refuse_other_copy(str(name), [table, *([training.test.path] if training.test else [])], settings.read())
@@ -72,6 +72,8 @@ def train(
     for warning in _replaced_arguments(training, changes):
         print_warning(warning)
     result = run(experiment, name=name, callback=callback, verbose=verbose, **changes)
+    if test is not None and result.test is None:
+        print_warning("`test` has no score; the test leaves out images that the model learns from")
     if verbose:
         print_ending(result)
     return result

@@ -227,3 +227,25 @@ def test_a_shape_with_two_readings_is_warned_of(
 def test_many_channels_are_refused_with_the_way_to_pass_a_stack() -> None:
     with pytest.raises(DataError, match=r"list\(images\)"):
         list(map(encoded, each_image(np.zeros((64, 64, 13)))))
+
+
+def test_a_folder_an_open_zip_file_and_rows_of_arrays_are_images_too(result: quorate.Result, tmp_path: Path) -> None:
+    for file in FILES:
+        (tmp_path / file.name).write_bytes(file.read_bytes())
+    arrays = datasets.Dataset.from_dict({"image": list(GREY)})
+    expected = result.predict(FILES)
+    with zipfile.ZipFile("images.zip") as archive:
+        assert result.predict(tmp_path) == result.predict(archive) == expected
+    assert len(result.predict(arrays[:COUNT])) == COUNT and len(result.predict(arrays[0])) == 1
+
+
+def test_splits_and_an_image_without_numbers_are_refused(result: quorate.Result) -> None:
+    with pytest.raises(DataError, match=r"dataset\['test'\]"):
+        result.predict(datasets.DatasetDict(test=datasets.Dataset.from_dict({"image": list(GREY)})))
+    with pytest.raises(DataError, match="NaN"):
+        result.predict(np.full((SIDE, SIDE), np.nan))
+
+
+def test_an_oblong_image_with_many_channels_is_warned_of() -> None:
+    with pytest.warns(UserWarning, match="31 channels"):
+        assert len(list(each_image(np.zeros((40, 50, 31))))) == 40

@@ -1,5 +1,6 @@
 """A run recognises an image whether it came as a file or as pixels, or else says that it cannot tell."""
 
+import io
 import shutil
 from pathlib import Path
 from typing import Any
@@ -8,6 +9,7 @@ import numpy as np
 import pytest
 from click.testing import CliRunner
 from PIL import Image
+from torch.utils.data import ConcatDataset
 from torchvision import transforms
 from torchvision.datasets import ImageFolder
 
@@ -116,3 +118,34 @@ def test_adapt_does_not_score_the_pictures_that_the_model_has_learned() -> None:
 def test_adapt_says_if_it_cannot_tell(capsys: pytest.CaptureFixture[str]) -> None:
     quorate.adapt(train(CROPS, model="tiny"), "images", to="adapted")
     assert "cannot tell" in capsys.readouterr().err
+
+
+def test_bytes_that_were_encoded_anew_are_recognised() -> None:
+    def as_png(image: Image.Image) -> bytes:
+        image.save(file := io.BytesIO(), "PNG")
+        return file.getvalue()
+
+    assert seen(train(as_png)) == (COUNT, True)
+
+
+def test_a_test_image_counts_once_in_whatever_form_and_however_often_it_comes(capsys: pytest.CaptureFixture) -> None:
+    draw(Path("other"), seed=1)
+    files, tensors = ImageFolder("other/north"), ImageFolder("other/north", TENSORS)
+    assert train(None, test=ConcatDataset([files, files, tensors])).test.images == len(files)
+    given = zip(OWNERS, (files, tensors), strict=True)
+    owners = {owner: {"train": ImageFolder(f"images/{owner}"), "test": test} for owner, test in given}
+    capsys.readouterr()
+    assert quorate.train(owners, **QUICK).confusion.sum() == len(files)
+    assert str(len(files)) in capsys.readouterr().err, "it warns also with verbose=False"
+    assert train(None, test=ImageFolder("images/north"), use_all_labels=True).test is None
+    assert "`test` has no score" in capsys.readouterr().err
+
+
+def test_a_named_call_returns_the_run_that_it_made_with_the_last_defaults() -> None:
+    earlier = train(None, name="old", defaults="0.38")
+    assert train(None, name="old").details == earlier.details
+
+
+def test_evaluate_says_that_it_takes_no_dataset() -> None:
+    with pytest.raises(quorate.ConfigError, match="root"):
+        quorate.evaluate(train(None), ImageFolder("images/north"))

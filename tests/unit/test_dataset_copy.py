@@ -520,3 +520,16 @@ def test_other_functions_point_to_train(function: Any) -> None:
     for data in (dataset, pairs("cat"), {"north": dataset}, {"north": pairs("cat")}):
         with pytest.raises(ConfigError, match=r"quorate\.train"):
             function(data)
+
+
+@pytest.mark.parametrize("classes", [["boat", "fish", "star"], ["boat", "fish"]])
+def test_a_list_of_classes_is_refused_if_the_owners_have_different_folders(classes: list[str]) -> None:
+    for owner, folders in (("a", "123"[: len(classes)]), ("b", "23")):
+        for number in folders:
+            Path(owner, f"n0{number}").mkdir(parents=True)
+            Path(owner, f"n0{number}/0.png").write_bytes(encode(pixels(int(number))))
+    owners = {owner: ImageFolder(owner) for owner in "ab"}
+    with pytest.raises(DataError, match=r"n02.*classes=\{"):
+        copied(owners, classes)
+    rows = copied(owners, {"n01": "boat", "n02": "fish", "n03": "star"})
+    assert [row["label"] for row in rows][-2:] == ["fish", "star"]

@@ -84,3 +84,14 @@ def test_findings_that_are_a_few_sentences_stay_classes() -> None:
     rows = [f"{path.name},{['The lungs are clear.', 'There is a mass.'][n % 2]}" for n, path in enumerate(paths)]
     Path("data/reports.csv").write_text("\n".join(["path,findings", *rows, ""]), "utf-8")
     assert len(found("data").images.classes) == 2
+
+
+def test_studies_are_captions_even_if_most_reports_are_the_same() -> None:
+    texts = [report(n) if n % 4 == 0 else "The lungs are clear. No acute disease is seen." for n in range(len(PARTS))]
+    records: dict[str, list[dict]] = {"train": [], "val": [], "test": []}
+    for n, part in enumerate(PARTS):
+        paths = [f"CXR{n}/{view}.png" for view in range(2)]
+        photos("{path}", path=[f"data/images/{path}" for path in paths])
+        records[part].append({"id": n, "report": texts[n], "image_path": paths})
+    Path("data/annotation.json").write_text(json.dumps(records), "utf-8")
+    assert set(found("data").images.texts) == {(text,) for text in texts}

@@ -1,4 +1,4 @@
-"""Counts a test image once if the data give it to several owners.
+"""Counts a test image once if the data give it to several owners, or if the central test set repeats it.
 
 Only identical files count, because not every worker knows near copies.
 """
@@ -12,6 +12,7 @@ import numpy as np
 from quorate.data.multimaps import lists_by_key
 from quorate.data.splitting.owners import Owner, Owners
 from quorate.schemas.base import derive
+from quorate.schemas.scores.central_test import CENTRAL_TEST
 
 
 def shared_tests(owners: Owners) -> dict[str, list[str]]:
@@ -27,10 +28,17 @@ def shared_tests(owners: Owners) -> dict[str, list[str]]:
 
 def with_tests_once(owners: Owners, *, independent: bool) -> Owners:
     """Return the owners, of whom only one tests on each shared image. independent: no image affects another."""
+    if central := owners.held_out.get(CENTRAL_TEST):
+        owners = replace(owners, held_out=owners.held_out | {CENTRAL_TEST: _without_repeats(central)})
     if not (holders := shared_tests(owners)):
         return owners
     testers = _by_hash(holders) if independent else _dealt(holders, owners.clients.values())
     return replace(owners, clients={name: _with_share(owner, testers) for name, owner in owners.clients.items()})
+
+
+def _without_repeats(owner: Owner) -> Owner:
+    first = {owner.images.contents[i]: i for i in reversed(owner.parts.test.tolist())}
+    return replace(owner, parts=replace(owner.parts, test=np.array(sorted(first.values()), dtype=np.int64)))
 
 
 def _by_hash(holders: Mapping[str, list[str]]) -> dict[str, str]:

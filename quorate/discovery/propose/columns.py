@@ -218,6 +218,8 @@ class Columns:
             return False
         has_studies = IMAGE in sheet.header and STUDY in sheet.header
         records = len(set(sheet.values(sheet.index_of(STUDY)))) if has_studies else len(sheet.rows)
+        if has_studies and len(texts) > 2 and are_sentences(sample(texts)):  # most reports may say "normal"
+            return True
         if len(texts) > max(2, records // 2):
             return are_phrases(sample(texts), 1 if likely_captions([sheet.header[column]]) else 3)
         return len(texts) > max(_MANY_VALUES, images / 5) and are_phrases(sample(texts), 4)

@@ -107,9 +107,14 @@ def _unreadable(test: Images) -> Iterator[Finding]:
 
 
 def _overlaps(owned: Images, test: Images) -> Iterator[Finding]:
-    """Warn of test images that the owners have too, as identical files or by their groups."""
+    """Warn of test images that are repeated, or that the owners have too, as identical files or by their groups."""
     paths, first = [*owned.paths, *test.paths], len(owned)
-    copies = {i for same in Twins(paths).sets if min(same) < first for i in same if i >= first}
+    twins = Twins(paths).sets
+    if repeats := sum(max(0, sum(i >= first for i in same) - 1) for same in twins):
+        yield Finding(
+            "repeated test images", f"the central test set repeats {counted(repeats, 'file')}; each counts once"
+        )
+    copies = {i for same in twins if min(same) < first for i in same if i >= first}
     if copies:
         count, example = counted(len(copies), "image"), short_path(paths[min(copies)])
         yield Finding(
