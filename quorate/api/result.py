@@ -276,8 +276,8 @@ class Result:
         """The likeliest class of each image. Raises DataError, ConfigError.
 
         images: one or several paths, images of Pillow, arrays, tensors, bytes or open files; a stack (N, H, W) or a
-        batch; a dataset of Hugging Face or its column; or a zip file, whose images are sorted by name. An item of a
-        list is one image, and so are three channels.
+        batch; a dataset of Hugging Face or its column; or a folder or a zip file, whose images are sorted by their
+        paths. Any other item of a list is one image, and so are three channels.
         texts: those to choose from, after training on captions.
         """
         names = texts or self._classifier.facts.classes
