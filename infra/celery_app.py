@@ -24,6 +24,7 @@ from kombu.connection import Connection
 from kombu.utils.url import maybe_sanitize_url
 from pydantic import ValidationError
 
+from quorate.infra import logs
 from quorate.infra.local.forked_process import FORKS
 from quorate.infra.network.redis_urls import Sentinels, sentinels_of
 from quorate.infra.queues.bus import KEYS as KEYS  # noqa: PLC0414  programs import it from here
@@ -208,7 +209,7 @@ def run_worker(app: App, *, name: str, queue: str, processes: int) -> int:
     After Ctrl-C or SIGTERM, running tasks have five seconds before they go back to the queue. That needs
     REMAP_SIGTERM=SIGQUIT in the environment before this module is imported.
     """
-    celery_worker.safe_say = _log_signal
+    celery_worker.safe_say = _log_signal if logs.is_json(read().log_json) else _print_signal
     celery_worker.install_worker_int_handler = install_handlers  # Celery calls it after that for SIGTERM
     node = app.Worker(
         hostname=name,
@@ -284,6 +285,12 @@ def _log_signal(message: str, *_: Any) -> None:
     text = str(message).strip()
     if text:
         os.write(2, (json.dumps({"event": text, "level": "warning", "logger": "celery.worker"}) + "\n").encode())
+
+
+def _print_signal(message: str, *_: Any) -> None:
+    """The same for a terminal."""
+    if text := str(message).strip():
+        os.write(2, f"{text}\n".encode())
 
 
 def _sentinel_options(sentinels: Sentinels, *, may_have_secrets: bool) -> dict[str, Any]:

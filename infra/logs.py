@@ -42,6 +42,8 @@ def setup(level: str = "info", *, json: bool = False, stream: TextIO | None = No
     ]
     handler = logging.StreamHandler(out)
     handler.setFormatter(structlog.stdlib.ProcessorFormatter(foreign_pre_chain=shared, processors=_last(as_json)))
+    if not as_json and level == "warning":
+        handler.addFilter(_is_no_news)
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(level.upper())
@@ -52,6 +54,11 @@ def setup(level: str = "info", *, json: bool = False, stream: TextIO | None = No
     pool.setLevel(logging.WARNING)
     logging.captureWarnings(True)
     _configure(*shared, structlog.stdlib.ProcessorFormatter.wrap_for_formatter)
+
+
+def _is_no_news(record: logging.LogRecord) -> bool:
+    """A site's terminal tells its owner in plain words what an event with `is_news` says."""
+    return not (isinstance(record.msg, dict) and record.msg.get("is_news"))
 
 
 def is_json(json: bool, stream: TextIO | None = None) -> bool:

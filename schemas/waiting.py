@@ -8,7 +8,7 @@ from typing import Literal
 from pydantic import Field
 
 from quorate.schemas.event_facts import Facts
-from quorate.schemas.names import first_names
+from quorate.schemas.names import first_names, joined
 
 MOST_NAMED = 8
 
@@ -126,4 +126,6 @@ def way_out_of_objection(run: str, unagreed: Collection[str]) -> str:
     """How to end a pause before a first sum. unagreed: the sites that it would single out, if an operator may agree."""
     if not unagreed:
         return way_out(run, 0)
-    return f"`quorate agree {run} {' '.join(sorted(unagreed))}` accepts that, and `quorate cancel {run}` ends the run"
+    sites = sorted(unagreed)
+    agree = f"`quorate agree {run} {' '.join(sites)}` goes on and exposes {joined(sites)}"
+    return f"{agree}; `quorate cancel {run}` ends the run"

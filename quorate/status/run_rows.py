@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from quorate.infra.terminal import formatting
+from quorate.infra.terminal.formatting import one_line
 from quorate.orchestrator.monitoring.actions import COORDINATOR, Action, actions
 from quorate.orchestrator.outcome import absences, private_scores, reviews
 from quorate.orchestrator.service.overview import NO_ROOM, obstacle
@@ -120,7 +121,8 @@ def score_notes(rows: list[Row]) -> Iterator[str]:
             yield f"{run.run}: the scores are of {whose}"
         if run.report and run.report.missing:
             missing = shortened(run.report.missing, read_short_names(FOLDER / run.run))
-            yield f"{run.run}: {'; '.join(absences.sentences(missing))}"
+            refusals = [one_line(said, 200) for said in absences.refusals(run.report.refusals)]
+            yield f"{run.run}: {'; '.join([*refusals, *absences.sentences(missing, refusals)])}"
         if run.report and (noisy := run.report.noisy_scores):
             yield f"{run.run}: {private_scores.headline(noisy)}, from noisy counts"
         if run.report:

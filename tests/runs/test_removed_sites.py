@@ -41,6 +41,7 @@ def assert_ends_with(outcome, version, without, by):
     report = outcome.report
     assert (report.status, report.version, classify(Stop, report.reason)) == ("finished", version, Stop.REMOVED)
     assert Stop.REMOVED.details(report.reason) == (without,)
+    assert any(report.reason in warning for warning in report.warnings)
     assert outcome.events[-1].at <= by + NOTICE_S
 
 

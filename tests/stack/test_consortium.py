@@ -72,14 +72,17 @@ def test_three_runs(consortium: Coordinator) -> None:
     decide(consortium, "grown", "--yes")
     said += words(consortium, "quorate watch grown")
     assert "120 training images at 4 sites have changed" in said
-    assert "warning" not in said and "exposures" not in report(consortium, "grown")
+    assert "warning" not in said and not report(consortium, "grown").keys() & {"exposures", "warnings"}
 
     consortium.type(f"{SUBMIT} --name third --set start_from=grown")
     assert "a refusal can expose this site" in decide(consortium, "third", "--refuse")
     eventually(lambda: "quorate agree third south" in words(consortium, "quorate runs"), "the run pauses")
+    assert "worker gone" not in (consortium.root / "coordinator/.quorate/service/runs/third/events.jsonl").read_text()
     assert not (consortium.root / "coordinator/runs/third/report.json").exists()
     assert "south" in words(consortium, "quorate agree third soutj", status=2)
     consortium.type("quorate agree third south")
+    consortium.type("quorate watch third")
+    assert "third: south did not take part: its owner has refused" in words(consortium, "quorate runs")
     worries = words(consortium, "quorate watch third").split("Watch out:")[1]
     assert worries.startswith(" - south did not take part: its owner has refused")
     assert "singles out south" in worries

@@ -71,3 +71,10 @@ def test_a_task_sends_pulses_only_while_it_advances_and_says_when_it_ends(monkey
     with heartbeat.beating(SimpleNamespace(beat=lambda *_: None), task, stall):
         pass
     assert sent == [heartbeat.HEARTBEAT_S] * pulses + [inf]
+
+
+def test_a_child_that_freezes_before_the_first_pulse_of_its_next_task_hangs():
+    watch = HangWatch()
+    after(1, watch, {"a": CHILD}, {CHILD: inf})
+    assert not after(HUNG_S, watch, {"next": CHILD})
+    assert after(2, watch, {"next": CHILD}) == {"next"}

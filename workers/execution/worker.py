@@ -290,7 +290,8 @@ class Worker:
         self.fault, self.error_type = machine_fault(error), type(cause)
         failure, reason = task_failure(task, error, self.site), redact_urls(f"{type(cause).__name__}: {cause}")
         report_failure = log.info if isinstance(cause, ApprovalPending) else log.warning  # a run asks again and again
-        report_failure("task refused" if failure.refused else "task failed", kind=task.kind, error=reason)
+        news = {"is_news": True} if self.site and failure.refused else {}
+        report_failure("task refused" if failure.refused else "task failed", kind=task.kind, error=reason, **news)
         if self.site and is_delivery(task, self.site):
             hint = advise(
                 "remove the cause, then ask the coordinator for `{}`", Command("submit", Flag("resume", task.run))

@@ -91,7 +91,7 @@ class Gate:
             self._told = {(record.run, record.exposure) for record in self._ledger.records(lambda _: None)}
             for run, exposure in filterfalse(self._told.__contains__, said):
                 write(self._line("answer", NOWHERE, b"", kind="", content={"exposure": exposure}))
-                log.warning("the masked sums single this site out", run=run, reason=exposure)
+                log.warning("the masked sums single this site out", run=run, reason=exposure, is_news=True)
         self._told.update(said)
 
     def admit(self, task: Task, experiment: Experiment) -> None:

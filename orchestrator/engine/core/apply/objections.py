@@ -61,3 +61,4 @@ def ask_again(state: RunState, again: facts.AskedAgain) -> None:
     attempt = max(start.attempts.get(again.task.task_id, 1), last.attempt if last else 1) + 1
     changes = {"attempt": attempt, "asked_at": again.due, "sent": False, "started_at": None}
     state.open[again.task.task_id] = again.task.model_copy(update=changes)
+    records.change_notes(state, again.task, failed=frozenset(range(attempt)))  # their heartbeats last a little longer
