@@ -43,7 +43,8 @@ class Coordinator:
         shutil.copy(self.keys / "sites" / name, self.root / where)
 
     def states(self) -> dict[str, dict]:
-        return {site["name"]: site for site in json.loads(self.type("quorate site list --json"))}
+        sites, _ = json.JSONDecoder().raw_decode(self.type("quorate site list --json"))  # stderr may follow
+        return {site["name"]: site for site in sites}
 
     def redis_of(self, credentials: Invitation) -> redis.Redis:
         return redis.Redis.from_url(credentials.state, password=credentials.password, ssl_ca_data=credentials.ca)
