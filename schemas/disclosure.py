@@ -309,8 +309,8 @@ DISCLOSURES = (
         is_allowed=lambda policy: policy.min_count == 1,
     ),
     Disclosure(
-        "the classes of those changed images, and which of these classes have one in every fold",
-        {"ImageChanges": "classes altered_classes filled_folds"},
+        "the classes of those changed images, which of them have one in every fold, and whether one has shrunk",
+        {"ImageChanges": "classes altered_classes filled_folds shrinks_class"},
         kind=Kind.PER_CLASS,
         with_captions="",
         when="never with `privacy`, a `min_count` or the policy `per_class: false`",

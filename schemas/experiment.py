@@ -296,7 +296,7 @@ class Experiment(Frozen):
     def continuing(self, stored: "Experiment") -> Self:
         """This experiment as it continues a stored one, which decides the unset keys whose defaults have changed."""
         inherited, changes = ["defaults"], dict[str, object](method=resumed_choice(self.method, stored.method))
-        if differ_only_in_pauses(self.defaults, stored.defaults):  # `train` and `init` always name the newest
+        if differ_only_in_pauses(self.defaults, stored.defaults) and not self.sites:  # `train` always names the newest
             changes["defaults"] = stored.defaults
         if self.start_from:
             inherited += ["model.prompts", "model.inner_blocks", "model.standardise"]

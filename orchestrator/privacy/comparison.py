@@ -91,7 +91,7 @@ class Comparison:
     def _by_owners(self) -> Iterator[Exposure]:
         """A site with several owners may lack some of them in only one of two first sums."""
         masked = [other for other in reversed(self.others) if other.is_masked and self.run.is_masked]
-        if any(other.first == self.run.first and other.has_constants >= self.run.has_constants for other in masked):
+        if any(map(self._repeats, masked)):
             return
         for other in masked:
             uneven = self.run.left_out ^ other.left_out
@@ -99,6 +99,11 @@ class Comparison:
             sites &= self.run.first_sites & other.first_sites
             if sites and len(sites | (self.run.first_sites ^ other.first_sites)) <= FEW:
                 yield exposure("first_update", sites, [other])
+
+    def _repeats(self, other: RunSums) -> bool:
+        """Whether the run's first sums have the same owners and images as the other's, and show no more."""
+        is_alike = other.first == self.run.first and other.has_constants >= self.run.has_constants
+        return is_alike and not any(changed_site(self.run, other, site) for site in self.run.first_sites)
 
     # --- differences in which changed images may hide a site
 
@@ -132,8 +137,9 @@ class Comparison:
         if not found:
             return []
         (other,) = difference.runs
-        masked = (run for run in self.others if run.is_masked and run is not other)
-        earlier = [one for run in masked for one in _exposures_of(Difference.between(run, other, {}))]
+        masked = [run for run in self.others if run.is_masked and run is not other]
+        differences = (Difference.between(run, other, known) for run in masked for known in ({}, self._known))
+        earlier = [one for difference in differences for one in _exposures_of(difference)]
         shown = {fact for one in earlier for fact in facts(one)}
         alone = {site for one in earlier if one.kind in SINGLING_OUT for site in one.sites}
         return [one for one in found if any(fact not in shown and fact[1] not in alone for fact in facts(one))]
@@ -143,7 +149,7 @@ class Comparison:
         if len(self._pairs) < 2:
             return
         latest = self._pairs[0]
-        if any(one.changes and one.changes.removed > one.changes.added for one in latest.changed):
+        if any(one.changes and one.changes.has_shrunk for one in latest.changed):
             yield exposure("unconfirmed_changes", latest.changed_sites, latest.runs)
 
     @cached_property

@@ -66,13 +66,14 @@ class Difference:
     """What remains of a run's first sum when other sums are subtracted.
 
     runs: those of the other sums. whole: the owners of the sites that remain with all their images.
-    changed: the other sites whose images do not cancel.
+    changed: the other sites whose images do not cancel. apart: those of all these that only some of the runs have.
     """
 
     run: RunSums
     runs: Sequence[RunSums]
     whole: Sequence[Member]
     changed: Sequence[Changed]
+    apart: Sites
 
     @classmethod
     def between(cls, run: RunSums, other: RunSums, known: Known) -> "Difference":
@@ -106,7 +107,8 @@ class Difference:
                 parts.append(min(stated, key=lambda one: one.images))
             else:
                 whole += its_run.at(site)
-        return cls(run, runs, whole, parts)
+        remaining = {member.site for member in whole} | {one.site for one in parts if one.images}
+        return cls(run, runs, whole, parts, frozenset(remaining.intersection(apart)))
 
     @property
     def whole_sites(self) -> Sites:
@@ -151,8 +153,8 @@ class Difference:
             f"{self.images:,.0f} training images at {len(self.sites)} sites have changed {since}. The difference of "
             "the sums meets the rules for any sum, but the coordinator can test whether an image is among them"
         )
-        if 0 < len(self.whole_sites) <= FEW:
-            said += f", and the coordinator can estimate the mean feature of {joined(sorted(self.whole_sites))}"
+        if 0 < len(self.apart) <= FEW:
+            said += f", and the coordinator can estimate the mean feature of {joined(sorted(self.apart))}"
         return said
 
     @property
@@ -168,8 +170,8 @@ class Difference:
 
     def _absent(self) -> Iterator[Exposure]:
         """New images hide a site only roughly. So they may hide one that has left, but none that is merely absent."""
-        absent = self.whole_sites.intersection(self.run.listed) - self.run.sites
-        if absent and len(self.whole_sites) <= FEW:
+        absent = self.apart.intersection(self.run.listed) - self.run.sites
+        if absent and len(self.apart) <= FEW:
             yield exposure("first_update", absent, self.runs)
 
     def _lopsided(self) -> Iterator[Exposure]:

@@ -1,5 +1,6 @@
 """Names the labels that `quorate.train` gets, from the datasets' own names and from its argument `classes`."""
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -162,8 +163,10 @@ class ClassNames:
         names = [naming.names() for naming in self.namings]
         renamed: dict[str, str] = {}
         for naming, own in zip(self.namings, names, strict=True):
+            repeats = Counter(naming.own.values())  # ImageNet has two classes called crane
             for number, old in naming.own.items():
-                if number in own and not naming.folders and renamed.setdefault(old, own[number]) != own[number]:
+                is_plain = number in own and not naming.folders and repeats[old] == 1
+                if is_plain and renamed.setdefault(old, own[number]) != own[number]:
                     message = f"`classes` would call the class {old!r} both {renamed[old]!r} and {own[number]!r}"
                     hint = f"the datasets number their classes differently; rename each, as in classes={{{old!r}: NEW}}"
                     raise DataError(message, hint=hint)

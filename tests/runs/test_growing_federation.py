@@ -293,3 +293,16 @@ def test_images_that_move_between_sites_hide_nobody(sites):
         file.rename(sites.images / "east" / file.parent.name / file.name)
     add_images(sites, "west", 5)
     assert ("unconfirmed_changes", "east", "south", "west") in news(sites.run(logistic()))
+
+
+@slow
+def test_a_class_that_shrinks_is_warned_of_although_its_sites_grow(sites):
+    sites.run(logistic(), name="first")
+    grow(sites, THREE, 20, ["blue"], stem="cover")
+    add_images(sites, "south", 1, ["blue"])
+    sites.run(logistic(), name="second")
+    for file in list(sites.images.glob("*/blue/cover*")):
+        file.unlink()
+    grow(sites, THREE, 10, ["blue"], stem="later")
+    grow(sites, THREE, 25, ["green"])
+    assert ("unconfirmed_changes", *THREE) in news(sites.run(logistic()))

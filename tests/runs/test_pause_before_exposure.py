@@ -317,3 +317,13 @@ def test_removing_a_site_ends_the_pause_and_is_no_agreement(sites, monkeypatch):
     outcome = sites.run(logistic(), watch=lambda event: event.facts.get("unagreed") and removed.add("south"))
     assert outcome.report.status == "failed" and "south (removed)" in outcome.report.reason and not has_summed(sites)
     assert outcome.events[-1].at < objections(outcome)[0].at + 10
+
+
+@slow
+def test_new_images_do_not_hide_an_absent_site_that_an_early_run_has_exposed(sites):
+    sites.run(logistic(secure_aggregation=None), name="pilot")
+    grow(sites, FOUR, 25)
+    sites.run(logistic(), name="grown")
+    grow(sites, THREE, 25, stem="later")
+    sites.troubles = [Trouble("south", "describe", failure=REFUSES)]
+    assert objections(sites.run(logistic(pause_s=0)))[0].facts["unagreed"] == ["south"]

@@ -533,3 +533,11 @@ def test_a_list_of_classes_is_refused_if_the_owners_have_different_folders(class
         copied(owners, classes)
     rows = copied(owners, {"n01": "boat", "n02": "fish", "n03": "star"})
     assert [row["label"] for row in rows][-2:] == ["fish", "star"]
+
+
+def test_classes_can_tell_apart_two_classes_of_the_same_name() -> None:
+    class Cranes(list):
+        classes = ("crane", "crane", "dog")
+
+    with one_warning("`classes` counts"):
+        assert labels(Cranes(pairs(0, 1, 2)), ["bird", "machine", "dog"]) == ["bird", "machine", "dog"]

@@ -249,3 +249,13 @@ def test_a_silent_site_hides_no_class(sites, silent, named):
 def test_a_site_without_digests_does_not_count_as_unchanged(resplit, unknown, expected):
     earlier = changed(private("abc"), **{site: {"digests": None} for site in unknown})
     assert cases(run_of("abc", resplit=resplit), earlier) == [("images", sites) for sites in expected]
+
+
+def test_a_missing_owner_is_news_again_once_the_images_have_changed():
+    whole = ["a", "b", "c", "d.1", "d.2"]
+
+    def without_one(**facts):
+        return run_of(whole[:-1], whole, **facts).model_copy(update={"sums": (tuple(whole[:-1]),)})
+
+    earlier = [without_one(), run_of(whole, changed=" ".join(whole))]
+    assert ("first_update", "d") in cases(without_one(changed=" ".join(whole)), *earlier)

@@ -171,9 +171,12 @@ def compare(before: Version, now: Version, *, has_labels: bool = False) -> Image
     per_fold = _unmatched(plain_old, plain_new)
     in_total = _unmatched(map(_without_fold, plain_old), map(_without_fold, plain_new))
     is_new_collection = not (shared or edited) and _label_counts(old_rows) != _label_counts(new_rows)
+    added = [row for row in plain_new if row.content not in shared]
+    removed = [row for row in plain_old if row.content not in shared]
     return ImageChanges(
-        added=sum(row.content not in shared for row in plain_new),
-        removed=sum(row.content not in shared for row in plain_old),
+        added=len(added),
+        removed=len(removed),
+        shrinks_class=bool(_class_counts(removed) - _class_counts(added)),
         altered=sum(max(len(_trained(old[key])), len(_trained(new[key]))) for key in altered),
         classes=_classes(in_total),
         altered_classes=_classes(row for key in altered for row in _trained(old[key] + new[key])),
@@ -224,8 +227,12 @@ def _unmatched(old: Iterable[Row], new: Iterable[Row]) -> list[Row]:
     return [row for row, count in counts.items() for _ in range(abs(count))]
 
 
+def _class_counts(rows: Iterable[Row]) -> Counter[str]:
+    return Counter(label for row in rows for label in row.labels)
+
+
 def _classes(rows: Iterable[Row]) -> tuple[str, ...]:
-    return tuple(sorted({label for row in rows for label in row.labels}))
+    return tuple(sorted(_class_counts(rows)))
 
 
 def _filling_classes(rows: Collection[Row], *, has_labels: bool) -> tuple[str, ...]:
