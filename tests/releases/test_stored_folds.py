@@ -86,8 +86,10 @@ def test_an_interrupted_run_ends_as_in_its_release(has_cache: bool) -> None:
     assert (found.details.ledger, found.details.encodes == 0) == (then.details.ledger, has_cache)
     assert (found.accuracy, found.alone, found.personal) == (then.accuracy, then.alone, then.personal)
     tensors = load_file(found.adapter_file)
+    # Processors round differently. A feature that is encoded again may therefore move by a step of half precision.
+    tolerance = 1e-4 if has_cache else 1e-3
     for name, tensor in load_file(then.adapter_file).items():
-        assert (tensors[name] - tensor).norm() <= 1e-4 * tensor.norm(), name  # processors round differently
+        assert (tensors[name] - tensor).norm() <= tolerance * tensor.norm(), name
 
 
 @pytest.mark.slow

@@ -68,7 +68,7 @@ def filled(update: Tensors, step_of: Callable[[str], float], owner: str) -> tupl
     precisions = {name: _too_coarse(tensor, step_of(name)) for name, tensor in update.items()}
     coarse = {name: precision for name, precision in precisions.items() if precision}
     secret = f"{fingerprint(update)} {owner}" if coarse else ""
-    changed = {name: _filled(update[name], coarse[name], step_of(name), f"{secret} {name}") for name in coarse}
+    changed = {name: _filled(update[name], coarse[name], f"{secret} {name}") for name in coarse}
     return update | changed, [name for name in coarse if len(_sample(update[name])) > CHANCE]
 
 
@@ -121,15 +121,14 @@ def _precision(sample: Numbers) -> Precision:
     return Precision(min(max(typical, FLOAT32), BFLOAT16), float(np.quantile(grains, 0.9, method="lower")))
 
 
-def _filled(tensor: torch.Tensor, precision: Precision, step: float, secret: str) -> torch.Tensor:
+def _filled(tensor: torch.Tensor, precision: Precision, secret: str) -> torch.Tensor:
+    """Numbers that are a little finer than a step move too. Many lie halfway, and would all round to even integers."""
     result = tensor.detach().to(torch.float64, copy=True, memory_format=torch.contiguous_format)
     for place, chunk in enumerate(torch.split(result.view(-1), CHUNK)):
         numbers = chunk.numpy()
-        distances = precision.distances(numbers)
-        is_coarse = (distances > step) & (numbers != np.rint(numbers))
         seed = hashlib.sha256(f"{secret} {place}".encode()).digest()
-        shifts = (masks.add_mask(np.zeros(len(numbers), dtype=np.int64), seed) / 2.0**63) * is_coarse
-        numbers += shifts * np.minimum(_grains(numbers), distances)
+        shifts = (masks.add_mask(np.zeros(len(numbers), dtype=np.int64), seed) / 2.0**63) * (numbers != np.rint(numbers))
+        numbers += shifts * np.minimum(_grains(numbers), precision.distances(numbers))
     return result
 
 
