@@ -59,6 +59,10 @@ class Frozen(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False, hide_input_in_errors=True)
 
 
+class Facts(Frozen, extra="ignore"):
+    """What an event says besides its time, version and client."""
+
+
 class Plugin:
     """Gives a plugin the constructor that keeps its parameters. One that reads them declares `params: Params`."""
 

@@ -10,9 +10,9 @@ from typing import Any, Literal, Self, TypeVar
 from pydantic import ValidationError
 
 from quorate.schemas import releases
+from quorate.schemas.base import Facts as Facts  # noqa: PLC0414
 from quorate.schemas.base import Frozen
 from quorate.schemas.errors import ConfigError
-from quorate.schemas.event_facts import Facts as Facts  # noqa: PLC0414
 from quorate.schemas.exposure import Exposure
 from quorate.schemas.messages import ALL
 from quorate.schemas.method_profile import profile_of

@@ -7,7 +7,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from quorate.schemas.event_facts import Facts
+from quorate.schemas.base import Facts
 from quorate.schemas.names import first_names, joined
 
 MOST_NAMED = 8

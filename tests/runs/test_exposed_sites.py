@@ -165,7 +165,9 @@ def test_a_gate_that_keeps_the_earlier_moments_sums_no_constants(sites):
     made = masked(sites=THREE, method=NARROW)
     run_folder.save(sites.run(made, name="first"), made, sites.root / "runs")
     assert cases(sites.run(masked(method=NARROW, start_from="first"), name="next")) == [("first_update", "south")]
-    assert cases(sites.run(masked(method=NARROW))) == [("constants", "south")]
+    third = sites.run(masked(method=NARROW))
+    assert cases(third) == [("constants", "south"), ("first_update", "south")]
+    assert [found.is_earlier for found in third.report.exposures] == [False, True]
 
 
 @slow
@@ -319,11 +321,12 @@ def test_a_class_that_silent_sites_only_test_may_be_rare(sites, demands):
         demand_same_members(sites, "north")
     outcome = sites.run(logistic(sites=THREE))
     assert outcome.report.status == "finished", "a run that may well be sound is not refused"
-    assert ("unconfirmed_classes", "north") in cases(outcome)
+    assert ("unconfirmed_classes", "east", "north", "west") in cases(outcome)
     (said,) = told(sites)["north"]
     assert "green" in said and "cannot check" in said
     forecast = replace(Forecast.read(plan(logistic(sites=THREE))), classes={"north": ("green",)})
-    assert any("cannot check" in said and "north" in said for said in forecast.warnings())
+    assert any("cannot check" in said and "north" in said for said in forecast.warnings("r"))
+    assert not list(replace(forecast, classes={}).warnings()), "for the next run, it is no news"
 
 
 @slow

@@ -150,7 +150,10 @@ def test_a_label_singles_out_the_only_site_that_does_not_record_it(tmp_path, mon
     assert str(exposure) in [
         record.exposure for record in Ledger(read_site(tmp_path / "south/site.yaml").private).records(print)
     ]
-    assert list(Forecast.read(plan(hospitals.experiment(**MASKS))).warnings()) == [str(exposure)]
+    forecast = Forecast.read(plan(hospitals.experiment(**MASKS)))
+    assert list(forecast.warnings(report.run)) == [str(exposure)]
+    (note,) = forecast.notes()
+    assert "south" in note and "earlier" in note and not list(forecast.warnings())
 
 
 def test_a_masked_run_without_any_label_fails_before_an_image_is_encoded(tmp_path):

@@ -127,7 +127,9 @@ def _filled(tensor: torch.Tensor, precision: Precision, secret: str) -> torch.Te
     for place, chunk in enumerate(torch.split(result.view(-1), CHUNK)):
         numbers = chunk.numpy()
         seed = hashlib.sha256(f"{secret} {place}".encode()).digest()
-        shifts = (masks.add_mask(np.zeros(len(numbers), dtype=np.int64), seed) / 2.0**63) * (numbers != np.rint(numbers))
+        shifts = (masks.add_mask(np.zeros(len(numbers), dtype=np.int64), seed) / 2.0**63) * (
+            numbers != np.rint(numbers)
+        )
         numbers += shifts * np.minimum(_grains(numbers), precision.distances(numbers))
     return result
 
