@@ -11,6 +11,7 @@ from quorate.api.comparison import Comparison
 from quorate.api.findings import Findings
 from quorate.api.hints import python_hints
 from quorate.api.result import Result
+from quorate.api.starting_message import print_starting
 from quorate.infra import logs, settings
 from quorate.infra.disk.file_status import resolve
 from quorate.infra.formats.yaml_files import Document
@@ -19,6 +20,7 @@ from quorate.infra.site_access import coordinator_settings
 from quorate.infra.terminal.formatting import plain, print_note, print_warning
 from quorate.infra.terminal.host_commands import spelled
 from quorate.old_paths import keep_released_names
+from quorate.orchestrator.experiment.adjustments import Resolved
 from quorate.orchestrator.experiment.shipped import shipped
 from quorate.orchestrator.service.spool import Spool
 from quorate.orchestrator.storage.journal import read_journal, read_short_names
@@ -32,7 +34,6 @@ from quorate.use.result_lookup import Found, find_result
 
 if TYPE_CHECKING:
     from quorate.api.submitted_run import SubmittedRun
-    from quorate.orchestrator.experiment.adjustments import Resolved
     from quorate.orchestrator.launching.progress import Progress
     from quorate.schemas.scores._scored import Evaluation
     from quorate.schemas.scores.retrieval_evaluation import RetrievalEvaluation
@@ -74,8 +75,6 @@ def run(
     logs.set_up_library()
     name = None if name is None else str(name)  # numbers are names, too
     path = _path(experiment)
-    from quorate.api.starting_message import print_starting  # noqa: PLC0415
-
     print_starting(path, changes, quiet=not verbose)
     from quorate.api.submitted_run import finished_result  # noqa: PLC0415
     from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
@@ -341,7 +340,7 @@ def read(experiment: Source, name: str | None, changes: Mapping[str, Any]) -> Ex
     return resolved(experiment, name, changes).experiment
 
 
-def resolved(experiment: Source, name: str | None, changes: Mapping[str, Any]) -> "Resolved":
+def resolved(experiment: Source, name: str | None, changes: Mapping[str, Any]) -> Resolved:
     """The experiment with its changes. name: of one in a dict that has none. Raises ConfigError."""
     from quorate.orchestrator.experiment.loader import resolve_document  # noqa: PLC0415
 

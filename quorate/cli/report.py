@@ -6,7 +6,6 @@ from typing import Any
 
 import click
 
-from quorate.api.functions import load
 from quorate.cli.options import FILE, VERBOSE, promise
 from quorate.cli.runs import warn_if_incomplete
 from quorate.infra import settings
@@ -148,5 +147,7 @@ def _write_page(catalog: RunCatalog, name: str, path: Path, pictures: str | None
     if pictures is None:
         write_page(catalog.timeline(name), events, path)
     else:
+        from quorate.api.functions import load  # noqa: PLC0415
+
         load(FOLDER / name).report(path, pictures=pictures or True)
     click.echo(f"wrote {path} ({formatting.size(path.stat().st_size)})", err=True)
