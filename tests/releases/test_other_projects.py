@@ -206,7 +206,7 @@ def test_pytest_runs_the_tests_of_a_project(mode: str, installed: str, tmp_path:
         write(tmp_path / package, {"aws/stack.py": MINE, f"tests/test_{package}.py": test.replace("NAME", package)})
     program = f"""
 import os, pytest
-os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
+os.environ |= {{"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": ""}}
 sys.exit(pytest.main(["-q", "-W", "error", "--import-mode={mode}", *{PACKAGES}]))
 """
     assert "4 passed" in output(program, tmp_path, installed)

@@ -174,7 +174,7 @@ def with_shared_captions() -> dict:
         (
             lambda: {"north": items(1), "south": items(2)},
             {"test": items(1)[3:9] + items(3)},
-            " of owner 'central-test'",
+            " of `test`",
         ),
         (with_divided_groups, {}, " of owner 'north'"),
         (with_shared_captions, {}, " of owner 'south'"),
@@ -184,7 +184,7 @@ def with_shared_captions() -> dict:
 def test_a_warning_of_train_names_the_item_and_never_the_copy(owners, more, named, capsys):
     result = quorate.train(owners(), **QUICK, **more)
     printed = capsys.readouterr().err
-    assert named in printed and not FOR_A_SHELL.search(printed)
+    assert named in printed and not FOR_A_SHELL.search(printed), printed
     later = quorate.load(result.name)
     shown = [printed, later.details.model_dump_json(), later.report().read_text(), later._repr_html_()]
     assert not OF_THE_COPY.findall("".join(shown))

@@ -10,6 +10,7 @@ import signal
 import ssl
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -441,8 +442,10 @@ def test_the_waits_for_a_removed_key_holder_and_for_a_site_that_hangs_and_is_rem
     assert "restart" in coordinator.type("quorate join --health", "south", status=1)
     shown = r"south \(its worker hangs\), at most \d+ h more.*to do at south: restart"
     eventually(lambda: re.search(shown, " ".join(coordinator.type("quorate runs").split())), "the run says so")
+    time.sleep(5)  # Celery beats every two seconds, and once more when it stops
+    assert not heartbeat.exists()
     os.killpg(south.process.pid, signal.SIGINT)
-    assert south.process.wait(HANGS_S) == 0 and not heartbeat.exists()
+    assert south.process.wait(HANGS_S) == 0
 
     in_compose = "QUORATE_COMMANDS='*: docker compose exec service quorate {}' quorate site remove south"
     said_then = coordinator.type(in_compose)
