@@ -166,7 +166,8 @@ def print_note(text: object) -> None:
 
 def _print_labelled(label: str, colour: str | None, text: object) -> None:
     """A terminal gets it wrapped, with the label in colour. A log or a program gets one line."""
-    console, line = stderr(), f"{label}: {one_line(spelled(text))}"
+    console = stderr()
+    line = f"{label}: {one_line(spelled(text))}"
     if sys.stderr is not None and sys.stderr.isatty():
         line = "\n".join(wrapped(line, console.width, "  "))
         if colour and console.color_system and not console.no_color:

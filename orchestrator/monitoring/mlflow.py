@@ -93,7 +93,8 @@ class MlflowWriter:
         self, uri: str, name: str, committed: Callable[[], Iterable[Event]], defaults: Mapping[str, Any] | None = None
     ) -> None:
         require_extra("MLflow", "mlflow")
-        self.committed, self.cure = committed, Command("report", name, Flag("mlflow", "URI")) + " logs the rest"
+        self.committed = committed
+        self.cure = Command("report", name, Flag("mlflow", "URI")) + " logs the rest"
         self.queue: SimpleQueue[Event | None] = SimpleQueue()
         self.thread = threading.Thread(target=self._write, args=(uri, name, defaults), name="mlflow", daemon=True)
 

@@ -86,7 +86,8 @@ def _hand_over(job: Job, plan: Plan, need: Need | None) -> str:
 
 def _has_finished(job: Job, plan: Plan) -> str:
     """What becomes of a finished run that gets the same experiment, and how to train more."""
-    said, new_run = "has already finished and trains nothing more", advise("leave out {} for a new run", Flag("name"))
+    said = "has already finished and trains nothing more"
+    new_run = advise("leave out {} for a new run", Flag("name"))
     report = read_report(FOLDER / job.name / REPORT)
     if cost := cost_of_repeating(plan.experiment, report.privacy):
         return advise("{}. Without {}, {}", said, Flag("name"), cost)

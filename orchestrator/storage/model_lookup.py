@@ -269,7 +269,8 @@ def _best_version(stored: StoredRun) -> int:
 
 
 def _not_found(wanted: Wanted, base: Path) -> ConfigError:
-    name, hint = _without_suffix(wanted).run, Command("runs") + " lists the runs"
+    name = _without_suffix(wanted).run
+    hint = Command("runs") + " lists the runs"
     if os.path.isdir(base / os.path.expanduser(name)):
         hint = f"that folder has no {ADAPTER}; {hint}"
     elif site := site_here(wanted.site):

@@ -66,7 +66,8 @@ class Naming:
         """Say which names count, if the dataset disagrees with `classes` or with itself."""
         if differing := self._differing():
             number = differing[0]
-            own, given = self.own[number], self.given[str(number)]
+            own = self.own[number]
+            given = self.given[str(number)]
             said = f"label {number} is {own!r} in the dataset, but {given!r} in `classes`"
             if self._takes_classes():
                 return f"{said}; `classes` counts, because the dataset's names do not fit"
@@ -198,7 +199,8 @@ def _own_names(dataset: Any) -> Any:
     """`class_to_idx` gives the numbers, unless somebody has renamed the `classes`."""
     if list(getattr(dataset, "_target_types", ())) == ["binary-category"]:  # torchvision's pets
         return dataset.bin_classes
-    names, numbers = getattr(dataset, "classes", None), getattr(dataset, "class_to_idx", None)
+    names = getattr(dataset, "classes", None)
+    numbers = getattr(dataset, "class_to_idx", None)
     if isinstance(names, list):  # ImageNet has several names for each class
         names = [name[0] if isinstance(name, tuple) else name for name in names]
     if isinstance(numbers, Mapping) and (names is None or sorted(map(str, names)) == sorted(map(str, numbers))):

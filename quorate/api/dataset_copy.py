@@ -58,7 +58,8 @@ def copy_datasets(
 
     is_quiet: nothing else will be printed, so it warns of shared test images too.
     """
-    datasets, kept = _by_owner(owners), cache.absolute() / FOLDER
+    datasets = _by_owner(owners)
+    kept = cache.absolute() / FOLDER
     names = classes if isinstance(classes, ClassNames) else ClassNames(classes)
     with os_errors(DataError, f"cannot copy the images to {kept}", hint="QUORATE_CACHE chooses another folder"):
         kept.mkdir(parents=True, exist_ok=True)
@@ -205,7 +206,8 @@ def _items_of(owner: str, dataset: Any, classes: ClassNames) -> Iterator[tuple[s
     is_empty = True
     whose = "`test`" if owner == CENTRAL_TEST else f"owner {owner!r}"
     for name, part in sorted(dataset.items(), key=lambda pair: str(pair[0])) if is_split else [("", dataset)]:
-        where, number = f"{whose}{f' ({name})' if name else ''}", 0
+        where = f"{whose}{f' ({name})' if name else ''}"
+        number = 0
         if name in ("image", *KINDS):
             raise DataError(f"owner {owner!r} has a dict of columns", hint="pass zip(images, labels)")
         split = parse_cell("split", str(name), f"owner {owner!r}: ") if is_split else ""

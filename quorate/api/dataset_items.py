@@ -99,7 +99,8 @@ class _Reader:
         return Item(image_file(image, is_strict=True), column, texts, self.naming, group, split, _likely_roles(row))
 
     def _cell(self, row: Mapping[str, Any], key: str) -> str:
-        value, names = row.get(key), getattr(self.features.get(key), "names", None)
+        value = row.get(key)
+        names = getattr(self.features.get(key), "names", None)
         return _text(names[value] if names and isinstance(value, int) and value >= 0 else value)
 
     def _labels(self, value: Any) -> tuple[str, list[Label]]:

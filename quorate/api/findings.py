@@ -107,7 +107,8 @@ class Findings:
 
     def print_short(self, subject: str, steps: Sequence[Step], again: str) -> int:
         """Print one screen; the exit code. steps: if there is no problem. again: the command that has checked."""
-        console, everything = stdout(), again + " " + Flag("verbose")
+        console = stdout()
+        everything = again + " " + Flag("verbose")
         worries = sorted(self.warnings, key=self._always_shows, reverse=True)
         kept = sum(map(self._always_shows, worries))
         if self.skipped:

@@ -58,7 +58,8 @@ def train(
     from quorate.discovery.show import experiment_dict, new_experiment  # noqa: PLC0415
 
     if isinstance(method, Mapping):
-        changes, method = {**changes, "method": method}, method.get("name")
+        changes = {**changes, "method": method}
+        method = method.get("name")
     if isinstance(classes, set) or not isinstance(classes := as_yaml_value(classes), list | dict | None):
         raise ConfigError("classes is neither a list nor a dict", hint="pass names, as in classes=['cat', 'dog']")
     training = new_experiment.Training(method, backbone, epsilon, Path(os.path.expanduser(public)) if public else None)
@@ -137,7 +138,8 @@ def _replaced_arguments(training: "Training", changes: Mapping[str, Any]) -> Ite
             "logistic is offered; leave out epsilon or method"
         )
     for argument, section in (("backbone", "model"), ("epsilon", "privacy")):
-        asked, change = getattr(training, argument), changes.get(section, {})
+        asked = getattr(training, argument)
+        change = changes.get(section, {})
         used = change.get(argument, asked) if isinstance(change, Mapping) else change
         if asked and used != asked:
             yield f"{argument}={asked!r} is not used, because the argument `{section}` replaces it; pass only one"
@@ -156,7 +158,8 @@ def _propose(
 
     if not isinstance(images, str | os.PathLike):
         raise ConfigError(f"init takes the path of a folder or a table, not {type(images).__name__}", hint=USE_TRAIN)
-    source, page = Path(os.path.expanduser(images)).absolute(), Path(html).expanduser() if html else None
+    source = Path(os.path.expanduser(images)).absolute()
+    page = Path(html).expanduser() if html else None
     of_public = training.read_public()
     proposal = propose_with_page(source, choices, page, training)
     if verbose:

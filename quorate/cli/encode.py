@@ -57,7 +57,8 @@ def _prepare(file: Path, backbone: str | None, experiment: Path | None) -> "Enco
 
     logs.setup("error")
     device.use_exact_arithmetic()  # as a worker does
-    site, cache = Site("site", read_site(file)), settings.read().cache
+    site = Site("site", read_site(file))
+    cache = settings.read().cache
     with Status(stderr(), "reading the data"):
         owners = read_owners(site.data.data, seed=0, cache=cache, site=site.name)
     if problem := device.tested()[1]:
@@ -91,7 +92,8 @@ def _run(work: "EncodingAhead") -> None:
 def _print_result(work: "EncodingAhead") -> None:
     from quorate.compute import device  # noqa: PLC0415
 
-    counts, cache = work.counts, path_text(settings.read().cache.absolute())
+    counts = work.counts
+    cache = path_text(settings.read().cache.absolute())
     captions = f", and the captions of {counts.captions:,}" if counts.captions else ""
     click.echo(plain(f"Encoded {counted(counts.images, 'new image')}{captions}. All {counts.total:,} are in {cache}."))
     if precision := work.backbone.image_variant:

@@ -108,7 +108,8 @@ def _print_tables(found: AnyEvaluation) -> None:
 
 def _ending(found: AnyEvaluation, *, can_adapt: bool) -> tuple[str, list[str]]:
     """The result, and the next step."""
-    of_images, of_model = shlex.join(as_typed(_OF_IMAGES)), shlex.join(as_typed(_OF_MODEL))
+    of_images = shlex.join(as_typed(_OF_IMAGES))
+    of_model = shlex.join(as_typed(_OF_MODEL))
     if isinstance(found, RetrievalEvaluation):
         return retrieval_evaluation.result(found), retrieval_evaluation.next_step(found, of_model)
     return result(found), next_step(found, of_images, of_model if can_adapt else None)

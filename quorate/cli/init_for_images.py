@@ -48,7 +48,8 @@ class NewFile:
 
     def write(self, proposal: Proposal) -> None:
         """Write the file and its page, and say what comes next."""
-        page, file = confirmation_page.page_beside(self.target), plain(str(self.target))
+        page = confirmation_page.page_beside(self.target)
+        file = plain(str(self.target))
         if proposal.confirmation:
             confirmation_page.write_confirmation(proposal.confirmation, run_name(self.images), page)
         (write_site_file if self.is_site else write_file)(self.target, proposal.text)

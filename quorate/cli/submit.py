@@ -46,7 +46,8 @@ def submit(
         print_note(KEEPS_LABELS)
     else:
         handed = _submit(spool, experiment, name, overrides, agree)
-    run, console = handed.job.name, stderr()
+    run = handed.job.name
+    console = stderr()
     click.echo(run)
     print_lines(console, f"Result: run {run} {handed.outcome}.", wrap=console.is_terminal)
     print_steps([Step("follow it", Command("watch", run))], console)

@@ -82,7 +82,8 @@ def _listed(data: Data, cache: Path) -> dict[str, str]:
 
 def _twins(before: Mapping[str, str], new: Mapping[str, str], cache: Path) -> dict[str, set[str]]:
     """For earlier contents, the new ones that show the same picture."""
-    files, thumbnails = {**before, **new} if before else {}, Thumbnails(cache)
+    files = {**before, **new} if before else {}
+    thumbnails = Thumbnails(cache)
     sets = copy_sets(files, thumbnails)
     joined = set(map(sets.root, before)) & set(map(sets.root, new))
     left = thumbnails.outlines({content: file for content, file in files.items() if sets.root(content) not in joined})

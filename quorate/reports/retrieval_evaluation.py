@@ -49,7 +49,8 @@ def sentences(evaluation: RetrievalEvaluation) -> Iterator[str]:
 
 def result(evaluation: RetrievalEvaluation) -> str:
     """How good the model is, on unseen images if some are not."""
-    main, model = evaluation.main, "the first model" if evaluation.other else "the model"
+    main = evaluation.main
+    model = "the first model" if evaluation.other else "the model"
     images = counted(main.images, "unseen image" if evaluation.unseen else "image")
     said = f"Result: {model} has a mean recall of {with_span(main.final['mean'], ' %')} among {images}"
     said += f" ({percent(main.zero_shot['mean'])} without training){shared.after_result(evaluation)}"

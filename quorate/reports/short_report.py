@@ -52,7 +52,8 @@ def lines(report: Report, steps: Sequence[Step], width: int, facts: Sequence[str
     if report.retrieval:
         head += ["", *retrieval.short_table(report.retrieval.main, COLUMNS[_scored_with(report, method)])]
     joining = [*_questions(report, method), *(line for text in _legend(report) for line in wrapped(text, width, "  "))]
-    doubts, more = worries(report), Command("report", report.run, Flag("verbose"))
+    doubts = worries(report)
+    more = Command("report", report.run, Flag("verbose"))
     grave = len(report.refusals) + len(exposure.warnings(report.exposures))
     kept = min(grave, _MOST_EXPOSURES) + len(_about_last_bits(report)) + 1
     whole = screen([head, joining], doubts, steps, width, more, kept=kept)

@@ -38,7 +38,8 @@ def open_runs(private: Path) -> Iterator[OpenRun]:
     """Those that have sent a task within the last week, which is how long a run may pause. Raises LedgerError."""
     kept, since = Ledger(private).records(lambda _: None), time.time() - WEEK_S
     sent = lists_by_key((record.run, record) for record in kept if record.kind and record.time.timestamp() > since)
-    notice, is_offline = RunNotice.kept(private), is_stale(private)
+    notice = RunNotice.kept(private)
+    is_offline = is_stale(private)
     for run, records in sorted(sent.items()):
         if state := own_state(private, run, records):
             if ending := notice.ending(run):

@@ -63,7 +63,8 @@ def test_the_central_score_is_that_of_evaluate_and_changes_no_other(rows, column
     report = result.details
     assert (report.adapter_sha256, report.accuracy.final) == (without.adapter_sha256, without.accuracy.final)
     assert (report.benefit, report.classes, without.central_test) == (without.benefit, without.classes, None)
-    found, central = quorate.evaluate(result, write("unseen.csv", test, column)), report.central_test
+    found = quorate.evaluate(result, write("unseen.csv", test, column))
+    central = report.central_test
     score = found.recalls.final["mean"] if column == "caption" else found.scores.mean_auc or found.scores.accuracy
     assert (central.measure, central.images) == (measure, len(test))
     assert central.value == pytest.approx(score.value, abs=1e-6)
@@ -143,7 +144,8 @@ def test_owners_get_whole_groups_of_a_shared_test_that_is_larger_than_their_trai
         shutil.copytree("test", f"data/{owner}/test")
     assert f"({len(test)})" in command("init", "data", "--layout", "{owner}/{split}/{class}/{group}/*")
     data = Data(params={"root": "data", "layout": ("{owner}/{split}/{class}/{group}/*",)})
-    splitter, images = Splitter(data, 0, independent=independent), read_images(data, Path("cache"))
+    splitter = Splitter(data, 0, independent=independent)
+    images = read_images(data, Path("cache"))
     clients = splitter.owners(images, splitter.decide(images)[0]).clients.values()
     tested = [owner.images.take(owner.parts.test) for owner in clients]
     assert sorted(Counter(content for own in tested for content in own.contents).values()) == [1] * len(test)
@@ -155,7 +157,8 @@ def test_owners_get_whole_groups_of_a_shared_test_that_is_larger_than_their_trai
     "folders", [("data/held/Cat", "data/held/Oak_Tree"), ("held/test/cat",), ("held/x/cat", "held/y/cat")]
 )
 def test_init_reads_the_test_in_the_owners_spelling_and_gives_it_to_no_owner(folders):
-    own, test = owned(), draw(*folders)
+    own = owned()
+    test = draw(*folders)
     values = data_after_init("data", folders[0].partition("held")[0] + "held")
     images = read_images(values, Path("cache"))
     assert images.classes == ("cat", "oak tree")

@@ -77,9 +77,11 @@ def test_a_run_with_the_settings_of_init_encodes_nothing(choices, weights, tmp_p
         shutil.copytree(weights, tmp_path / site / "weights")
         assert f"All {IMAGES} are in" in encode("--data", str(tmp_path / site / "site.yaml"))
     monkeypatch.setenv("QUORATE_WEIGHTS", str(weights))
-    texts, encode_texts = [], Clip.encode_texts
+    texts = []
+    encode_texts = Clip.encode_texts
     monkeypatch.setattr(Clip, "encode_texts", lambda clip, some: texts.extend(some) or encode_texts(clip, some))
-    images, encode_chunk = [], features.Features._encode
+    images = []
+    encode_chunk = features.Features._encode
 
     def note_images(own, chunk, **options):
         images.extend(chunk.fresh.values())
@@ -88,7 +90,8 @@ def test_a_run_with_the_settings_of_init_encodes_nothing(choices, weights, tmp_p
     monkeypatch.setattr(features.Features, "_encode", note_images)
     experiment = joint_experiment("joint", list(DOMAINS), None, **{"masks": False} | choices)[1]
     experiment = experiment.model_copy(update={"rounds": experiment.rounds.model_copy(update={"versions": 3})})
-    blobs, key_holder = FileBlobs(tmp_path / "blobs"), f"file:{tmp_path}/key-holder"
+    blobs = FileBlobs(tmp_path / "blobs")
+    key_holder = f"file:{tmp_path}/key-holder"
     runtime = Runtime(blobs=blobs, state=sites.state, stream=sites.stream, bus=sites, key_holder=key_holder)
     report = runs.execute(plan(experiment), runtime, "joint", lambda _: None).report
     assert report.status == "finished", report.reason

@@ -22,7 +22,8 @@ from quorate.data.datasets.huggingface import HuggingFace
 from quorate.pixels.decoding import decode
 from quorate.schemas.errors import ConfigError, DataError
 
-COUNT, SIDE = 5, 24
+COUNT = 5
+SIDE = 24
 GREY = np.random.default_rng(0).integers(0, 256, (COUNT, SIDE, SIDE), dtype=np.uint8)
 FLOATS = torch.from_numpy(GREY)[:, None] / 255
 FILES = [Path(f"{number}.png") for number in range(COUNT)]
@@ -128,7 +129,8 @@ def test_train_copies_the_pixels_of_every_form(form: str) -> None:
 
 @pytest.mark.slow
 def test_a_single_image_is_read_like_a_list_of_one(result: quorate.Result) -> None:
-    expected, archive = result.predict_proba(FILES[:1]), result.archive(FILES)
+    expected = result.predict_proba(FILES[:1])
+    archive = result.archive(FILES)
     undecoded = zipped().cast_column("image", datasets.Image(decode=False))[0]["image"]
     for image in (FILES[0], GREY[0], FLOATS[0], FLOATS[0].expand(3, -1, -1), stored()[0], undecoded):
         np.testing.assert_array_equal(result.predict_proba(image), expected)

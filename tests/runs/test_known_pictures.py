@@ -21,7 +21,9 @@ from tests.support.api_experiments import TOY
 pytestmark = pytest.mark.slow
 
 QUICK: dict[str, Any] = {"model": TOY, "rounds": {"versions": 1}, "evaluate": {"alone": False}, "verbose": False}
-OWNERS, CLASSES, EACH = ("north", "south"), ("amber", "blue"), 5
+OWNERS = ("north", "south")
+CLASSES = ("amber", "blue")
+EACH = 5
 COUNT = len(OWNERS) * len(CLASSES) * EACH
 TENSORS = transforms.ToTensor()
 CROPS = transforms.Compose([transforms.CenterCrop(64), TENSORS])
@@ -130,7 +132,8 @@ def test_bytes_that_were_encoded_anew_are_recognised() -> None:
 
 def test_a_test_image_counts_once_in_whatever_form_and_however_often_it_comes(capsys: pytest.CaptureFixture) -> None:
     draw(Path("other"), seed=1)
-    files, tensors = ImageFolder("other/north"), ImageFolder("other/north", TENSORS)
+    files = ImageFolder("other/north")
+    tensors = ImageFolder("other/north", TENSORS)
     assert train(None, test=ConcatDataset([files, files, tensors])).test.images == len(files)
     given = zip(OWNERS, (files, tensors), strict=True)
     owners = {owner: {"train": ImageFolder(f"images/{owner}"), "test": test} for owner, test in given}

@@ -80,7 +80,8 @@ def test_the_run_says_whom_it_would_expose_and_goes_on_when_the_site_returns(sit
 def test_the_displays_show_the_limit_and_who_has_to_act(sites, monkeypatch, kind):
     sites.run(logistic(), name="first")
     monkeypatch.setattr(RoundEffects, "_show", lambda self, show: show_rounds(self.context, show.at, None))
-    sites.troubles, waits = [Trouble("south", kind, seconds=200.0)], []
+    sites.troubles = [Trouble("south", kind, seconds=200.0)]
+    waits = []
     sites.run(logistic(), watch=lambda event: event.event == "waiting" and waits.append(facts_of(event)))
     waiting = next(one for one in waits if "quorate agree r south" in one.way_out)
     assert waiting.paused and 900 < waiting.left_s <= 1000 and "singles out south" in waiting.line()

@@ -89,7 +89,8 @@ def test_a_handle_waits_for_the_result_and_can_be_found_again(service, simulatio
     with pytest.raises(TimeoutError, match="toy"):
         run.wait(timeout_s=0)
     loop_process.run(service.job("toy"))
-    again, heard = quorate.SubmittedRun("toy"), []
+    again = quorate.SubmittedRun("toy")
+    heard = []
     monkeypatch.chdir("images")
     result = run.wait(callback=heard.append)
     assert heard == [quorate.Progress("toy", 3, 3, pytest.approx(result.accuracy))] and run.has_ended

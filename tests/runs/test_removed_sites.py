@@ -64,7 +64,8 @@ def test_a_run_ends_before_it_pauses_and_continues_when_the_site_is_invited_agai
     ticking.removed = {"south": 5}
     outcome = ticking.run(experiment(**MASKED))
     assert_ends_with(outcome, 1, "south", by=5)
-    ticking.removed, ticking.troubles = {}, []
+    ticking.removed = {}
+    ticking.troubles = []
     longer = plan(experiment(**MASKED, rounds=ROUNDS | {"retries": 4}))
     continued = execute(longer, ticking.runtime(), "r", lambda _: None)  # an audit needs the ids of a real stream
     assert (continued.report.status, continued.report.version) == ("finished", 4)

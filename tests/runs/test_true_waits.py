@@ -209,7 +209,8 @@ def test_a_run_without_a_loop_is_named_by_site_remove_and_ends_when_it_gets_one(
 def test_site_remove_names_the_runs_of_the_site(ticking, without_redis):
     for name, sites in {"queued": FOUR, "other": ("east", "north", "west")}.items():
         Spool().job(name).submit(Submission(experiment={"sites": sites}), is_first=True)
-    ticking.troubles, said = [Crash("south", "train", 1)], []
+    ticking.troubles = [Crash("south", "train", 1)]
+    said = []
     found = watched(ticking, experiment(**LOGISTIC), 30, lambda: said.append(printed("site", "remove", "south")))
     _, queued, waiting = said[0].splitlines()
     assert "waits for south" in waiting and "version 1" in waiting and waiting.endswith("quorate watch r")

@@ -17,7 +17,8 @@ FENCE = re.compile(r"^(?: *<!-- ([^\n]*) -->\n)? *```([^\n]*)\n(.*?)^ *```$", re
 
 def type_line(line: str) -> None:
     """Run a command; `quorate` in this process, which has loaded torch already."""
-    words, env = shlex.split(line, comments=True), {}
+    words = shlex.split(line, comments=True)
+    env = {}
     while words and re.match(r"[A-Z_0-9]+=", words[0]):
         env.update([words.pop(0).split("=", 1)])
     match words:

@@ -29,7 +29,8 @@ def test_a_task_that_no_child_begins_hangs_until_one_does():
 
 @pytest.mark.parametrize("next_in_s", [3.0, 30.0])
 def test_a_task_hangs_only_while_its_pulses_are_overdue(next_in_s):
-    watch, children = HangWatch(), {"a": CHILD, "b": CHILD + 1}
+    watch = HangWatch()
+    children = {"a": CHILD, "b": CHILD + 1}
     assert not after(100, watch, children, {CHILD: next_in_s})
     assert not after(next_in_s + HUNG_S, watch, children, {CHILD + 1: 3.0})
     assert after(1, watch, children) == {"a"}

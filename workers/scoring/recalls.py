@@ -42,7 +42,8 @@ class CaptionQuestions(Questions):
         """Give the first client the recalls among the test images of all, if they are simulated and share a model."""
         found = [self.clients[client] for client in self._tested]
         if len(found) > 1 and self._has_shared_model and not self.site:
-            joint, zero_shot = searched([own.test for own in found]), searched([own.zero_shot for own in found])
+            joint = searched([own.test for own in found])
+            zero_shot = searched([own.zero_shot for own in found])
             self._update(self._tested[0], pooled_recalls=joint.recalls(zero_shot))
 
     def ask(self, most: int) -> None:

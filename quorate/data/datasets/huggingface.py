@@ -200,7 +200,8 @@ def _own_path(image: dict[str, Any]) -> Path:
 
 def _file(image: dict[str, Any], folder: Path, at: str) -> Path:
     """The file of an image: its own, or one in the folder that is named after the hash of its content."""
-    data, own = image.get("bytes"), _own_path(image)
+    data = image.get("bytes")
+    own = _own_path(image)
     if data is None and is_library_path(image.get("path")):
         data = read_library_file(image["path"])
     if data is None:

@@ -28,7 +28,8 @@ RULES = {
 SUFFIXES = (".caption", ".txt", ".TXT")
 """The first file counts, because kohya's tools put tags into `.txt` beside `.caption`."""
 
-MANY_STUDIES, MOST_VIEWS = 10, 4
+MANY_STUDIES = 10
+MOST_VIEWS = 4
 
 
 def readings_beside(files: Files) -> list[Reading]:

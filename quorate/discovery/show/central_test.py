@@ -63,7 +63,8 @@ def _plain_choices(owned: Decision) -> Choices:
 
 def _likely_choices(owned: Decision) -> Iterator[Choices]:
     """First the fields that the owners' images have, and then what `init` would guess."""
-    chosen, guessed = owned.files.choices, _plain_choices(owned)
+    chosen = owned.files.choices
+    guessed = _plain_choices(owned)
     # A level of the folders may mean something else where there are no owners.
     roles = {role: names for role, names in chosen.roles.items() if not any("folder" in name for name in names)}
     same = confirming_option(owned.trial.reading).added_to(guessed)
@@ -108,7 +109,8 @@ def _unreadable(test: Images) -> Iterator[Finding]:
 
 def _overlaps(owned: Images, test: Images) -> Iterator[Finding]:
     """Warn of test images that are repeated, or that the owners have too, as identical files or by their groups."""
-    paths, first = [*owned.paths, *test.paths], len(owned)
+    paths = [*owned.paths, *test.paths]
+    first = len(owned)
     twins = Twins(paths).sets
     if repeats := sum(max(0, sum(i >= first for i in same) - 1) for same in twins):
         yield Finding(
@@ -116,7 +118,8 @@ def _overlaps(owned: Images, test: Images) -> Iterator[Finding]:
         )
     copies = {i for same in twins if min(same) < first for i in same if i >= first}
     if copies:
-        count, example = counted(len(copies), "image"), short_path(paths[min(copies)])
+        count = counted(len(copies), "image")
+        example = short_path(paths[min(copies)])
         yield Finding(
             "owned test images", f"owners have {count} of the central test set, such as {example}; {LEAVES_OUT}"
         )

@@ -35,7 +35,9 @@ def without_public(choices: Choices, images: Path, public: Path, what: str = "th
     """Exclude images of no owner if they are among the owners', where they would become a class. Raises ConfigError."""
     if not is_dir(images):
         return choices
-    outer, inner, hint = resolve(images), resolve(public), "keep its images in a folder of their own"
+    outer = resolve(images)
+    inner = resolve(public)
+    hint = "keep its images in a folder of their own"
     if outer.is_relative_to(inner):
         raise ConfigError(f"{what} {public} contains the owners' images", hint=hint)
     if not inner.is_relative_to(outer):

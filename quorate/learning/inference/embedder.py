@@ -29,7 +29,8 @@ class Embedder:
         self.facts, self.is_zero_shot = model.facts, model.facts.objective != "captions"
         if self.is_zero_shot:
             print_note(f"run {model.facts.run} was trained on classes, so this uses only its backbone, untuned")
-        self._model, self._scale = zero_shot_of(model) if self.is_zero_shot else model, model.features.scale()
+        self._model = zero_shot_of(model) if self.is_zero_shot else model
+        self._scale = model.features.scale()
         self.dim = self._model.embed_texts([]).shape[1]
 
     def images(self, paths: Iterable[Path]) -> Iterator[Vectors | Unreadable]:

@@ -33,7 +33,8 @@ def choose_captions(source: Path, choices: Choices, cache: Path, trained: Recipe
     source = source.expanduser().absolute()
     if choices.names_classes or is_yaml_file(source):
         return CaptionChoice()
-    guessed, names = _read(source, choices, cache), _fields_of(trained)
+    guessed = _read(source, choices, cache)
+    names = _fields_of(trained)
     if guessed and not guessed.images.classes:
         names = [name for name in names if name in guessed.unused_columns]
     else:

@@ -69,7 +69,8 @@ class TrainedReading:
         objective: Objective,
         takes_captions: bool = False,
     ) -> None:
-        self._choices, self._objective = choices, objective
+        self._choices = choices
+        self._objective = objective
         self._read = partial(read_labelled, source, cache=cache, objective=objective, takes_captions=takes_captions)
         roles = (role for role in ("class", "owner", "group") if not _is_named(role, choices))
         self._options = {role: option for role in roles if (option := option_for(trained.recipe, role))}

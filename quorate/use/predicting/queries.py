@@ -15,7 +15,8 @@ BY_IMAGE = Wording(Flag("like"), python="archive.like")
 def image_meant_by(query: str | os.PathLike[str]) -> Path | None:
     """Return the image that a query names, or None for a text. Says so unless the query is plainly a text."""
     text = os.fspath(query)
-    path, has_image_name = Path(os.path.expanduser(text.strip())), IMAGE_NAME.fullmatch(text.strip())
+    path = Path(os.path.expanduser(text.strip()))
+    has_image_name = IMAGE_NAME.fullmatch(text.strip())
     if not isinstance(query, str):
         return path
     if os.path.isfile(path) and (has_image_name or image_files.is_image(path)):

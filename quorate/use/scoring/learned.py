@@ -21,5 +21,6 @@ def seen_by(opened: Opened, labelled: Labelled, site: Path | None) -> tuple[Seen
         return None, np.zeros(len(labelled.images), dtype=bool)
     paths = list(map(path_text, labelled.images.paths))
     same, related = learned_from(labelled.images, record)
-    images, same_group = tuple(compress(paths, same)), tuple(compress(paths, related))
+    images = tuple(compress(paths, same))
+    same_group = tuple(compress(paths, related))
     return Seen(images=images, same_group=same_group, is_complete=record.is_complete), same | related

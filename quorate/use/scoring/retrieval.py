@@ -145,7 +145,8 @@ def _unseen(places: Places, is_seen: Mask) -> list[int]:
 
 
 def _notes(model: Classifier, labelled: Labelled) -> Iterator[str]:
-    captions, backbone = list(chain(*labelled.images.texts)), model.features.backbone
+    captions = list(chain(*labelled.images.texts))
+    backbone = model.features.backbone
     if model.facts.objective != "captions":
         yield f"run {model.facts.run} was trained on classes, so it searches with its untuned backbone"
     if repeated := len(labelled.images) - len(_once(labelled.images)):
