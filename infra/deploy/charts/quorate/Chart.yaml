@@ -1,0 +1,8 @@
+apiVersion: v2
+name: quorate
+description: The coordinator of a Quorate federation, with a pool of workers or a gateway for sites
+type: application
+version: 0.39.0
+appVersion: "0.39.0"
+kubeVersion: ">=1.27.0-0"
+keywords: [federated-learning, clip, celery]

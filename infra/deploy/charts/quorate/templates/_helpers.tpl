@@ -1,0 +1,172 @@
+{{/* The name of a Secret: the user's, or the chart's own. (list $ COMPONENT VALUES) */}}
+{{- define "quorate.secretName" -}}
+{{ (last .).existingSecret | default (include "quorate.name" (initial .)) }}
+{{- end }}
+
+{{/* The volumes of the Secrets that a pod needs. (list $ NAME...), with redis and s3 as names. */}}
+{{- define "quorate.secretVolumes" -}}
+{{- $root := first . -}}
+{{- $keys := dict "redis" (list "password") "s3" (list "access-key" "password") -}}
+{{- range rest . }}
+- name: {{ . }}-secret
+  secret:
+    secretName: {{ include "quorate.secretName" (list $root . (get $root.Values .)) | quote }}
+    items: {{/* With these, Kubernetes names a key that the user's Secret lacks. */}}
+      {{- range get $keys . }}
+      - {key: {{ . }}, path: {{ . }}}
+      {{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "quorate.caVolume" -}}
+{{- with .Values.caSecret }}
+- name: ca
+  secret: {secretName: {{ . | quote }}, items: [{key: ca.crt, path: ca.crt}]}
+{{- end }}
+{{- end }}
+
+{{- define "quorate.caMount" -}}
+{{- if .Values.caSecret }}
+- {name: ca, mountPath: /secrets/ca, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{/* The gateway as sites see it. */}}
+{{- define "quorate.public" -}}
+{{- $inCluster := printf "%s.%s.svc:%d" (include "quorate.name" (list . "gateway")) .Release.Namespace (int .Values.gateway.service.port) -}}
+{{ .Values.gateway.public | default $inCluster }}
+{{- end }}
+
+{{- define "quorate.coordinatorPod" -}}
+{{ include "quorate.name" (list . "coordinator") }}-0
+{{- end }}
+
+{{/* What a user types before a command in the service's container, and in a worker. */}}
+{{- define "quorate.inService" -}}
+kubectl -n {{ .Release.Namespace }} exec {{ include "quorate.coordinatorPod" . }} --
+{{- end }}
+
+{{- define "quorate.inWorker" -}}
+kubectl -n {{ .Release.Namespace }} exec deploy/{{ include "quorate.name" (list . "worker") }} --
+{{- end }}
+
+{{/* The variables of every container of Quorate, as a map. */}}
+{{- define "quorate.commonEnv" -}}
+USER: quorate {{/* torch needs a name for a uid that the image does not know */}}
+QUORATE_LOG: {{ .Values.logLevel }}
+QUORATE_COMMANDS: |
+  up, service: kubectl -n {{ .Release.Namespace }} rollout restart statefulset/{{ include "quorate.name" (list . "coordinator") }}
+  run --resume: {{ include "quorate.inService" . }} quorate submit --resume
+  run: {{ include "quorate.inService" . }} quorate submit
+  join, approve, ledger, check FILE: quorate {}
+  *: {{ include "quorate.inService" . }} quorate {}
+{{- end }}
+
+{{- define "quorate.brokerEnv" -}}
+{{- $own := printf "redis://%s:6379" (include "quorate.name" (list . "redis")) -}}
+QUORATE_BUS: {{ .Values.redis.url | default (print $own "/0") | quote }}
+QUORATE_STATE: {{ .Values.redis.url | default (print $own "/1") | quote }}
+QUORATE_REDIS_PASSWORD_FILE: /secrets/redis/password
+{{- end }}
+
+{{- define "quorate.blobs" -}}
+{{ .Values.s3.url | default (printf "http://%s:9000/quorate" (include "quorate.name" (list . "s3"))) }}
+{{- end }}
+
+{{- define "quorate.storeEnv" -}}
+QUORATE_BLOBS: {{ include "quorate.blobs" . | quote }}
+QUORATE_S3_ACCESS_KEY_FILE: /secrets/s3/access-key
+QUORATE_S3_SECRET_KEY_FILE: /secrets/s3/password
+{{- with .Values.s3.region }}
+QUORATE_S3_REGION: {{ . | quote }}
+{{- end }}
+{{- if .Values.caSecret }}
+SSL_CERT_FILE: /secrets/ca/ca.crt
+{{- end }}
+{{- end }}
+
+{{/* The variables of the service, which commands beside it need too. */}}
+{{- define "quorate.loopEnv" -}}
+{{ include "quorate.brokerEnv" . }}
+{{ include "quorate.storeEnv" . }}
+QUORATE_KEYS: /keys
+{{- with .Values.keyHolder }}
+QUORATE_KEY_HOLDER: {{ . | quote }}
+{{- end }}
+{{- if .Values.gateway.enabled }}
+QUORATE_S3_PUBLIC: {{ printf "https://%s" (include "quorate.public" .) | quote }}
+{{- end }}
+{{- end }}
+
+{{/*
+The `env` of a container. (list $ OWN EXTRA), where OWN is a map as YAML text, and EXTRA a list as in `extraEnv`.
+A later variable replaces an earlier one, because server-side apply refuses a name that comes twice.
+*/}}
+{{- define "quorate.env" -}}
+{{- $root := first . -}}
+{{- $variables := list -}}
+{{- range $name, $value := merge (index . 1 | fromYaml) (include "quorate.commonEnv" $root | fromYaml) -}}
+{{- $variables = append $variables (dict "name" $name "value" $value) -}}
+{{- end -}}
+{{- $kept := list -}}
+{{- $names := list -}}
+{{- range concat $variables $root.Values.extraEnv (last .) | reverse -}}
+{{- if not (has .name $names) -}}
+{{- $kept = prepend $kept . -}}
+{{- $names = append $names .name -}}
+{{- end -}}
+{{- end -}}
+{{ toYaml $kept }}
+{{- end }}
+
+{{/*
+A StatefulSet of one pod, up to the fields of that pod. (list $ COMPONENT VALUES)
+A Deployment would start a second pod on the same folders while a deleted one stops. With Parallel, an upgrade also
+replaces a pod that never got ready.
+*/}}
+{{- define "quorate.singlePod" -}}
+{{- $named := initial . -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "quorate.metadata" $named | nindent 2 }}
+spec:
+  replicas: 1
+  serviceName: {{ include "quorate.name" $named }}
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      {{- include "quorate.selectorLabels" $named | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "quorate.labels" $named | nindent 8 }}
+      {{- with (last .).podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      {{- include "quorate.pod" (list (first .) (last .)) | nindent 6 }}
+      shareProcessNamespace: true {{/* as `init: true` in Compose */}}
+{{- end }}
+
+{{/*
+The three probes of a container with one check, which is given as YAML text.
+It may take ten minutes to start, because torch may load from a cold disk. It is restarted after five bad minutes.
+*/}}
+{{- define "quorate.probes" -}}
+{{- $check := fromYaml . -}}
+startupProbe: {{ merge (dict "periodSeconds" 2 "timeoutSeconds" 5 "failureThreshold" 300) $check | toJson }}
+readinessProbe: {{ merge (dict "periodSeconds" 10 "timeoutSeconds" 5 "failureThreshold" 3) $check | toJson }}
+livenessProbe: {{ merge (dict "periodSeconds" 30 "timeoutSeconds" 10 "failureThreshold" 10) $check | toJson }}
+{{- end }}
+
+{{/* The affinity of a pod that must be on the node of a component. (list $ COMPONENT) */}}
+{{- define "quorate.onNodeOf" -}}
+podAffinity:
+  requiredDuringSchedulingIgnoredDuringExecution:
+    - topologyKey: kubernetes.io/hostname
+      labelSelector:
+        matchLabels:
+          {{- include "quorate.selectorLabels" . | nindent 10 }}
+{{- end }}

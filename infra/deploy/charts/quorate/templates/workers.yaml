@@ -1,0 +1,92 @@
+{{- if not .Values.gateway.enabled }}
+{{- $values := deepCopy .Values.workers }}
+{{- $named := list . "worker" }}
+
+{{- /* A digest belongs to the image that it was given for. */}}
+{{- $image := merge (dict) $values.image (omit .Values.image (or $values.image.repository $values.image.tag | empty | ternary "" "digest")) }}
+
+{{- if $values.gpus }}
+{{- $_ := set $values "resources" (merge (dict "limits" (dict "nvidia.com/gpu" (int $values.gpus))) $values.resources) }}
+{{- end }}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  {{- include "quorate.metadata" $named | nindent 2 }}
+spec:
+  {{- if not $values.keda.enabled }}
+  replicas: {{ int $values.replicas }}
+  {{- end }}
+  # A new worker may need the GPU of the one that it replaces.
+  strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 0, maxUnavailable: 50%}}
+  selector:
+    matchLabels:
+      {{- include "quorate.selectorLabels" $named | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "quorate.labels" $named | nindent 8 }}
+      {{- with $values.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      {{- include "quorate.pod" (list . $values) | nindent 6 }}
+      shareProcessNamespace: true {{/* as `init: true` in Compose */}}
+      containers:
+        - name: worker
+          {{- include "quorate.container" $image | nindent 10 }}
+          command: [quorate, worker, --pool]
+          env:
+            {{- include "quorate.env" (list . (include "quorate.workerEnv" .) $values.extraEnv) | nindent 12 }}
+          {{- include "quorate.probes" (include "quorate.healthCheck" $named) | nindent 10 }}
+          resources: {{ toJson $values.resources }}
+          volumeMounts:
+            - {name: cache, mountPath: /cache}
+            - {name: tmp, mountPath: /tmp}
+            - {name: redis-secret, mountPath: /secrets/redis, readOnly: true}
+            - {name: pool-key, mountPath: /secrets/pool, readOnly: true}
+            {{- if $values.images.existingClaim }}
+            - {name: images, mountPath: /data, subPath: {{ $values.images.subPath | quote }}, readOnly: true}
+            {{- end }}
+            {{- if $values.weights.existingClaim }}
+            - {name: weights, mountPath: /weights, subPath: {{ $values.weights.subPath | quote }}, readOnly: true}
+            {{- end }}
+            {{- include "quorate.caMount" . | indent 12 }}
+            {{- with $values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - name: cache
+          {{- with $values.cache.existingClaim }}
+          persistentVolumeClaim: {claimName: {{ . | quote }}}
+          {{- else }}
+          emptyDir: {}
+          {{- end }}
+        - {name: tmp, emptyDir: {}}
+        - name: pool-key
+          secret:
+            secretName: {{ include "quorate.secretName" (list . "coordinator" .Values.coordinator) | quote }}
+            items: [{key: key, path: key}]
+        {{- /* If only the mount were read-only, Kubernetes would give the files to fsGroup. */}}
+        {{- range $name := list "images" "weights" }}
+        {{- with (get $values $name).existingClaim }}
+        - {name: {{ $name }}, persistentVolumeClaim: {claimName: {{ . | quote }}, readOnly: true}}
+        {{- end }}
+        {{- end }}
+        {{- include "quorate.secretVolumes" (list . "redis") | trim | nindent 8 }}
+        {{- include "quorate.caVolume" . | indent 8 }}
+        {{- with $values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+{{- end }}
+
+{{- define "quorate.workerEnv" -}}
+{{ include "quorate.brokerEnv" . }}
+HOME: /tmp
+QUORATE_WORKER_KEY_FILE: /secrets/pool/key
+QUORATE_HEARTBEAT: /tmp/heartbeat
+QUORATE_WEIGHTS: /weights
+{{- if .Values.caSecret }}
+QUORATE_CA_FILE: /secrets/ca/ca.crt
+{{- end }}
+{{- end }}

@@ -1,0 +1,141 @@
+# The coordinator of a federation (docs/kubernetes.md). values.schema.json refuses unknown keys.
+
+# The image that `docker compose build` makes. Push it to a registry that your nodes can reach.
+image:
+  repository: quorate
+  tag: local
+  digest: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: [] # e.g. [{name: registry}]
+
+fullnameOverride: "" # the start of every name; by default the release's name, with "quorate" in it
+commonLabels: {}
+logLevel: info # debug, info, warning or error
+
+# For secure aggregation: site:NAME for a key holder that you have invited, or its http(s):// address.
+keyHolder: ""
+
+# More variables for every container of Quorate (docs/reference/settings.md), e.g. HTTPS_PROXY or HF_HUB_OFFLINE.
+# They replace the chart's own.
+extraEnv: [] # e.g. [{name: HF_HUB_OFFLINE, value: "1"}]
+
+# For every pod. On OpenShift, set the three ids to null.
+podSecurityContext:
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+
+# One pod with the service and Celery Flower, and with the gateway and the relay if they are on.
+coordinator:
+  # The runs, the submissions, the signing keys and the gateway's CA. `helm uninstall` keeps every claim.
+  persistence: {existingClaim: "", storageClass: "", size: 10Gi}
+  # A Secret with the coordinator's first keys: `keyring.json` and the pool's `key`, as `quorate keys init` writes them.
+  # The keyring is read only while the claim above has none, so after `quorate keys rotate` the new `key` is enough.
+  existingSecret: ""
+  maxRuns: 4 # runs at a time; each is a process of the service
+  resources:
+    requests: {cpu: 100m, memory: 1Gi}
+  extraVolumes: []
+  extraVolumeMounts: [] # for the service and Flower
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
+
+# Celery Flower and the live page. Reach them with `kubectl port-forward`.
+flower:
+  existingSecret: "" # with the key `password`, for the user ops
+  resources:
+    requests: {cpu: 20m, memory: 256Mi}
+
+# Opens the coordinator to sites. They then do the work, so there is no pool.
+gateway:
+  enabled: false
+  public: "" # HOST[:PORT] as sites see it; empty for sites in this cluster
+  tlsSecret: "" # your own certificate (tls.crt and tls.key) instead of a private CA
+  service:
+    type: ClusterIP # LoadBalancer or NodePort for sites outside the cluster
+    port: 443
+    nodePort: null
+    annotations: {}
+    loadBalancerSourceRanges: []
+    # The gateway allows 500 connections per address, so it should see those of the sites.
+    externalTrafficPolicy: Local
+  resources: # for the gateway and for the relay, each
+    requests: {cpu: 20m, memory: 128Mi}
+
+# The pool, whose workers play simulated owners.
+workers:
+  replicas: 2
+  gpus: 0 # nvidia.com/gpu for each worker; the image then needs torch's CUDA build
+  image: {} # what differs from `image` above, e.g. {tag: local-cuda}
+  # Your images, read-only at /data. Workers on several nodes need a ReadOnlyMany or ReadWriteMany claim.
+  images: {existingClaim: "", subPath: ""}
+  # Copies of backbones from `quorate weights`, for a cluster without internet.
+  weights: {existingClaim: "", subPath: ""}
+  # Features and downloaded models. Without a claim, each worker has its own cache and loses it with its pod.
+  # Workers on several nodes need a ReadWriteMany claim with working file locks.
+  cache: {existingClaim: ""}
+  # Lets KEDA 2.12 or newer set the replicas from the tasks that wait or run. We have not run this.
+  keda:
+    enabled: false
+    minReplicas: 1
+    maxReplicas: 8
+    tasksPerWorker: 2
+    cooldownSeconds: 300
+  resources:
+    requests: {cpu: 200m, memory: 2Gi}
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  runtimeClassName: ""
+
+# The queues of tasks, and the state of runs.
+redis:
+  url: "" # your own server instead of Valkey: redis://, rediss:// or redis+sentinel://, without a password
+  existingSecret: "" # with the key `password`
+  image: {repository: valkey/valkey, tag: 9.1.4-alpine, digest: "", pullPolicy: IfNotPresent}
+  persistence: {existingClaim: "", storageClass: "", size: 4Gi}
+  resources:
+    requests: {cpu: 50m, memory: 256Mi}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
+
+# Models and updates.
+s3:
+  url: "" # your own store instead of Silo: http(s)://HOST[:PORT]/BUCKET
+  region: ""
+  existingSecret: "" # with the keys `access-key` and `password`, which is the secret key
+  image: # the digest decides what runs, so empty it when you name another image
+    repository: pgsty/silo
+    tag: RELEASE.2026-11-12T00-00-00Z
+    digest: sha256:c20d112390b9a9ce8c11b8af95ad35bcaa62f4759663c09c936cd8d2b511f329
+    pullPolicy: IfNotPresent
+  persistence: {existingClaim: "", storageClass: "", size: 20Gi}
+  resources:
+    requests: {cpu: 50m, memory: 512Mi}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
+
+# A Secret with the key `ca.crt`: the CA of your own Redis and S3, if the system does not trust it.
+caSecret: ""
+
+# Admits only the connections that the pods need. It does not limit what leaves them.
+networkPolicy:
+  enabled: false
+  gatewayFrom: [] # peers that may reach the gateway; empty admits everyone
+  monitoringFrom: [] # peers that may reach Flower (5555) and the service's metrics (9464); empty admits nobody
+  kedaNamespace: keda # KEDA reads the queue from Valkey
