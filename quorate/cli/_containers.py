@@ -1,4 +1,4 @@
-"""The commands of the services in the Compose files. `compose/` does their work.
+"""The commands of the containers in the Compose files and the Helm charts. `compose/` does their work.
 
 They are not commands of `quorate`, because they only make sense with the mounts of those files.
 """
@@ -203,6 +203,24 @@ def join(invitation: Path, images: Path, host_folder: str, owners_options: str) 
     from quorate.cli.compose import sites  # noqa: PLC0415
 
     sites.join(invitation, images, host_folder, owners_options)
+
+
+@steps.command("join-in-pod")
+@click.argument("values", type=FILE)
+def join_in_pod(values: Path) -> None:
+    """Write site.yaml from the chart's VALUES, and become `quorate join`."""
+    from quorate.cli.compose import site_pod  # noqa: PLC0415
+
+    site_pod.join(site_pod.Pod.model_validate_json(values.read_bytes()))
+
+
+@steps.command("may-lack-heartbeat")
+def may_lack_heartbeat() -> None:
+    """Exit with 1 if a site without a recent heartbeat needs a restart."""
+    from quorate.cli.compose import site_pod  # noqa: PLC0415
+
+    if not site_pod.may_lack_heartbeat():
+        sys.exit("the coordinator answers, but this site has stopped working")
 
 
 @steps.command("prepare-sites")
