@@ -1,0 +1,2 @@
+images: {existingClaim: images}
+policy: {}

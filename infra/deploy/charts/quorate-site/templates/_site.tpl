@@ -1,0 +1,73 @@
+{{- define "site.invitationSecret" -}}
+{{ .Values.invitationSecret | default (include "quorate.name" (list . "invitation")) }}
+{{- end }}
+
+{{/* The `Pod` of quorate/cli/compose/site_pod.py. */}}
+{{- define "site.values" -}}
+{{- $pod := dict "role" .Values.role "invitation" "/invitation" "secret" (include "site.invitationSecret" .) -}}
+{{- if eq .Values.role "site" -}}
+  {{- $_ := set $pod "site" (set (deepCopy .Values.siteYaml) "policy" .Values.policy) -}}
+  {{- if .Values.enrolmentSecret -}}
+    {{- $_ = set $pod "enrolment" "/enrolment" -}}
+  {{- end -}}
+  {{- if not .Values.siteYaml.data -}}
+    {{- $images := .Values.images -}}
+    {{- $path := printf "/images/%s" $images.path | clean -}}
+    {{- $source := printf "%s/%s" $images.existingClaim $images.subPath | clean -}}
+    {{- $_ = set $pod "reading" (dict "images" $path "source" $source "options" $images.options) -}}
+  {{- end -}}
+{{- end -}}
+{{ toPrettyJson $pod }}
+{{- end }}
+
+{{/* What runs a command in the pod. (list $ OPTIONS) */}}
+{{- define "site.exec" -}}
+{{- $root := first . -}}
+kubectl exec {{ with last . }}{{ . }} {{ end }}-n {{ $root.Release.Namespace }} {{ include "quorate.fullname" $root }}-0 --
+{{- end }}
+
+{{/* Refuses what the schema cannot explain. */}}
+{{- define "site.check" -}}
+{{- $values := .Values -}}
+{{- if eq $values.role "key-holder" -}}
+  {{- $ofSites := dict "images" $values.images.existingClaim "policy" $values.policy "siteYaml" $values.siteYaml -}}
+  {{- $ofSites = merge $ofSites (pick $values "enrolmentSecret" "gpus") (dict "weights" $values.weights.existingClaim) -}}
+  {{- range $name, $value := $ofSites -}}
+    {{- if $value -}}
+      {{- fail (printf "a key holder has no `%s`; leave it out" $name) -}}
+    {{- end -}}
+  {{- end -}}
+{{- else if not $values.images.existingClaim -}}
+  {{- fail "a site needs its images: set images.existingClaim, or role=key-holder. At an upgrade, give all your values again" -}}
+{{- else if not (kindIs "map" $values.policy) -}}
+  {{- fail "a site needs a `policy`, such as --set policy.masks=true. To allow every run, write `policy: {}` into your values" -}}
+{{- else if eq (quote $values.images.existingClaim) (include "quorate.claimName" (list . "state" $values.persistence)) -}}
+  {{- fail "the site writes to the claim of `persistence`, so images.existingClaim must be another" -}}
+{{- else if and $values.siteYaml.data (or $values.images.path $values.images.options) -}}
+  {{- fail "siteYaml.data replaces images.path and images.options; leave out one or the other" -}}
+{{- else -}}
+  {{- include "site.checkDemands" . -}}
+{{- end -}}
+{{- end }}
+
+{{/* `helm upgrade --set` forgets all earlier values, and a key that is left out gets a default that demands nothing. */}}
+{{- define "site.checkDemands" -}}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace (include "quorate.name" (list . "values")) -}}
+  {{- $earlier := index .data "values.json" | fromJson -}}
+  {{- $gone := list -}}
+  {{- range $key, $value := dig "site" "policy" dict $earlier -}}
+    {{- if and (not (kindIs "invalid" $value)) (kindIs "invalid" (index $.Values.policy $key)) -}}
+      {{- $gone = append $gone $key -}}
+    {{- end -}}
+  {{- end -}}
+  {{- if and $earlier.enrolment (not $.Values.enrolmentSecret) -}}
+    {{- $gone = append $gone "enrolmentSecret" -}}
+  {{- end -}}
+  {{- range $gone -}}
+    {{- if not (has . $.Values.giveUp) -}}
+      {{- $names := join "," $gone -}}
+      {{- fail (printf "the site would lose %s. Give all your values again, or confirm with --set 'giveUp={%s}'" $names $names) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- end }}

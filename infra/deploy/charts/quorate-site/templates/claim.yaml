@@ -1,0 +1,1 @@
+{{ include "quorate.claim" (list . "state" .Values.persistence) }}

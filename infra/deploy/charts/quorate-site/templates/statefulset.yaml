@@ -1,0 +1,116 @@
+{{- $component := list . .Values.role -}}
+{{- $isSite := eq .Values.role "site" -}}
+{{- $heartbeat := include "quorate.healthCheck" (list . "worker") | fromYaml -}}
+{{- $resources := deepCopy .Values.resources -}}
+{{- with .Values.gpus -}}
+  {{- $resources = merge (dict "limits" (dict "nvidia.com/gpu" .)) $resources -}}
+{{- end -}}
+# A StatefulSet starts its next pod only after the last one has ended. After a forced deletion, a lock does the same.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ include "quorate.fullname" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "quorate.labels" $component | nindent 4 }}
+spec:
+  replicas: 1
+  serviceName: {{ include "quorate.fullname" . }} # there is no such Service, but Kubernetes before 1.33 wants a name
+  podManagementPolicy: Parallel # or an upgrade would not replace a pod that is not ready
+  selector:
+    matchLabels:
+      {{- include "quorate.selectorLabels" $component | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "quorate.labels" $component | nindent 8 }}
+      annotations:
+        {{- $checksum := dict "checksum/values" (include "site.values" . | sha256sum) }}
+        {{- merge $checksum .Values.podAnnotations | toYaml | nindent 8 }}
+    spec:
+      {{- include "quorate.pod" (list . .Values) | nindent 6 }}
+      shareProcessNamespace: true # the pod's own first process then reaps orphans
+      terminationGracePeriodSeconds: 25
+      containers:
+        - name: {{ .Values.role }}
+          {{- include "quorate.container" .Values.image | nindent 10 }}
+          command: [python, -m, quorate.cli._containers, join-in-pod, /chart/values.json]
+          workingDir: /site
+          env:
+            - {name: USER, value: quorate} # torch needs a name for the user
+            - {name: HOME, value: /tmp}
+            - {name: QUORATE_CACHE, value: /site/cache}
+            - {name: HF_HOME, value: /site/cache/huggingface}
+            - {name: TORCH_HOME, value: /site/cache/torch}
+            - {name: QUORATE_HEARTBEAT, value: /tmp/heartbeat}
+            - {name: QUORATE_LOG, value: {{ .Values.logLevel | quote }}}
+            - name: QUORATE_COMMANDS # the other commands in a site's messages are the coordinator's
+              value: |
+                approve, delete: {{ include "site.exec" (list . "-it") }} quorate {}
+                cache, check, encode, init, ledger, runs, run own.yaml, key-holder enrol: {{ include "site.exec" (list . "") }} quorate {}
+                adapt, evaluate, export, predict, review, search: {{ include "site.exec" (list . "") }} quorate {}
+            {{- if .Values.weights.existingClaim }}
+            - {name: QUORATE_WEIGHTS, value: /weights}
+            - {name: HF_HUB_OFFLINE, value: "1"}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          resources:
+            {{- toYaml $resources | nindent 12 }}
+          readinessProbe:
+            {{- toYaml $heartbeat | nindent 12 }}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          # It restarts a site whose task hangs, but not one that is starting or has lost its coordinator.
+          livenessProbe:
+            exec:
+              command:
+                - sh
+                - -c
+                - {{ printf "%s || python -m quorate.cli._containers may-lack-heartbeat" (last $heartbeat.exec.command) | toJson }}
+            initialDelaySeconds: 60
+            periodSeconds: 60
+            timeoutSeconds: 120
+            failureThreshold: 3
+          volumeMounts:
+            - {name: state, mountPath: /site}
+            - {name: tmp, mountPath: /tmp}
+            - {name: values, mountPath: /chart, readOnly: true}
+            - {name: invitation, mountPath: /invitation, readOnly: true}
+            {{- if $isSite }}
+            - {name: images, mountPath: /images, readOnly: true, subPath: {{ .Values.images.subPath | quote }}}
+            {{- end }}
+            {{- if .Values.enrolmentSecret }}
+            - {name: enrolment, mountPath: /enrolment, readOnly: true}
+            {{- end }}
+            {{- if .Values.weights.existingClaim }}
+            - {name: weights, mountPath: /weights, readOnly: true, subPath: {{ .Values.weights.subPath | quote }}}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - name: state
+          persistentVolumeClaim: {claimName: {{ include "quorate.claimName" (list . "state" .Values.persistence) }}}
+        - name: tmp
+          emptyDir: {}
+        - name: values
+          configMap: {name: {{ include "quorate.name" (list . "values") }}}
+        - name: invitation
+          secret: {secretName: {{ include "site.invitationSecret" . | quote }}, optional: true, defaultMode: 0440}
+        {{- if $isSite }}
+        - name: images # without `readOnly` here, fsGroup would change the group and the mode of every image
+          persistentVolumeClaim: {claimName: {{ .Values.images.existingClaim | quote }}, readOnly: true}
+        {{- end }}
+        {{- with .Values.enrolmentSecret }}
+        - name: enrolment
+          secret: {secretName: {{ . | quote }}, defaultMode: 0440}
+        {{- end }}
+        {{- with .Values.weights.existingClaim }}
+        - name: weights
+          persistentVolumeClaim: {claimName: {{ . | quote }}, readOnly: true}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
