@@ -41,6 +41,8 @@ class Checkout:
             sys.exit(f"the run failed; see {self.folder / 'log'}")
         seconds = time.monotonic() - began
         report = json.loads((self.folder / "runs/measured/report.json").read_text(encoding="utf-8"))
+        if report["encodes"]:
+            sys.exit(f"the run encoded the images, so it did not use the made-up features in {self.folder / 'cache'}")
         costs = [f"{used.ru_utime + used.ru_stime:,.0f}", f"{seconds:,.0f}", f"{used.ru_maxrss * 1024 / 1e9:.1f}"]
         accuracies = [f"{100 * report['benefit']['mean'][model]:.1f}" for model in ("joint", "alone")]
         traffic = f"{(report['bytes_up'] + report['bytes_down']) / 1e9:.2f}"
@@ -52,7 +54,9 @@ class Checkout:
         if self._start("init", "data", "--to", file.name, "--force").wait():
             sys.exit(f"init failed; see {self.folder / 'log'}")
         values = yaml.safe_load(file.read_text(encoding="utf-8"))
-        values["model"]["backbone"] = {"name": "open_clip", "params": {"weights": str(self.folder / "tower")}}
+        as_cached = {"precision": "fp32", "reduced_decoding": False}  # others would not find the made-up features
+        params = {"weights": str(self.folder / "tower"), **as_cached}
+        values["model"]["backbone"] = {"name": "open_clip", "params": params}
         file.write_text(yaml.safe_dump(values), encoding="utf-8")
         return file.name
 
