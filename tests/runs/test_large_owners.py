@@ -136,7 +136,7 @@ def test_features_that_are_read_in_each_step_give_the_products_of_kept_ones(monk
     kept = inputs.Standardised([form(train), form(val)], DIM)
     monkeypatch.setattr(inputs, "MOST_KEPT", 0)
     streamed = inputs.Standardised([form(train), form(val)], DIM)
-    w, errors = (torch.randn(2, rows, CLASSES, generator=generator(5)) for rows in (train.shape[1] + 1, 370))
+    w, errors = (torch.randn(2, CLASSES, rows, generator=generator(5)) for rows in (train.shape[1] + 1, 370))
     assert torch.allclose(streamed.times(w), kept.times(w), atol=1e-4)
     assert torch.allclose(streamed.transposed_times(errors), kept.transposed_times(errors), atol=1e-4)
 
@@ -146,7 +146,7 @@ def test_tuning_on_a_sample_fits_fewer_models_on_all_images_and_is_as_accurate(m
     solve, fitted = own_model._solve, []
 
     def counting(matrix, scores, *arguments, **keywords):
-        fitted.append(len(scores) if scores.shape[1] == len(train) else 0)
+        fitted.append(len(scores) if scores.shape[2] == len(train) else 0)
         return solve(matrix, scores, *arguments, **keywords)
 
     def accuracy_and_models(sample):

@@ -32,11 +32,11 @@ def _shared_fits(request: pytest.FixtureRequest, _fitted: dict[object, Any]) -> 
 
     fit = alone.fit_alone
 
-    def fit_once(train: Any, val: Any, zero_shot: Any, **options: Any) -> Any:
-        tensors = (train.x, train.y, val.x, val.y, zero_shot)
+    def fit_once(train: Any, val: Any, zero_shot: Any, beside_val: Any = None, **options: Any) -> Any:
+        tensors = (train.x, train.y, val.x, val.y, zero_shot, *((beside_val.x, beside_val.y) if beside_val else ()))
         key = (*map(_identity, tensors), *options.items())
         if key not in _fitted:
-            _fitted[key] = fit(train, val, zero_shot, **options)
+            _fitted[key] = fit(train, val, zero_shot, beside_val=beside_val, **options)
         return _fitted[key]
 
     with pytest.MonkeyPatch.context() as patch:

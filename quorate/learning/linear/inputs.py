@@ -29,39 +29,102 @@ LARGE_BLOCK = 2048
 AXES_FROM, AXES = 512, 256
 """The preconditioner takes so many principal axes, from so many images."""
 
+GRAM_ROWS = 128
+"""Rows of a Gram matrix that are computed at a time."""
+
+JITTER = 1e-6
+"""Times the root of the number of images, this exceeds what rounding takes from an eigenvalue of their Gram matrix."""
+
 
 class Inputs(Protocol):
-    """A matrix X (N, R), whose last column is BIAS_INPUT."""
-
-    def times(self, w: torch.Tensor) -> torch.Tensor:
-        """Return X w: (C, R, K) -> (C, N, K)."""
+    """A matrix X (N, D + 1), whose last column is BIAS_INPUT. Each kind has its own R coordinates for the weights."""
 
     def transposed_times(self, errors: torch.Tensor) -> torch.Tensor:
-        """Return X^T errors: (C, N, K) -> (C, R, K)."""
+        """Return the weights errors X: (C, K, N) -> (C, K, R)."""
 
-    def preconditioned(self, gradient: torch.Tensor, curvature: float, penalty: torch.Tensor) -> torch.Tensor:
-        """Return about (curvature X^T X + penalty)^-1 gradient. penalty: (C, 1, 1)."""
+    def preconditioned(
+        self, gradient: torch.Tensor, curvature: float, penalty: torch.Tensor
+    ) -> tuple[torch.Tensor, torch.Tensor]:
+        """Return about gradient (curvature X^T X + penalty)^-1, and its scores (C, K, N). penalty: (C, 1, 1)."""
+
+    def covector(self, w: torch.Tensor, scores: torch.Tensor) -> torch.Tensor:
+        """Return what to multiply other coordinates with, to get their inner product with w. scores: those of w."""
+
+    def weight_and_bias(self, w: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+        """Return the weights of the features (C, K, D) and of BIAS_INPUT (C, K)."""
+
+
+class Dual:
+    """Centred features (N, D) of few images. The weights are a sum of these images, with a coordinate for each.
+
+    A step then needs only the Cholesky factor of their Gram matrix, whatever the length of the features.
+    """
+
+    def __init__(self, x: torch.Tensor) -> None:
+        self._x = x
+        self._gram = lower_gram(x).add_(BIAS_INPUT**2)
+        self._gram.diagonal().add_(JITTER * len(x) ** 0.5)  # copies of an image make it singular
+        self._factors = dict[tuple[float, float], torch.Tensor]()
+
+    def transposed_times(self, errors: torch.Tensor) -> torch.Tensor:
+        """See Inputs."""
+        return errors
+
+    def preconditioned(
+        self, gradient: torch.Tensor, curvature: float, penalty: torch.Tensor
+    ) -> tuple[torch.Tensor, torch.Tensor]:
+        """See Inputs. The scores need no product, because w (curvature gram + penalty) is the gradient."""
+        values, counts = torch.unique_consecutive(penalty, return_counts=True)
+        groups = zip(torch.split(gradient, counts.tolist()), values.tolist(), strict=True)
+        w = torch.cat([self._solved(some.flatten(0, 1), curvature, value) for some, value in groups]).view_as(gradient)
+        return w, torch.addcmul(gradient, penalty, w, value=-1).div_(curvature)
+
+    def covector(self, w: torch.Tensor, scores: torch.Tensor) -> torch.Tensor:
+        """See Inputs."""
+        return scores
+
+    def weight_and_bias(self, w: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+        """See Inputs."""
+        return w @ self._x, BIAS_INPUT * w.sum(dim=2)
+
+    def _solved(self, rows: torch.Tensor, curvature: float, penalty: float) -> torch.Tensor:
+        if (curvature, penalty) not in self._factors:
+            matrix = curvature * self._gram
+            matrix.diagonal().add_(penalty)
+            self._factors[curvature, penalty] = torch.linalg.cholesky(matrix)
+        lower = self._factors[curvature, penalty]
+        half = torch.linalg.solve_triangular(lower, rows.T, upper=False)  # `cholesky_solve` would copy the factor
+        solved: torch.Tensor = torch.linalg.solve_triangular(lower.T, half, upper=True)
+        return solved.T
 
 
 class Orthogonal:
-    """Centred features (N, D) along their principal axes (R - 1, D), so that the columns are orthogonal."""
+    """Centred features (N, D) of more than D images, along their principal axes, so that the columns are orthogonal."""
 
-    def __init__(self, x: torch.Tensor, axes: torch.Tensor) -> None:
-        self._matrix = x @ functional.pad(axes, (0, 0, 0, 1)).T
+    def __init__(self, x: torch.Tensor) -> None:
+        self._axes: torch.Tensor = torch.linalg.eigh(lower_gram(x.T).double()).eigenvectors.T.float()
+        self._matrix = x @ functional.pad(self._axes, (0, 0, 0, 1)).T
         self._matrix[:, -1] = BIAS_INPUT
-        self._energies: torch.Tensor = torch.linalg.vector_norm(self._matrix, dim=0).square()[:, None]
-
-    def times(self, w: torch.Tensor) -> torch.Tensor:
-        """See Inputs."""
-        return _stacked(_as_rows(w) @ self._matrix.T, len(w))
+        self._energies: torch.Tensor = torch.linalg.vector_norm(self._matrix, dim=0).square()
 
     def transposed_times(self, errors: torch.Tensor) -> torch.Tensor:
         """See Inputs."""
-        return _stacked(_as_rows(errors) @ self._matrix, len(errors))
+        return errors @ self._matrix
 
-    def preconditioned(self, gradient: torch.Tensor, curvature: float, penalty: torch.Tensor) -> torch.Tensor:
+    def preconditioned(
+        self, gradient: torch.Tensor, curvature: float, penalty: torch.Tensor
+    ) -> tuple[torch.Tensor, torch.Tensor]:
         """See Inputs."""
-        return gradient / (self._energies * curvature + penalty)
+        w = gradient / (self._energies * curvature + penalty)
+        return w, w @ self._matrix.T
+
+    def covector(self, w: torch.Tensor, scores: torch.Tensor) -> torch.Tensor:
+        """See Inputs."""
+        return w
+
+    def weight_and_bias(self, w: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+        """See Inputs."""
+        return w[..., :-1].contiguous() @ self._axes, w[..., -1]
 
 
 class _Kept:
@@ -170,29 +233,40 @@ class Standardised:
             self._matrix = _Kept(x.sub_(self.centre).mul_(self.scale) for x in _unit_blocks(parts, LARGE_BLOCK))
         else:
             self._matrix = _Streamed(parts, self.centre, self.scale)
-        self._axes = axes_of_few(self._matrix.every(math.ceil(self._count / AXES_FROM)))[-AXES:]
+        self._axes = _main_axes(self._matrix.every(math.ceil(self._count / AXES_FROM)))
         self._energies = self._matrix.energies(self._axes)
         total = self._count * (self.scale.square() * (squares - mean.square())).sum()
         self._other_energy = float((total - self._energies.sum()).clamp(min=0)) / len(self.scale)
 
     def times(self, w: torch.Tensor) -> torch.Tensor:
-        """See Inputs."""
-        rows = _as_rows(w)
-        return _stacked(self._matrix.scores(rows[:, :-1]) + BIAS_INPUT * rows[:, -1:], len(w))
+        """Return the scores w X^T: (C, K, D + 1) -> (C, K, N)."""
+        rows = w.flatten(0, 1)
+        return self._matrix.scores(rows[:, :-1]).add_(BIAS_INPUT * rows[:, -1:]).view(*w.shape[:2], -1)
 
     def transposed_times(self, errors: torch.Tensor) -> torch.Tensor:
         """See Inputs."""
-        rows = _as_rows(errors)
-        total = self._matrix.sums(rows)
-        return _stacked(torch.cat([total, BIAS_INPUT * rows.sum(dim=1, keepdim=True)], dim=1), len(errors))
+        total = self._matrix.sums(errors.flatten(0, 1)).view(*errors.shape[:2], -1)
+        return torch.cat([total, BIAS_INPUT * errors.sum(dim=2, keepdim=True)], dim=2)
 
-    def preconditioned(self, gradient: torch.Tensor, curvature: float, penalty: torch.Tensor) -> torch.Tensor:
+    def preconditioned(
+        self, gradient: torch.Tensor, curvature: float, penalty: torch.Tensor
+    ) -> tuple[torch.Tensor, torch.Tensor]:
         """See Inputs. Beside the principal axes, it takes all directions to vary equally."""
-        weights, bias = gradient[:, :-1], gradient[:, -1:] / (self._count * BIAS_INPUT**2 * curvature + penalty)
+        weights = gradient[..., :-1].contiguous()
+        bias = gradient[..., -1:] / (self._count * BIAS_INPUT**2 * curvature + penalty)
         elsewhere = 1 / (self._other_energy * curvature + penalty)
-        along = _stacked(_as_rows(weights) @ self._axes.T, len(weights))
-        along *= 1 / (self._energies[:, None] * curvature + penalty) - elsewhere
-        return torch.cat([elsewhere * weights + _stacked(_as_rows(along) @ self._axes, len(along)), bias], dim=1)
+        along = weights @ self._axes.T
+        along *= 1 / (self._energies * curvature + penalty) - elsewhere
+        w = torch.cat([elsewhere * weights + along @ self._axes, bias], dim=2)
+        return w, self.times(w)
+
+    def covector(self, w: torch.Tensor, scores: torch.Tensor) -> torch.Tensor:
+        """See Inputs."""
+        return w
+
+    def weight_and_bias(self, w: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+        """See Inputs."""
+        return w[..., :-1], w[..., -1]
 
 
 def _unit_blocks(parts: Sequence[Rows], size: int) -> Iterator[torch.Tensor]:
@@ -209,20 +283,18 @@ def standardising(variances: torch.Tensor, dim: int) -> torch.Tensor:
     return (len(variances) * variances).clamp(min=1e-4).rsqrt()
 
 
-def axes_of_few(x: torch.Tensor) -> torch.Tensor:
-    """Return the principal axes of fewer images than features: (N, D) -> at most N orthonormal rows, the main last."""
-    x = x.double()
-    values, vectors = torch.linalg.eigh(x @ x.T)
-    kept = values > 1e-8
-    axes: torch.Tensor = (vectors[:, kept] / values[kept].sqrt()).T @ x
-    return axes.float()
+def lower_gram(x: torch.Tensor) -> torch.Tensor:
+    """Return x x^T, of which only the lower triangle is valid. That is half the work, and LAPACK reads no more."""
+    gram = x.new_zeros(len(x), len(x))
+    for start in range(0, len(x), GRAM_ROWS):
+        end = start + GRAM_ROWS
+        gram[start:end, :end] = x[start:end] @ x[:end].T
+    return gram
 
 
-def _as_rows(stack: torch.Tensor) -> torch.Tensor:
-    """(C, A, K) -> (C * K, A). One product with these is many times as fast as a narrow one for each candidate."""
-    return stack.mT.flatten(0, 1).contiguous()
-
-
-def _stacked(rows: torch.Tensor, candidates: int) -> torch.Tensor:
-    """The reverse of `_as_rows`."""
-    return rows.view(candidates, -1, rows.shape[1]).mT.contiguous()
+def _main_axes(x: torch.Tensor) -> torch.Tensor:
+    """Return at most AXES principal axes of a few images, as orthonormal rows. None of them is mere rounding."""
+    values, vectors = torch.linalg.eigh(lower_gram(x).double())
+    kept = (values > 1e-8 + 1e-5 * values[-1]).nonzero()[-AXES:, 0]
+    axes: torch.Tensor = (vectors[:, kept] / values[kept].sqrt()).T.float() @ x
+    return axes

@@ -6,7 +6,7 @@ Everything here is on the CPU and needs no random numbers. Scores are logits, or
 import math
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from functools import partial
 from itertools import product
 
@@ -15,9 +15,9 @@ from torch.nn import functional
 
 from quorate.compute.lasting_threads import stop_if_abandoned
 from quorate.data._near_copies import evenly
-from quorate.data.encoding.half_features import dense, embedding, in_chunks
+from quorate.data.encoding.half_features import Rows, dense, embedding, in_chunks
 from quorate.infra import activity
-from quorate.learning.linear.inputs import BIAS_INPUT, Inputs, Orthogonal, Standardised, axes_of_few, standardising
+from quorate.learning.linear.inputs import BIAS_INPUT, Dual, Inputs, Orthogonal, Standardised, standardising
 from quorate.learning.method import Examples
 from quorate.learning.rare_classes import balanced_weights
 from quorate.schemas.objective import PRESENT, UNKNOWN
@@ -31,7 +31,7 @@ _INNER_CANDIDATES = tuple(product((0.003, 0.0003, 0.03, 0.3), (1.0, 0.0)))
 """More candidates for features with statistics of inner blocks. The others then take only the embedding."""
 
 _FEW = 1024
-"""Up to so many images, features with statistics are solved along their own principal axes, which is faster."""
+"""Up to so many images, features with statistics are solved through their Gram matrix, which is faster."""
 
 _FINALISTS = 2
 """Of each kind, so many candidates go on from the sample to all images."""
@@ -41,6 +41,9 @@ NEGLIGIBLE = 0.02
 
 STEPS, TOLERANCE = 40, 1e-3
 """The solver stops after so many steps, or when a step lowers the loss by less than this share of the penalty."""
+
+SETTLED = 0.1
+"""A candidate stops before the others when it is within this share of TOLERANCE. Strong penalties need few steps."""
 
 LONGEST_STEP = 4.0
 """The most that a score may change in one step. Where the loss is flat, Newton's step is far too long."""
@@ -80,19 +83,22 @@ class OwnModel:
 
 def fit_alone(
     train: Examples, val: Examples, zero_shot: torch.Tensor, *, balanced: bool = False, until: float = math.inf,
-    sample: int | None = None,
+    sample: int | None = None, beside_val: Examples | None = None,
 ) -> OwnModel:  # fmt: skip
     """Weigh the candidates on the validation images, fit them again with these images, and average them.
 
     zero_shot: the weight (K, D) of the zero-shot head. balanced: all classes count the same.
     sample: with more than twice so many training images, only the best candidates on so many are weighed.
+    beside_val: images that may only train, but belong with the validation images, such as those of the same patients.
+    Only the last fit learns from them.
     Features that are longer than D have statistics of inner blocks, as methods with that trait get them.
     Raises OutOfTime when `time.monotonic` passes `until`.
     """
     fit = partial(_fit_both_kinds, zero_shot=zero_shot, balanced=balanced, until=until)
     candidates = _candidates(has_statistics=train.x.shape[1] > zero_shot.shape[1])
+    beside = [beside_val] if beside_val else []
     if not len(val):
-        heads = fit([train], candidates[:1])
+        heads = fit([train, *beside], candidates[:1])
         return OwnModel(Head(heads.weight[0], heads.bias[0]), torch.zeros(0, len(zero_shot)))
     if sample and len(train) > 2 * sample:
         few = val.select(evenly(len(val), 4 * sample))
@@ -103,7 +109,7 @@ def fit_alone(
     shares = merit(brier(scores, val.y, balanced))
     kept = (shares > NEGLIGIBLE).nonzero()[:, 0]
     shares = shares[kept] / shares[kept].sum()
-    heads = fit([train, val], candidates[kept], start=Head(first.weight[kept], first.bias[kept]))
+    heads = fit([train, val, *beside], candidates[kept], start=Head(first.weight[kept], first.bias[kept]))
     weight, bias, validation = (torch.tensordot(shares, t, dims=1) for t in (heads.weight, heads.bias, scores[kept]))
     return OwnModel(Head(weight, bias), validation)
 
@@ -168,56 +174,56 @@ def _fit_both_kinds(
         return functional.pad(weight * first.norm(), (0, len(first) - dim)) if len(first) > dim else weight
 
     y = torch.cat([part.y for part in parts])
-    solve = partial(_solve, y=y, weights=image_weights(y, balanced)[:, None], until=until)
+    solve = partial(_solve, y=y, weights=image_weights(y, balanced), until=until)
     inner, others, heads = candidates[candidates[:, 2] == 1, :2], candidates[candidates[:, 2] == 0, :2], []
     if len(inner) and len(y) <= _FEW:
-        heads.append(_fit_few(torch.cat([dense(part.x) for part in parts]), widened(zero_shot), inner, solve, dim))
+        heads.append(_fit_dense([part.x for part in parts], widened(zero_shot), inner, solve, dim))
     elif len(inner):
         near = start and Head(start.weight[: len(inner)], start.bias[: len(inner)])
         heads.append(_fit_many([part.x for part in parts], widened(zero_shot), inner, solve, dim=dim, start=near))
     if len(others):
-        found = _fit_embedding(torch.cat([dense(embedding(part.x, dim)) for part in parts]), zero_shot, others, solve)
+        found = _fit_dense([embedding(part.x, dim) for part in parts], zero_shot, others, solve, dim)
         heads.append(Head(widened(found.weight), found.bias))
     return Head(torch.cat([head.weight for head in heads]), torch.cat([head.bias for head in heads]))
 
 
-def _fit_embedding(x: torch.Tensor, zero_shot: torch.Tensor, candidates: torch.Tensor, solve: Solve) -> Head:
-    """A head for each candidate, solved along the principal axes of the images: few images have few of them."""
+def _fit_dense(parts: list[Rows], zero_shot: torch.Tensor, candidates: torch.Tensor, solve: Solve, dim: int) -> Head:
+    """A head for each candidate, from features that memory holds in float32. dim: of the embedding."""
+    x = torch.cat([dense(part) for part in parts])
     functional.normalize(x, dim=1, out=x)  # in place, so that memory holds at most two copies of it
-    centre, scores = x.mean(dim=0), x @ zero_shot.T
+    centre = x.mean(dim=0)
+    scores = zero_shot[:, :dim] @ x[:, :dim].T
     x -= centre
-    axes = _principal_axes(x) / (x.norm() / len(x) ** 0.5).clamp(min=0.01)
-    penalty, prior = candidates.T[:, :, None, None]
-    solved = solve(Orthogonal(x, axes), prior * scores, penalty)
-    return _head(prior * zero_shot, solved[:, :-1].mT @ axes, solved[:, -1], centre)
-
-
-def _fit_few(x: torch.Tensor, zero_shot: torch.Tensor, candidates: torch.Tensor, solve: Solve, dim: int) -> Head:
-    """As `_fit_embedding`, with the same variance for each statistic. dim: of the embedding."""
-    x = functional.normalize(x, dim=1)
-    centre, scores = x.mean(dim=0), x @ zero_shot.T
-    x -= centre
-    scale = standardising(x.square().mean(dim=0), dim)
+    scale = _scale(x, dim)
     x *= scale
-    axes, (penalty, prior) = axes_of_few(x), candidates.T[:, :, None, None]
-    solved = solve(Orthogonal(x, axes), prior * scores, penalty)
-    return _head(prior * zero_shot, scale * (solved[:, :-1].mT @ axes), solved[:, -1], centre)
+    inputs = Dual(x) if len(x) <= x.shape[1] else Orthogonal(x)
+    penalty, prior = candidates.T[:, :, None, None]
+    learned, bias = inputs.weight_and_bias(solve(inputs, prior * scores, penalty))
+    return _head(prior * zero_shot, scale * learned, bias, centre)
+
+
+def _scale(centred: torch.Tensor, dim: int) -> torch.Tensor:
+    """What to multiply features with, so that their variances add up to about 1. Each statistic gets the same."""
+    variances = torch.stack([x.square().sum(dim=0) for x in in_chunks(centred, 64)]).sum(dim=0) / len(centred)
+    return standardising(variances, dim) if len(variances) > dim else variances.sum().clamp(min=1e-4).rsqrt()
 
 
 def _fit_many(
     parts: list[torch.Tensor], zero_shot: torch.Tensor, candidates: torch.Tensor, solve: Solve,
     *, dim: int, start: Head | None,
 ) -> Head:  # fmt: skip
-    """The regression of `_fit_few`, for more images than it is worth finding the axes of."""
-    inputs, (penalty, prior) = Standardised(parts, dim), candidates.T[:, :, None, None]
-    scores = torch.cat([Head(zero_shot, torch.zeros(len(zero_shot)))(x) for x in parts])
+    """The regression of `_fit_dense`, for features with statistics of more images than a Gram matrix is worth."""
+    inputs = Standardised(parts, dim)
+    penalty, prior = candidates.T[:, :, None, None]
+    scores = prior * torch.cat([Head(zero_shot, torch.zeros(len(zero_shot)))(x).T for x in parts], dim=1)
     first = None
     if start:
         learned = start.weight - prior * zero_shot
         bias = (start.bias + learned @ inputs.centre) / BIAS_INPUT
-        first = torch.cat([(learned / inputs.scale).mT, bias[:, None]], dim=1)
-    solved = solve(inputs, prior * scores, penalty, start=first)
-    return _head(prior * zero_shot, inputs.scale * solved[:, :-1].mT, solved[:, -1], inputs.centre)
+        first = torch.cat([learned / inputs.scale, bias[..., None]], dim=2)
+        scores += inputs.times(first)
+    learned, bias = inputs.weight_and_bias(solve(inputs, scores, penalty, start=first))
+    return _head(prior * zero_shot, inputs.scale * learned, bias, inputs.centre)
 
 
 def _head(prior: torch.Tensor, learned: torch.Tensor, bias: torch.Tensor, centre: torch.Tensor) -> Head:
@@ -225,47 +231,108 @@ def _head(prior: torch.Tensor, learned: torch.Tensor, bias: torch.Tensor, centre
     return Head(prior + learned, BIAS_INPUT * bias - learned @ centre)
 
 
-def _principal_axes(x: torch.Tensor) -> torch.Tensor:
-    """(N, D) -> orthonormal rows (min(N, D), D)."""
-    if len(x) > x.shape[1]:
-        axes: torch.Tensor = torch.linalg.eigh((x.T @ x).double()).eigenvectors
-    else:
-        axes = torch.linalg.svd(x.double().T, full_matrices=False).U
-    return axes.T.float()
+@dataclass(frozen=True)
+class _Loss:
+    """The weighted cross-entropy of scores (C, K, N). With the classes last, a softmax would take 20 times as long.
+
+    targets: (K, N). weights: (K, N) or (1, N). is_exclusive: each image has one class.
+    """
+
+    targets: torch.Tensor
+    weights: torch.Tensor
+    is_exclusive: bool
+
+    def probabilities(self, scores: torch.Tensor) -> torch.Tensor:
+        return scores.softmax(dim=1) if self.is_exclusive else scores.sigmoid()
+
+    def errors(self, p: torch.Tensor) -> torch.Tensor:
+        """The gradient at these probabilities."""
+        return (p - self.targets).mul_(self.weights)
+
+    def curvature(self, p: torch.Tensor, change: torch.Tensor) -> torch.Tensor:
+        """The second derivative along a change of the scores: (C, 1, 1)."""
+        moved = p * change
+        deviation = change - (moved.sum(dim=1, keepdim=True) if self.is_exclusive else moved)
+        return _dot(moved.mul_(self.weights), deviation).clamp(min=0)
+
+
+@dataclass
+class _Search:
+    """Preconditioned conjugate gradients (Polak-Ribière), with one Newton step along each direction.
+
+    Each tensor has a row for each candidate that is still being solved. places: of these among all candidates.
+    size: |w|². gradient, norm, direction: of the last step. change: the scores of its direction.
+    """
+
+    places: torch.Tensor
+    penalty: torch.Tensor
+    scores: torch.Tensor
+    w: torch.Tensor
+    size: torch.Tensor
+    gradient: torch.Tensor
+    norm: torch.Tensor
+    direction: torch.Tensor
+    change: torch.Tensor
+
+    @classmethod
+    def at(cls, w: torch.Tensor | None, scores: torch.Tensor, penalty: torch.Tensor) -> "_Search":
+        zero = torch.zeros_like(penalty)
+        w = zero if w is None else w
+        return cls(torch.arange(len(w)), penalty, scores, w, _dot(w, w), zero, zero + 1, zero, zero)
+
+    def only(self, chosen: torch.Tensor) -> "_Search":
+        return _Search(*(getattr(self, field.name)[chosen] for field in fields(self)))
+
+    def advance(self, inputs: Inputs, loss: _Loss) -> torch.Tensor:
+        """Take a step. Return how much it lowers each loss, as a share of the penalty: (C,)."""
+        p = loss.probabilities(self.scores)
+        self._turn(inputs, inputs.transposed_times(loss.errors(p)).addcmul_(self.penalty, self.w))
+        along = inputs.covector(self.direction, self.change)
+        slope = _dot(along, self.gradient)
+        length = _dot(along, self.direction).clamp(min=0)
+        curvature = loss.curvature(p, self.change) + self.penalty * length
+        longest = LONGEST_STEP / self.change.abs().amax(dim=(1, 2), keepdim=True)
+        step = (slope / (curvature + 1e-20)).clamp(-longest, longest)
+        self.size = (self.size + step * (step * length - 2 * _dot(along, self.w))).clamp(min=0)
+        self.w = torch.addcmul(self.w, step, self.direction, value=-1)
+        self.scores.addcmul_(step, self.change, value=-1)
+        return (step * slope / (self.penalty * self.size + TOLERANCE)).flatten()
+
+    def _turn(self, inputs: Inputs, gradient: torch.Tensor) -> None:
+        """Choose the next direction."""
+        scaled, scores = inputs.preconditioned(gradient, 0.1 / gradient.shape[1], self.penalty)
+        along = inputs.covector(scaled, scores)
+        momentum = (_dot(along, gradient - self.gradient) / self.norm).clamp(min=0)
+        self.norm = _dot(along, gradient).abs() + 1e-20
+        self.gradient = gradient
+        self.direction = scaled.addcmul_(momentum, self.direction)
+        self.change = scores.addcmul_(momentum, self.change)
 
 
 def _solve(
     inputs: Inputs, scores: torch.Tensor, penalty: torch.Tensor,
     *, y: torch.Tensor, weights: torch.Tensor, until: float, start: torch.Tensor | None = None,
 ) -> torch.Tensor:  # fmt: skip
-    """The w (C, R, K) that minimises cross-entropy(scores + inputs @ w) + penalty |w|² / 2, for C candidates at once.
+    """The w (C, K, R) that minimises the cross-entropy + penalty |w|² / 2, for C candidates at once.
 
-    Preconditioned conjugate gradients (Polak-Ribière), with one Newton step along each direction.
-    scores: (C, N, K). penalty: (C, 1, 1). weights: (N, 1). start: the first w, by default zeros.
+    scores: (C, K, N), at the start; they are overwritten. penalty: (C, 1, 1). weights: (N,).
+    start: the first w, by default zeros. `Dual` takes none.
     """
-    targets, weights = indicators(y, scores.shape[-1]), weights * known(y)
-    w = direction = previous = scores.new_zeros(len(scores), 1, 1)
-    if start is not None:
-        w, scores = start, scores + inputs.times(start)
-    norm = torch.ones_like(penalty)
+    loss = _Loss(indicators(y, scores.shape[1]).T.contiguous(), (weights * known(y).T).contiguous(), y.dim() == 1)
+    search = _Search.at(start, scores, penalty)
+    solved = dict[int, torch.Tensor]()
     for _ in activity.counting("fitting its own model", range(STEPS), STEPS):
         stop_if_abandoned()
         if time.monotonic() > until:
             raise OutOfTime
-        p = _probabilities(scores, y)
-        gradient = inputs.transposed_times(weights * (p - targets)) + penalty * w
-        scaled = inputs.preconditioned(gradient, 0.1 / scores.shape[-1], penalty)
-        momentum = (_dot(scaled, gradient - previous) / norm).clamp(min=0)
-        direction, previous, norm = scaled + momentum * direction, gradient, _dot(scaled, gradient) + 1e-20
-        change, slope = inputs.times(direction), _dot(direction, gradient)
-        expected = (p * change).sum(dim=-1, keepdim=True) if y.dim() == 1 else p * change
-        curvature = _dot(weights * p * change, change - expected).clamp(min=0) + penalty * _dot(direction, direction)
-        longest = LONGEST_STEP / change.abs().amax(dim=(1, 2), keepdim=True)
-        step = (slope / (curvature + 1e-20)).clamp(-longest, longest)
-        w, scores = w - step * direction, scores - step * change
-        if (step * slope <= TOLERANCE * (penalty * _dot(w, w) + TOLERANCE)).all():
+        gains = search.advance(inputs, loss)
+        if (gains <= TOLERANCE).all():
             break
-    return w
+        if (settled := gains <= SETTLED * TOLERANCE).any():
+            solved.update(zip(search.places[settled].tolist(), search.w[settled], strict=True))
+            search = search.only(~settled)
+    solved.update(zip(search.places.tolist(), search.w, strict=True))
+    return torch.stack([solved[place] for place in sorted(solved)])
 
 
 def _dot(a: torch.Tensor, b: torch.Tensor) -> torch.Tensor:
