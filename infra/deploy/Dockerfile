@@ -1,4 +1,4 @@
-# One image for all roles: orchestrator, worker and Celery Flower differ only in their command (compose.yaml).
+# One image for all roles: orchestrator, worker and Celery Flower differ only in their command (compose.yaml, charts/).
 # There is no syntax line, because BuildKit's built-in frontend is sufficient and needs no download.
 ARG PYTHON_IMAGE=python:3.11-slim-bookworm
 
@@ -64,7 +64,9 @@ ENV PATH=/opt/venv/bin:$PATH \
     QUORATE_CACHE=/cache \
     HF_HOME=/cache/huggingface \
     TORCH_HOME=/cache/torch
-# More folders for volumes. They come late, so that a new one does not install the libraries again.
+# These come late, so that a change does not install the libraries again. Kubernetes has no `init: true`, so the chart
+# starts commands with tini, which passes signals on and reaps orphans.
+RUN apt-get update && apt-get install --yes --no-install-recommends tini && rm -rf /var/lib/apt/lists/*
 RUN install -d -o 10001 -g 10001 /copies /site /invitation /weights
 RUN --mount=type=bind,from=wheel,source=/dist,target=/dist \
     pip --python /opt/venv install --no-cache-dir --no-deps --no-index /dist/*.whl
