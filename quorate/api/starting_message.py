@@ -47,6 +47,8 @@ def starting(path: Path | None, overrides: Iterable[str] = (), *, quiet: bool = 
 
 def _read(path: Path) -> dict[str, Any]:
     """The document. Raises ConfigError, with a hint at the right file if there is none."""
+    if os.path.exists(path) and not (os.path.isfile(path) or os.path.isdir(path)):
+        return {}  # a pipe such as /dev/stdin can be read only once
     try:
         return read_mapping(path)
     except ConfigError as e:

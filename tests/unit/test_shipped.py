@@ -1,5 +1,6 @@
 """The experiments that come with the package."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -48,3 +49,12 @@ def test_a_misspelt_name_gets_the_right_one() -> None:
 def test_with_its_defaults_spelled_out_it_is_still_a_valid_experiment(name: str) -> None:
     document = with_defaults(plan(read(name, None, {})))
     assert with_defaults(plan(read(document, None, {}))) == document
+
+
+def test_the_first_line_leaves_an_experiment_in_its_pipe() -> None:
+    reading, writing = os.pipe()
+    os.write(writing, b"name: piped\n")
+    os.close(writing)
+    with open(reading, "rb") as pipe:
+        print_starting(Path(f"/dev/fd/{reading}"))
+        assert pipe.read() == b"name: piped\n"
