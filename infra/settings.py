@@ -178,7 +178,7 @@ class Settings(BaseSettings):
     serve_token: the secret that clients of `quorate serve` must send.
     device: `cpu` keeps all work of this process off the GPUs; `auto` uses a GPU if there is one.
     worker_gpu: a worker uses only the GPU with this number, modulo the count of visible GPUs; None: all.
-    heartbeat: a file that a worker touches every two seconds while it is connected, for health checks.
+    heartbeat: a file that a worker or the relay touches every two seconds while it is connected, for health checks.
     commands: how this host calls `quorate`, for the commands in messages; see `terminal/host_commands.py`.
     """
 

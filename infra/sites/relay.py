@@ -20,7 +20,7 @@ from quorate.infra.access.permissions import inbox
 from quorate.infra.access.redis_users import RedisUsers
 from quorate.infra.access.signatures import POOL
 from quorate.infra.celery_app import make_app
-from quorate.infra.settings import Settings
+from quorate.infra.settings import Settings, touch_heartbeat
 from quorate.infra.sites.events import EVENTS, HEARTBEAT_S, SiteEvent, append_event, read_event
 from quorate.infra.sites.joining import JOIN, NewKey
 from quorate.infra.sites.monitor import SILENT_S, Monitor
@@ -70,6 +70,7 @@ class Relay:
             monitor = Monitor(self._app, connection, self.sites)
             log.info("relay ready", sites=self.sites())
             while self._users.primary_ids() == primaries:
+                touch_heartbeat()
                 for _ in range(STEPS_PER_CHECK):
                     self.step(monitor)
                     time.sleep(STEP_S)
