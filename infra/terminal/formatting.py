@@ -23,9 +23,9 @@ MOST_NAMES = 12
 _WORD = r"(?:(?<![\w'])'[^']*'(?!\w)|\S)+"
 """A word, or what the shell takes as one."""
 _ARGUMENT = re.compile(rf"(?:--[\w-]+ +(?!-))?{_WORD}")
-_COMPOSE = "docker compose"
-"""A command of Compose is never broken, because its logs put a prefix before each line."""
-_COMMAND = rf"\(?(?:quorate|(?:[A-Z]+=\S+ )?{_COMPOSE}) [a-z-](?:'[^']*'|.)*?(?:[;,.:)](?= )|(?= or | \()|$)"
+_HOST = r"(?:docker compose|(?:kubectl|helm)(?= -))"
+"""A command of Compose or Kubernetes is never broken, because their logs can put a prefix before each line."""
+_COMMAND = rf"\(?(?:quorate|(?:[A-Z]+=\S+ )?{_HOST}) [a-z-](?:'[^']*'|.)*?(?:[;,.:)](?= )|(?= or | \()|$)"
 _PIECE = re.compile(rf"\(?`[^`]*`\S*|{_COMMAND}|\(?--[\w-]+ {_WORD}|\S+(?: [±=<] \S+| %\S*)*")
 _LONG_COMMAND = re.compile(r" *quorate [a-z]")
 
@@ -126,7 +126,7 @@ def _pieces(text: str, room: int) -> list[str]:
     pieces: list[str] = []
     for piece in _PIECE.findall(text):
         is_command = _LONG_COMMAND.match(piece) and pieces and pieces[-1].endswith(":")
-        pieces += [piece] if is_command or _COMPOSE in piece or cell_len(piece) <= room else piece.split()
+        pieces += [piece] if is_command or re.search(_HOST, piece) or cell_len(piece) <= room else piece.split()
     return pieces
 
 

@@ -20,7 +20,7 @@ import click
 from quorate.schemas.advice import TERMINAL, Surface, caller, render
 from quorate.schemas.errors import SettingsError
 
-_WORD = r"[\w.-]*\w"
+_WORD = r"[\w.:-]*\w"
 _END = r"(?![\w/-]|\.\w)"
 
 

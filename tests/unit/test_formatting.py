@@ -38,6 +38,14 @@ def test_a_command_in_a_sentence_stays_on_one_line() -> None:
     assert wrapped(said, 70, "  ")[1] == "  quorate run --resume cells-2); sorry"
 
 
+@pytest.mark.parametrize(
+    "command", ["kubectl -n 7a exec quorate-coordinator-0 -- quorate watch cells", "helm -n a upgrade b c --set d=1"]
+)
+def test_a_command_of_kubernetes_is_never_broken(command: str) -> None:
+    for width in (30, 50, 70):
+        assert any(command in line for line in wrapped(f"the run goes on; follow it with: {command}", width, "  "))
+
+
 def test_a_command_that_is_too_long_goes_on_after_a_backslash() -> None:
     words = ["quorate", "run", "my own file.yaml", "--name", LONG, "--set", "rounds={versions: 3, floor: 2}"]
     in_a_note = wrapped(f"note: continue with: {shlex.join(words)}", 80, "  ")[1:]

@@ -33,7 +33,10 @@ DRIVER = Path("/proc/driver/nvidia/version")
 REPEAT_BELOW_S = 5.0
 """Faster work is timed a second time, because the first time includes the choice of kernels."""
 
-NO_GPU = "check `nvidia-smi` and CUDA_VISIBLE_DEVICES; a container needs compose.gpu.yaml or `--gpus all`"
+NO_GPU = (
+    "check `nvidia-smi` and CUDA_VISIBLE_DEVICES; a container needs compose.gpu.yaml or `--gpus all`, "
+    "and a pod needs nvidia.com/gpu"
+)
 MORE_MEMORY = "end other programs on the GPU, choose a smaller backbone, or set QUORATE_DEVICE=cpu"
 REPORT = "please report this output; QUORATE_DEVICE=cpu works without the GPU"
 PLAIN_KERNEL = "only lora needs it, and works with method.params.fast_attention: false; please report this output"
