@@ -5,22 +5,21 @@ import os
 import shlex
 from pathlib import Path
 
-import yaml
-
 from tests.kubernetes.cluster import ROOT, Namespace, image_values
 from tests.support.page_examples import FENCE
 
 PAGE = ROOT / "docs/kubernetes.md"
-HELM = """
+PROGRAMS = """
+kubectl() {{ command kubectl --namespace {namespace} "$@"; }}
 helm() {{
   case "$*" in
-    *charts/quorate-site*) command helm "$@" {site} ;;
-    *charts/quorate*) command helm "$@" {coordinator} ;;
-    *) command helm "$@" ;;
+    *charts/quorate-site*) set -- "$@" {site} ;;
+    *charts/quorate*) set -- "$@" {coordinator} ;;
   esac
+  command helm --namespace {namespace} "$@"
 }}
 """
-"""Adds the images and the values of the tests to the page's."""
+"""Adds the namespace, the images and the values of the tests to the page's commands."""
 
 
 def block(*, having: str) -> str:
@@ -36,15 +35,6 @@ def type_commands(commands: str, namespace: Namespace, folder: Path, *helm_optio
     options = [f"--set-json=image.{key}={json.dumps(value)}" for key, value in image_values()["image"].items()]
     options += helm_options
     files = [f"--values={ROOT / own}"] if (own := os.environ.get("TEST_VALUES")) else []
-    helm = HELM.format(site=shlex.join(options), coordinator=shlex.join([*files, *options]))
-    script = f"export KUBECONFIG={shlex.quote(_kubeconfig(namespace, folder))}\n{helm}\n{commands}"
+    added = {"site": shlex.join(options), "coordinator": shlex.join([*files, *options])}
+    script = PROGRAMS.format(namespace=namespace.name, **added) + commands
     return namespace.run("bash", "-e", "-o", "pipefail", "-c", script, stdin=stdin, cwd=folder)
-
-
-def _kubeconfig(namespace: Namespace, folder: Path) -> str:
-    """Return the files in which this namespace is the current one. The first file's context wins."""
-    (context,) = yaml.safe_load(namespace.kubeconfig.read_text())["contexts"]
-    context["context"]["namespace"] = namespace.name
-    own = {"apiVersion": "v1", "kind": "Config", "contexts": [context], "current-context": context["name"]}
-    (file := folder / f"{namespace.name}.kubeconfig").write_text(yaml.safe_dump(own))
-    return f"{file}{os.pathsep}{namespace.kubeconfig}"
