@@ -1,6 +1,5 @@
 """Types the commands of docs/kubernetes.md, as a reader whose current namespace is one of the tests'."""
 
-import json
 import os
 import shlex
 from pathlib import Path
@@ -32,7 +31,7 @@ def type_commands(commands: str, namespace: Namespace, folder: Path, *helm_optio
     """Run commands in a folder that stands for the reader's clone, and return their output."""
     if not (folder / "infra").exists():
         (folder / "infra").symlink_to(ROOT / "infra")
-    options = [f"--set-json=image.{key}={json.dumps(value)}" for key, value in image_values()["image"].items()]
+    options = [f"--set-string=image.{key}={value}" for key, value in image_values()["image"].items()]
     options += helm_options
     files = [f"--values={ROOT / own}"] if (own := os.environ.get("TEST_VALUES")) else []
     added = {"site": shlex.join(options), "coordinator": shlex.join([*files, *options])}
