@@ -18,7 +18,7 @@ _FOLDER = os.path.dirname(__file__)
 if os.path.isfile(os.path.join(_FOLDER, "schemas")):  # a checkout on Windows, where git writes links as text files
     __path__.append(os.path.dirname(_FOLDER))
 
-__all__ = ["train", "run", "submit", "init", "check", "load", "evaluate", "adapt", "compare"]  # noqa: RUF022
+__all__ = ["train", "run", "submit", "init", "check", "load", "evaluate", "adapt", "compare", "next_images"]  # noqa: RUF022
 __all__ += ["Result", "SubmittedRun", "Progress", "Evaluation", "RetrievalEvaluation"]  # noqa: RUF022
 __all__ += ["Comparison", "__version__"]
 __all__ += [
@@ -29,6 +29,7 @@ __all__ += [
 if TYPE_CHECKING:
     from quorate.api.comparison import Comparison
     from quorate.api.functions import adapt, check, compare, evaluate, load, run, submit
+    from quorate.api.labelling import next_images
     from quorate.api.result import Result
     from quorate.api.submitted_run import SubmittedRun
     from quorate.api.training import init, train
@@ -55,6 +56,7 @@ else:
     _MODULES = {
         "train": "api.training",
         "init": "api.training",
+        "next_images": "api.labelling",
         "Comparison": "api.comparison",
         "Progress": "orchestrator.launching.progress",
         "Result": "api.result",

@@ -40,12 +40,13 @@ def without_marks(cell: str) -> str:
 
 def _text(cell: Cell, *, is_read_back: bool) -> str:
     if isinstance(cell, str):
-        return _kept_as_text(cell) if is_read_back else _BEFORE_FORMULA.sub("'", cell)
+        return kept_as_text(cell) if is_read_back else _BEFORE_FORMULA.sub("'", cell)
     if isinstance(cell, float):
         return f"{cell:.6f}"
     return "" if cell is None else str(cell).lower()
 
 
-def _kept_as_text(cell: str) -> str:
+def kept_as_text(cell: str) -> str:
+    """The cell with AS_TEXT where a spreadsheet would take it for a formula, or change it."""
     marked = _BEFORE_FORMULA.sub(AS_TEXT, cell)
     return AS_TEXT + marked if NOT_TEXT.match(marked) else marked

@@ -22,6 +22,7 @@ from quorate.schemas.errors import Conflicts, QuorateError
 
 COMMANDS = {
     "demo": "Run the demo, which needs no files and no download.",
+    "label": "Label an archive, beginning with the images that teach most.",
     "init": "Write an experiment or a site's file for your own images.",
     "run": "Run an experiment.",
     "submit": "Hand an experiment to the coordinator's service, and return.",
@@ -64,7 +65,7 @@ COMMANDS = {
 """Every command. `run` is the function of that name in `cli/run.py`, and so on."""
 
 _GROUPS = {
-    "Train": ("demo", "init", "check", "run", "list"),
+    "Train": ("demo", "label", "init", "check", "run", "list"),
     "Read the results": ("runs", "report", "compare", "evaluate", "review"),
     "Use a model": ("adapt", "predict", "search", "serve", "export"),
     "Coordinate sites": ("up", "site", "submit", "watch", "agree", "finish", "cancel"),

@@ -1,0 +1,74 @@
+"""`quorate.next_images`: chooses the images to label next, for a program that gets the labels in its own way."""
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from quorate.api.hints import python_hints
+from quorate.api.result import Result
+from quorate.api.user_warnings import warn
+from quorate.infra import logs, settings
+from quorate.orchestrator.storage.model_lookup import Wanted
+from quorate.schemas.advice import for_caller
+from quorate.schemas.errors import ConfigError
+
+
+@python_hints()
+def next_images(
+    folder: str | Path,
+    classes: str | Sequence[str] = (),
+    *,
+    count: int | None = None,
+    answers: Mapping[Any, Any] | str | Path | None = None,
+    model: str | Path | Result | None = None,
+    to: str | Path | None = None,
+    backbone: str | None = None,
+    roles: Mapping[str, str | Sequence[str] | None] | None = None,
+    exclude: str | Sequence[str] = (),
+    columns: Mapping[str, str | int | None] | None = None,
+    encoding: str | None = None,
+) -> list[Path]:
+    """Return the images of a folder to label next, as `quorate label` chooses them; none if all have an answer.
+
+    It returns the same images until one of them has an answer. Of a large archive, each call encodes a further part.
+
+    classes: their names. Later calls remember them, and also `count`, `backbone` and how to read the folder.
+    count: of the images; 20 at first.
+    answers: to save before choosing: the class of each path, with None to skip it; or a table, as for `--answers`. If
+    one is wrong, none is saved.
+    model: a run, an export or a result, which helps to choose. to: the table, in place of `labels.csv` in the folder.
+    backbone: in place of that of the model, or the one that `init` takes.
+    roles: the patients, as in `{"group": "name:1"}`. exclude, columns, encoding: as in `init`.
+
+    Raises ConfigError, DataError, StoreError.
+    """
+    logs.set_up_library()
+    if count is not None and (isinstance(count, bool) or not isinstance(count, int) or count < 1):
+        raise ConfigError(f"count must be a whole number from 1, not {count!r}")
+    if not isinstance(answers, Mapping | str | os.PathLike | None):
+        raise ConfigError(f"answers cannot be a {type(answers).__name__}", hint="pass dict(zip(images, labels))")
+    from quorate.compute.standard_settings import standard_settings  # noqa: PLC0415
+    from quorate.discovery.reading import Choices  # noqa: PLC0415
+    from quorate.use.labelling.answers import given_answers, read_answers, take  # noqa: PLC0415
+    from quorate.use.labelling.classes import split_classes  # noqa: PLC0415
+    from quorate.use.labelling.opening import Options, open_session  # noqa: PLC0415
+
+    options = Options(
+        classes=split_classes(classes) if isinstance(classes, str) else list(map(str, classes)),
+        to=None if to is None else Path(to),
+        size=count,
+        backbone=backbone,
+        model=model._wanted if isinstance(model, Result) else None if model is None else Wanted(str(model)),
+        choices=Choices.checked((), exclude, columns, None, encoding, roles=roles),
+        is_brief=True,
+    )
+    with standard_settings(), open_session(Path(folder), options, settings.read().cache) as session:
+        if isinstance(answers, Mapping):
+            take(session, given_answers(session, answers))
+        elif answers is not None:
+            take(session, read_answers(session, Path(answers).expanduser(), session.record.encoding))
+        images = session.whole_batch()
+    for text in (*(str(own) for own in session.findings if own.level == "warning"), *session.progress().warnings):
+        warn(for_caller(text))
+    return list(map(session.path, images))

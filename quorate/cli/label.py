@@ -1,0 +1,163 @@
+"""`quorate label`: chooses the images of an archive that are worth a label, and takes the answers."""
+
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from quorate.api.starting_message import print_starting
+from quorate.cli._reading_options import take_choices
+from quorate.cli.options import FILE
+from quorate.infra import logs, settings
+from quorate.infra.disk.file_status import exists
+from quorate.infra.terminal.formatting import counted, echo, listed, path_text, percent, plain
+from quorate.schemas.advice import Command, Flag, advise
+from quorate.schemas.errors import ConfigError
+
+if TYPE_CHECKING:
+    from quorate.use.labelling.opening import Options
+    from quorate.use.labelling.session import Session
+
+_NOT_OFFERED = {"layout": (), "root": None, "renames": (), "unknown": ()}
+"""The options for reading that only `init` has."""
+
+
+@click.command()
+@click.argument("folder", type=FILE)
+@click.option("--classes", multiple=True, metavar="A,B", help="""The classes. Quote a name with a comma: '"a, b",c'.""")
+@click.option("--to", type=FILE, metavar="FILE.csv", help="The table of labels, in place of FOLDER/labels.csv.")
+@click.option("--batch", "size", type=click.IntRange(1, 2000), help="Images in a batch.  [default: 20]")
+@click.option("--model", metavar="RUN", help="A run or an export whose model helps to choose.")
+@click.option("--backbone", metavar="NAME", help="In place of that of --model, or the one that `init` takes.")
+@click.option("--next", "next_file", type=FILE, metavar="FILE.csv", help="Write the next batch, and open no page.")
+@click.option("--answers", type=FILE, metavar="FILE", help="Take the labels in this table, and open no page.")
+@click.option("--port", type=click.IntRange(0, 65535), help="Of the page.  [default: 8765, or a free one]")
+@click.option("--no-browser", is_flag=True, help="Only print the address of the page.")
+@click.option("--role", "roles", multiple=True, metavar="ROLE=FIELD", help="The patients, as for init: group=name:1.")
+@click.option("--exclude", multiple=True, metavar="PATTERN", help="Files or folders to leave out: '*_mask.png'.")
+@click.option("--column", "columns", multiple=True, metavar="ROLE=NAME", help="Of earlier labels: label=grade.")
+@click.option("--encoding", metavar="NAME", help="Of a table that is not UTF-8: cp1252.")
+def label(
+    folder: Path, next_file: Path | None, answers: Path | None, port: int | None, *, no_browser: bool, **named: Any
+) -> None:
+    """Label the images in FOLDER on a page, beginning with those that teach most. Nothing leaves this machine.
+
+    Each image gets one class. Each answer is saved at once, in a table that `quorate init` reads. A fifth of the images
+    are drawn at random, and only these test a model later.
+
+    Repeat the command to go on. It remembers the classes, the patients, the backbone and the size of a batch. It
+    starts from the labels in a table or in class folders, if there are any.
+
+    For another tool, --next writes a batch, and --answers reads it back. There, the label `skip` skips an image, and
+    an empty cell leaves it open. The first call may download the backbone.
+    """
+    has_page = not (next_file or answers)
+    if not has_page and (port is not None or no_browser):
+        raise ConfigError("--next and --answers open no page", hint="leave out --port and --no-browser")
+    with ExitStack() as stack:
+        if has_page:
+            from quorate.use.labelling.server import page_socket, serve_page  # noqa: PLC0415
+
+            bound = stack.enter_context(page_socket(port))
+        print_starting(None)
+        from quorate.use.labelling.opening import open_session  # noqa: PLC0415
+
+        logs.setup("error")
+        options = _options(named, is_brief=not has_page)
+        session = stack.enter_context(open_session(folder, options, settings.read().cache))
+        for line in _found(session):
+            _say(line)
+        if has_page and session.has_open_images:
+            serve_page(session, bound, next_commands=_commands(session, folder), opens_browser=not no_browser)
+        if answers:
+            _take(session, answers.expanduser())
+        if next_file:
+            _hand_out(session, next_file.expanduser())
+    for line in _summary(session):
+        _say(line)
+    _say_next(session, folder, next_file)
+
+
+def _options(named: dict[str, Any], *, is_brief: bool) -> "Options":
+    from quorate.orchestrator.storage.model_lookup import Wanted  # noqa: PLC0415
+    from quorate.use.labelling.classes import split_classes  # noqa: PLC0415
+    from quorate.use.labelling.opening import Options  # noqa: PLC0415
+
+    return Options(
+        classes=[name for text in named["classes"] for name in split_classes(text)],
+        to=named["to"],
+        size=named["size"],
+        backbone=named["backbone"],
+        model=Wanted(named["model"]) if named["model"] else None,
+        choices=take_choices(named | _NOT_OFFERED),
+        is_brief=is_brief,
+    )
+
+
+def _found(session: "Session") -> Iterator[str]:
+    yield f"{counted(len(session.listing.names), 'image')} in {path_text(session.folder)}"
+    yield f"{counted(len(session.classes), 'class')}: {listed(session.classes, 12)}"
+    for finding in sorted(session.findings, key=lambda own: own.level == "warning"):
+        yield finding.line()
+
+
+def _take(session: "Session", file: Path) -> None:
+    from quorate.use.labelling.answers import read_answers, take  # noqa: PLC0415
+
+    _say(f"took {path_text(file)}: {take(session, read_answers(session, file, session.record.encoding))}")
+
+
+def _hand_out(session: "Session", file: Path) -> None:
+    from quorate.orchestrator.monitoring._encoding_status import showing_encoding  # noqa: PLC0415
+    from quorate.use.labelling.answers import check_target, write_batch  # noqa: PLC0415
+
+    check_target(session, file, session.record.encoding)
+    with showing_encoding():
+        images = session.whole_batch()
+        progress = session.progress()
+        session.wait_for_accuracy()
+    write_batch(session, images, file)
+    part = f", chosen among the {progress.encoded:,} that are encoded so far" if progress.is_encoding and images else ""
+    _say(f"wrote {path_text(file)}: {counted(len(images), 'image')}{part}")
+
+
+def _summary(session: "Session") -> Iterator[str]:
+    progress = session.progress()
+    yield from (f"warning: {text}" for text in progress.warnings)
+    if not exists(session.table):
+        return
+    counts = listed([f"{name} {count:,}" for name, count in progress.counts.items()], 12)
+    skipped = f"; {progress.skipped:,} skipped" if progress.skipped else ""
+    yield f"{path_text(session.table)} has {counted(progress.labelled, 'label')} ({counts}){skipped}"
+    yield f"{progress.random:,} of the labels are for random images; {progress.random_skipped:,} of those were skipped"
+    if found := progress.accuracy:
+        interval = f"{percent(found.low, '')} to {percent(found.high)}"
+        yield f"accuracy after the last whole batch: {percent(found.value)} (95 % interval: {interval})"
+
+
+def _say_next(session: "Session", folder: Path, handed_out: Path | None) -> None:
+    if not session.has_open_images:
+        _say("no image is left to label")
+    elif handed_out:
+        to = Flag("to", path_text(session.table)) if click.get_current_context().params["to"] else ""
+        again = Command("label", folder, to, Flag("answers", handed_out), Flag("next", handed_out))
+        _say(advise("next: fill in its column label, then {}", again))
+        return
+    if session.progress().labelled:
+        _say(advise("to train: {}, then {}", *_commands(session, folder)))
+
+
+def _commands(session: "Session", folder: Path) -> list[str]:
+    """The commands that train on the table."""
+    from quorate.discovery.show.new_experiment import run_name  # noqa: PLC0415
+
+    source = click.get_current_context().params["to"] or folder
+    backbone = Flag("backbone", session.record.backbone) if session.record.backbone else ""
+    file = f"{run_name(source)}.yaml"
+    return [Command("init", source, backbone, Flag("force") if exists(Path(file)) else ""), Command("run", file)]
+
+
+def _say(line: str) -> None:
+    echo(plain(line))

@@ -1,0 +1,239 @@
+"""Hands a batch to another tool as a table, and reads the answers back.
+
+The table does not say which images are random: the labeller must not know, and the tool might lose the column.
+"""
+
+import os
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from pathlib import Path
+
+from quorate.data.reading.cells import CHOICES, NO_LABEL
+from quorate.data.reading.tables import plain
+from quorate.discovery.propose.titles import Fit, Title
+from quorate.infra.disk.file_status import exists, is_dir, resolve
+from quorate.infra.disk.files import os_errors, write_whole
+from quorate.infra.formats.tables import TOP, open_table
+from quorate.infra.terminal.formatting import counted, listed
+from quorate.schemas.advice import Flag, advise
+from quorate.schemas.errors import ConfigError, DataError
+from quorate.schemas.names import normalise_name, reading
+from quorate.schemas.validation_errors import shorten
+from quorate.use.labelled.source import model_names
+from quorate.use.labelling.listing import PathCells
+from quorate.use.labelling.session import Session
+from quorate.use.labelling.table import Text
+
+SKIP = "skip"
+"""The label that skips an image, unless a class has this name. An empty cell is no answer."""
+
+_UNCHANGED = "nothing was taken"
+
+Answers = dict[int, str | None]
+Given = tuple[str, str, str]
+"""Where an answer stands, as the beginning of a message; what it calls the image; and its label."""
+
+
+@dataclass(frozen=True)
+class Taken:
+    """What a table of answers has done.
+
+    changed: images that had another answer. known: that had the same. unasked: that were not in the batch.
+    """
+
+    labelled: int
+    skipped: int
+    changed: int
+    known: int
+    unasked: int
+    open: int
+
+    def __str__(self) -> str:
+        others = {
+            "skipped": self.skipped,
+            "replace an earlier answer": self.changed,
+            "were not in the batch": self.unasked,
+            "were in the table already": self.known,
+            "of the batch have no answer yet": self.open,
+        }
+        return "; ".join([counted(self.labelled, "label"), *(f"{n:,} {text}" for text, n in others.items() if n)])
+
+
+def check_target(session: Session, file: Path, encoding: str | None) -> None:
+    """Raise ConfigError unless a batch may be written to this file. It may replace one whose answers are all taken."""
+    if file.suffix.lower() != ".csv" or is_dir(file) or resolve(file) == resolve(session.table):
+        raise ConfigError(f"{file} cannot take the batch", hint="name another CSV file, such as batch.csv")
+    if not is_dir(file.absolute().parent):
+        raise ConfigError(f"there is no folder {file.parent}", hint="create it, or name another file")
+    if not exists(file):
+        return
+    try:
+        answers = read_answers(session, file, encoding)
+    except DataError:
+        raise ConfigError(f"{file} exists already, and is no batch", hint="name another file") from None
+    if new := _new(session, answers):
+        hint = advise("take them with {}, or name another file", Flag("answers", file))
+        raise ConfigError(f"{file} has {counted(len(new), 'answer')} that the table lacks", hint=hint)
+
+
+def write_batch(session: Session, images: Sequence[int], file: Path) -> None:
+    """Write the columns `path` and `label`. The paths start at the file's folder. Raises ConfigError."""
+    cells = PathCells(session.listing, file.absolute().parent)
+    rows = [("path", "label"), *((cells.cell(image), "") for image in images)]
+    with os_errors(ConfigError, f"cannot write {file}"):
+        write_whole(file, Text(rows).encoded())
+
+
+def read_answers(session: Session, file: Path, encoding: str | None = None) -> Answers:
+    """Return the answers in a table, as a spreadsheet or a labelling tool has saved it. Raises DataError."""
+    cells = PathCells(session.listing, file.absolute().parent)
+
+    def fit(row: Sequence[str]) -> int:
+        return 1 + (len(row) > 1) if any(cells.candidates(cell) for cell in row if not cell.isdecimal()) else 0
+
+    table = open_table(file, fit, encoding)
+    rows = list(table.rows())
+    above = [row for number, row in rows if number < table.top]
+    body = rows[len(above) :]
+    if not (body and fit(body[0][1])):
+        hint = "it needs a column with the paths or names of the images, and one with their labels"
+        raise DataError(f"{file} names no image in {session.folder}", hint=hint)
+    path = _path_column([row for _, row in islice(body, TOP)], cells)
+    header, missing = _header(above, path)
+    body = [(number, row) for number, row in rows[len(above) - len(missing) :] if row != header]
+    label = _label_column(file, header, [row for _, row in body], path, session.classes)
+    given = [(f"{file}: row {number}: ", _cell(row, path), _cell(row, label)) for number, row in body]
+    return _checked(session, given, cells)
+
+
+def given_answers(session: Session, labels: Mapping[str | os.PathLike[str], object]) -> Answers:
+    """Return the answers in a mapping from paths to classes, where None skips. Raises DataError."""
+    given = []
+    skips = []
+    for path, label in labels.items():
+        text = os.path.abspath(path) if os.path.isfile(path) else os.fspath(path)
+        given.append(("", text, "" if label is None else str(label)))
+        skips.append(label is None)
+    return _checked(session, given, PathCells(session.listing, session.folder), skips)
+
+
+def take(session: Session, answers: Answers) -> Taken:
+    """Save the answers, all or none. Raises StoreError."""
+    new = _new(session, answers)
+    asked = session.asked
+    changed = [image for image in new if any(session.entry(image))]
+    session.answer_all(new)
+    skipped = list(new.values()).count(None)
+    unasked = len(new.keys() - {*asked, *changed})
+    left = sum(not any(session.entry(image)) for image in asked)
+    return Taken(len(new) - skipped, skipped, len(changed), len(answers) - len(new), unasked, left)
+
+
+def _new(session: Session, answers: Answers) -> Answers:
+    entries = {image: session.entry(image) for image in answers}
+    return {
+        image: own for image, own in answers.items() if not any(entries[image]) or entries[image].label != (own or "")
+    }
+
+
+def _cell(row: Sequence[str], column: int) -> str:
+    return row[column] if column < len(row) else ""
+
+
+def _path_column(rows: Sequence[Sequence[str]], cells: PathCells) -> int:
+    """The column that names most images. A number, such as a tool's id, may name `7.png` by chance."""
+    names = ((column, cell) for row in rows for column, cell in enumerate(row) if not cell.isdecimal())
+    found = {(column, cell) for column, cell in names if cells.candidates(cell)}
+    return Counter(column for column, _ in sorted(found)).most_common(1)[0][0]
+
+
+def _header(above: Sequence[list[str]], path: int) -> tuple[list[str], Sequence[list[str]]]:
+    """The titles among the rows above the first image, and the rows below them, which name files that are missing."""
+    for place in reversed(range(len(above))):
+        if not os.path.splitext(_cell(above[place], path))[1]:
+            return above[place], above[place + 1 :]
+    return [], above
+
+
+def _label_column(
+    file: Path, header: Sequence[str], rows: Sequence[Sequence[str]], path: int, classes: Sequence[str]
+) -> int:
+    """The filled column whose title says so, or else the only one with classes. Raises DataError."""
+    width = max(map(len, (header, *rows)))
+    values = {i: {_cell(row, i) for row in rows} - NO_LABEL for i in range(width) if i != path}
+    fits = {i: Title(_cell(header, i)).fit for i in values}
+    named = [i for i in values if fits[i] <= Fit.QUALIFIED]
+    with_classes = [i for i, own in values.items() if 2 * len(_classes_of(own, classes)) > len(own)]
+    filled = [i for i in named if values[i]]
+    exact = [i for i in filled if plain(header[i]) == "label"]
+    found = exact or [i for i in filled if i in with_classes] or filled or with_classes or named[:1] or list(values)
+    if len(found) != 1:
+        problem = "several columns may have" if found else "no column has"
+        raise DataError(f"{file}: {problem} the labels", hint=f"call the right one label; {_UNCHANGED}")
+    return found[0]
+
+
+def _classes_of(labels: Iterable[str], classes: Sequence[str]) -> dict[str, str | None]:
+    """The class of each label that has one; None for a skip. A spreadsheet saves `01` as `1`."""
+    names = {label: normalise_name(label) for label in labels}
+    numbers = Counter(name.lstrip("0") for name in classes if name.isdecimal())
+    short = {name.lstrip("0") or "0": name for name in classes if numbers[name.lstrip("0")] == 1}
+    known = short | model_names(names.values(), classes)
+    skips: dict[str, str | None] = {label: None for label, name in names.items() if reading(name) == SKIP}
+    return skips | {label: known[name] for label, name in names.items() if name in known}
+
+
+def _checked(session: Session, given: Sequence[Given], cells: PathCells, skips: Sequence[bool] = ()) -> Answers:
+    """Raises one DataError that counts all wrong answers. skips: for each, whether it skips its image."""
+    classes = _classes_of({label for _, _, label in given}, session.classes)
+    answers = Answers()
+    errors = []
+    for place, (at, name, label) in enumerate(given):
+        is_skip = bool(skips) and skips[place]
+        if label in NO_LABEL and not is_skip:
+            continue
+        try:
+            image = _image(session, name, cells)
+            if not is_skip and label not in classes:
+                raise _unknown_class(label, session.classes)
+            _check_change(session, image, classes.get(label), answers)
+            answers[image] = classes.get(label)
+        except DataError as e:
+            errors.append((at + e.message, e.hint))
+    if errors:
+        more = f", and {len(errors) - 1:,} more cannot be used" if errors[1:] else ""
+        raise DataError(errors[0][0] + more, hint=f"{errors[0][1]}; {_UNCHANGED}")
+    return answers
+
+
+def _image(session: Session, name: str, cells: PathCells) -> int:
+    """A bare name that several folders have means the image of the batch."""
+    found = cells.candidates(name)
+    found = [image for image in found if image in session.asked] or found
+    if not found:
+        raise DataError(
+            f"{shorten(name)!r} is no image in {session.folder}", hint="correct the path, or delete the row"
+        )
+    if found[1:]:
+        raise DataError(f"{shorten(name)!r} may mean several images", hint="write the whole path")
+    if found[0] in session.unusable:
+        raise DataError(f"the owner of {shorten(name)!r} is not known", hint=f"add its row to {session.table.name}")
+    return found[0]
+
+
+def _unknown_class(label: str, classes: Sequence[str]) -> DataError:
+    if CHOICES.fullmatch(label) or any(len(_classes_of(label.split(mark), classes)) > 1 for mark in "|;,"):
+        return DataError(f"{shorten(label)!r} gives several labels", hint="give each image one class")
+    return DataError(f"{shorten(label)!r} is no class", hint=f"write {listed(classes, 12)} or {SKIP}")
+
+
+def _check_change(session: Session, image: int, label: str | None, answers: Answers) -> None:
+    name = session.listing.names[image]
+    if answers.get(image, label) != label:
+        raise DataError(f"{name} has two different answers", hint="give each image one class")
+    entry = session.entry(image)
+    if entry.label and not entry.selection and entry.label != label:
+        hint = f"change that in {session.table.name}, or delete this answer"
+        raise DataError(f"{name} has the earlier label {entry.label!r}", hint=hint)

@@ -1,0 +1,106 @@
+"""The images of an archive, and how a table in some folder names them."""
+
+import os
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import cached_property
+from pathlib import Path
+
+from quorate.data.findings import Finding, left_out, note
+from quorate.data.images import NO_DOMAIN, ListedImage
+from quorate.data.reading.cells import parse_cell
+from quorate.data.reading.dicom_files import NEVER_DICOM, without_extras
+from quorate.data.reading.layouts import refuse_without_images
+from quorate.data.reading.table_paths import TablePaths
+from quorate.discovery.propose.files import Files
+from quorate.discovery.reading import Choices
+from quorate.infra.disk.file_status import is_dir
+from quorate.infra.formats.safe_csv import kept_as_text, without_marks
+from quorate.schemas.errors import DataError
+from quorate.use.review.corrections import path_cell
+
+
+class Listing:
+    """The images below a folder, as `init` lists them. Raises DataError.
+
+    names: their paths from the folder. Elsewhere, an image is its place in this list. findings: what is left out.
+    """
+
+    def __init__(self, folder: Path, choices: Choices) -> None:
+        if not is_dir(folder):
+            raise DataError(f"there is no folder {folder}", hint="name the folder with the images")
+        self.folder = folder
+        self.files = Files(folder, replace(choices, roles={}))
+        if self.files.is_huggingface:
+            raise DataError(f"{folder} is a data set of Hugging Face", hint="name a folder of image files")
+        refuse_without_images(self.files.tree)
+        scans, extras = self._without_extras(self.files.tree.images)
+        self.names = list(filter(_fits_a_cell, scans))
+        self.places = {name: place for place, name in enumerate(self.names)}
+        odd = [ascii(name) for name in scans if name not in self.places]
+        self.findings = [*self._masks(), *extras, *left_out(odd, "a table cannot hold the name")]
+        if not self.names:
+            raise DataError(f"a table cannot hold the names in {folder}, such as {odd[0]}", hint="rename the files")
+
+    def path(self, image: int) -> Path:
+        """Return the file of an image."""
+        return self.folder / self.names[image]
+
+    def _without_extras(self, names: Sequence[str]) -> tuple[list[str], Sequence[Finding]]:
+        dicom = {self.folder / name: name for name in names if os.path.splitext(name)[1].lower() not in NEVER_DICOM}
+        kept, findings = without_extras([ListedImage(NO_DOMAIN, "", path) for path in dicom])
+        extras = {dicom[path] for path in dicom.keys() - {image.path for image in kept}}
+        return [name for name in names if name not in extras], findings
+
+    def _masks(self) -> Iterator[Finding]:
+        if masked := self.files.masked:
+            yield note("masks", f"taken for masks: {len(masked):,} files, such as {masked[0]}")
+
+
+class PathCells:
+    """Translates between images and the cells of a table in some folder."""
+
+    def __init__(self, listing: Listing, folder: Path) -> None:
+        self._listing = listing
+        self._folder = folder
+        self._paths = TablePaths(folder)
+
+    @cached_property
+    def _way(self) -> str:
+        """What stands before the name of an image."""
+        return path_cell(self._listing.folder / "x", self._folder).removesuffix("x")
+
+    def cell(self, image: int) -> str:
+        """Return the path from the table's folder, which a spreadsheet leaves as it is."""
+        text = self._way + self._listing.names[image]
+        return kept_as_text(text if self._way or text[0].isalpha() else f"./{text}")
+
+    def exact(self, cell: str) -> int | None:
+        """Return the image whose path a cell has, as `cell` writes it."""
+        text = cell if cell.isascii() else without_marks(cell)
+        if not text.startswith(self._way):
+            return None
+        return self._listing.places.get(text.removeprefix(self._way).removeprefix("./"))
+
+    def candidates(self, cell: str) -> list[int]:
+        """Return the images that a cell may mean: also by a bare name, an id, or a path from another place."""
+        if (image := self.exact(cell)) is not None:
+            return [image]
+        if not cell or "\0" in cell:
+            return []
+        named = self._listing.files.tables.all_images.named(without_marks(cell))
+        images = [self._listing.places[name] for name in named if name in self._listing.places]
+        if os.path.isfile(file := self._paths.find(cell)):  # then it means no other file with that name
+            return [image for image in images if _is_same_file(self._listing.path(image), file)]
+        return images
+
+
+def _is_same_file(one: Path, other: Path) -> bool:
+    return os.path.exists(one) and os.path.samefile(one, other)
+
+
+def _fits_a_cell(name: str) -> bool:
+    try:
+        return bool(parse_cell("path", name, "") == name.rstrip())
+    except DataError:
+        return False
