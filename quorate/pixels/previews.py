@@ -1,5 +1,6 @@
-"""Decodes files for a quick look at them, within a limit on the work."""
+"""Decodes files for a quick look at them, within a limit on the work, and encodes pictures for pages."""
 
+import io
 from pathlib import Path
 
 from PIL import Image
@@ -29,3 +30,12 @@ class Previews:
             return None
         self._left -= image.width * image.height
         return image
+
+
+def picture_file(image: Image.Image, side: int, kind: str, **options: int) -> bytes:
+    """Shrink an image in place, and return it as a file without metadata. kind, options: as Pillow takes them."""
+    file = io.BytesIO()
+    image.thumbnail((side, side))
+    image.info.clear()
+    image.save(file, kind, **options)
+    return file.getvalue()

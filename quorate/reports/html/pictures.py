@@ -1,7 +1,6 @@
 """A few pictures with their predictions, for the page of a run."""
 
 import base64
-import io
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -22,6 +21,7 @@ from quorate.old_paths import keep_released_names
 from quorate.orchestrator.storage.places import DATA, at_places_of, guesses, places_of
 from quorate.orchestrator.storage.run_folder import project_of, read_split
 from quorate.pixels.decoding import FORMAT_NAMES, decode, find_images
+from quorate.pixels.previews import picture_file
 from quorate.schemas.errors import ConfigError, DataError
 from quorate.schemas.experiment import Experiment, with_values
 from quorate.schemas.names import reading
@@ -182,11 +182,7 @@ def _thumbnail(path: Path, side: int = SIDE) -> str:
 
 def as_jpeg(image: Image.Image, side: int, quality: int = 90) -> str:
     """Shrink an image, and return it in base64, without metadata."""
-    file = io.BytesIO()
-    image.thumbnail((side, side))
-    image.info.clear()
-    image.save(file, "JPEG", quality=quality)
-    return base64.b64encode(file.getvalue()).decode()
+    return base64.b64encode(picture_file(image, side, "JPEG", quality=quality)).decode()
 
 
 def _thumbnail_or_none(path: Path, side: int = SIDE) -> str | None:

@@ -35,7 +35,7 @@ def check_exposure(host: str, token: str) -> None:
 def check_access(request: Request, token: str, *, is_public: bool) -> None:
     """Raise HTTPException if the request may not pass. is_public: its route needs no token."""
     if not token:
-        _check_local(request)
+        check_local(request, f"without a token, the server answers only as localhost or 127.0.0.1: set {VARIABLE}")
     elif not is_public and not _has_token(request, token):
         message = "the token is missing or wrong: send the header `Authorization: Bearer TOKEN`"
         raise HTTPException(401, message, {"WWW-Authenticate": "Bearer"})
@@ -46,13 +46,14 @@ def _has_token(request: Request, token: str) -> bool:
     return scheme.lower() == "bearer" and hmac.compare_digest(given.strip().encode(), token.encode())
 
 
-def _check_local(request: Request) -> None:
+def check_local(request: Request, other_host: str) -> None:
     """Refuse foreign web pages, which reach loopback through a browser on this machine.
 
     A page that points its own name at 127.0.0.1 (DNS rebinding) sends that name as Host. Any other sends its Origin.
+    The port may be any, as with a tunnel. other_host: the message for a request under another name.
     """
     host = request.headers.get("host", "")
     if not is_loopback(re.sub(r":\d+$", "", host).strip("[]")):
-        raise HTTPException(403, f"without a token, the server answers only as localhost or 127.0.0.1: set {VARIABLE}")
+        raise HTTPException(403, other_host)
     if request.headers.get("origin", f"http://{host}") != f"http://{host}":
         raise HTTPException(403, "pages of other sites may not use this server")

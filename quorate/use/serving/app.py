@@ -2,9 +2,8 @@
 
 import re
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
-from importlib.resources import files
 
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
@@ -19,27 +18,11 @@ from quorate.use.serving import binary_tensors, open_inference
 from quorate.use.serving.access import check_access
 from quorate.use.serving.metrics import Metrics
 from quorate.use.serving.predictor import Predictor
-from quorate.use.serving.uploads import Limits, Refusal, Uploads, image_in
+from quorate.use.serving.responses import HEADERS, Handler, page_file, refusal
+from quorate.use.serving.uploads import Limits, Uploads, image_in
 
-Handler = Callable[[Request], Awaitable[Response]]
-
-PAGE = {
-    "/": ("page.html", "text/html"),
-    "/page.js": ("page.js", "text/javascript"),
-    "/page.css": ("page.css", "text/css"),
-}
+PAGE = {"/": "page.html", "/page.js": "page.js", "/page.css": "page.css"}
 """The files of the page. They say nothing about the model, so they need no token."""
-
-HEADERS = {
-    "Cache-Control": "no-store",
-    "X-Content-Type-Options": "nosniff",
-    "Referrer-Policy": "same-origin",
-    "Content-Security-Policy": (
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src blob: data:; connect-src 'self'; "
-        "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
-    ),
-}
-"""Of every response. The page may load nothing from elsewhere, and no other page may show it in a frame."""
 
 
 def make_app(predictor: Predictor, limits: Limits, token: str) -> Starlette:
@@ -54,7 +37,7 @@ def make_app(predictor: Predictor, limits: Limits, token: str) -> Starlette:
                 response = await handler(request)
                 status = response.status_code
             except HTTPException as e:
-                response, status = _refusal(request, e), e.status_code
+                response, status = refusal(request, e), e.status_code
             finally:
                 if method == "POST":
                     handlers.metrics.count_request(status, time.monotonic() - began)
@@ -63,7 +46,7 @@ def make_app(predictor: Predictor, limits: Limits, token: str) -> Starlette:
 
         return Route(path, endpoint, methods=[method])
 
-    routes = [route(path, _file(*file), is_public=True) for path, file in PAGE.items()]
+    routes = [route(path, page_file(__package__, name), is_public=True) for path, name in PAGE.items()]
     routes += [route("/health", _constant({"status": "ok"}, predictor.check_ready), is_public=True)]
     routes += [route("/v2/health/live", _constant({"live": True}), is_public=True)]
     routes += [route("/v2/health/ready", _constant({"ready": True}, predictor.check_ready), is_public=True)]
@@ -76,7 +59,7 @@ def make_app(predictor: Predictor, limits: Limits, token: str) -> Starlette:
     app = Starlette(
         routes=routes,
         middleware=[Middleware(_without_last_slash)],
-        exception_handlers={HTTPException: _refusal, Exception: _refusal},
+        exception_handlers={HTTPException: refusal, Exception: refusal},
     )
     app.router.redirect_slashes = False  # behind a proxy, a redirect would lack its TLS and its prefix
     return app
@@ -162,19 +145,3 @@ def _constant(document: object, check: Callable[[], None] = lambda: None) -> Han
         return JSONResponse(document)
 
     return handler
-
-
-def _file(name: str, media_type: str) -> Handler:
-    content = files(__package__).joinpath(name).read_bytes()
-
-    async def handler(_: Request) -> Response:
-        return Response(content, media_type=media_type)
-
-    return handler
-
-
-def _refusal(_: Request, error: Exception) -> Response:
-    """Every error is a JSON object with the cause, as the Open Inference Protocol demands."""
-    if isinstance(error, HTTPException):
-        return Refusal({"error": error.detail}, error.status_code, {**HEADERS, **(error.headers or {})})
-    return JSONResponse({"error": "the server failed: its log has the cause"}, 500, HEADERS)
