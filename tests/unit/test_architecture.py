@@ -73,12 +73,14 @@ FOLDERS: dict[str, tuple[str, ...]] = {
 }
 """What each part of the orchestrator may import of the others."""
 
+SERVERS = ("use.serving", "use.labelling.routes")
+
 HOMES = {
     **dict.fromkeys(("celery", "kombu", "billiard", "flower", "tornado", "redis", "minio"), ("infra",)),
     **dict.fromkeys(("torch", "torchvision", "safetensors"), ORDER[2:]),
     "open_clip": ("models",),
     "datasets": ("data.datasets",),
-    **dict.fromkeys(("starlette", "uvicorn", "python_multipart"), ("use.serving",)),
+    **dict.fromkeys(("starlette", "uvicorn", "python_multipart"), SERVERS),
 }
 """Libraries that only some packages may import."""
 
@@ -220,7 +222,7 @@ def _statements(function: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
 
 def synchronous(module: str, source: str) -> list[str]:
     """`async def`: asynchronous is the protocol, not the code. Only two web frameworks need it."""
-    if _within(module, ("use.serving", "infra.queues.celery_flower")):
+    if _within(module, (*SERVERS, "infra.queues.celery_flower")):
         return []
     return [f"{module}.{n.name}" for n in _nodes(source) if isinstance(n, ast.AsyncFunctionDef)]
 

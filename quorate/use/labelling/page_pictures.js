@@ -1,0 +1,54 @@
+// Loads the pictures of a batch ahead of the user, and keeps them in memory only.
+
+const AT_ONCE = 2;
+const AHEAD = 50;
+
+export class Pictures {
+  #found = new Map();
+  #loading = new Set();
+  #wanted = [];
+
+  constructor(changed) {
+    this.changed = changed;
+  }
+
+  /** { image, width, height, frames, crop } or { broken: reason }; undefined while it is loading. */
+  get(id) {
+    return this.#found.get(id);
+  }
+
+  /** Load these pictures, the first ones first, and forget all others. */
+  want(ids) {
+    this.#wanted = ids;
+    for (const [id, picture] of this.#found) {
+      if (ids.includes(id)) continue;
+      if (picture.image) URL.revokeObjectURL(picture.image.src);
+      this.#found.delete(id);
+    }
+    const missing = ids.slice(0, AHEAD).filter((id) => !this.#found.has(id) && !this.#loading.has(id));
+    missing.slice(0, AT_ONCE - this.#loading.size).forEach((id) => this.#load(id));
+  }
+
+  async #load(id) {
+    this.#loading.add(id);
+    try {
+      this.#found.set(id, await fetched(id));
+    } catch {
+      await new Promise((resolve) => setTimeout(resolve, 1000)); // the link reports a server that is away
+    }
+    this.#loading.delete(id);
+    this.want(this.#wanted);
+    this.changed();
+  }
+}
+
+async function fetched(id) {
+  const response = await fetch(`pictures/${id}`);
+  if (response.status === 422) return { broken: (await response.json()).error };
+  if (!response.ok) throw new Error(response.statusText);
+  const image = new Image();
+  image.src = URL.createObjectURL(await response.blob());
+  await new Promise((resolve, reject) => Object.assign(image, { onload: resolve, onerror: reject }));
+  Object.assign(image, { alt: "The image to label", decoding: "sync", draggable: false });
+  return { image, ...JSON.parse(response.headers.get("Quorate-Picture")) };
+}
