@@ -1,6 +1,7 @@
 """Active learning on tensors. It knows no file.
 
-choice     which images to label next
-held_out   which of the labelled images the owner's own model gets right
-points     where images lie, and which are near copies
+archive    an owner's images with the labels so far, and its own model
+choice     which images to label next; `variety` keeps out near copies and further images of a patient
+held_out   which of the labelled images the own model gets right
+points     short vectors whose distances say which images are alike
 """

@@ -2,22 +2,18 @@
 
 import torch
 
-from quorate.learning.active.choice import NO_LABEL, Archive
-from quorate.learning.active.held_out import hits
+from quorate.learning.active.archive import Archive
+from quorate.learning.active.held_out import held_out
 from quorate.schemas.scores._scored import Estimate
-from quorate.use.scoring.intervals import share
+from quorate.use.scoring.intervals import share_or_none
 
 
 def accuracy_so_far(archive: Archive, may_test: torch.Tensor) -> Estimate | None:
-    """Return the accuracy with its 95 % interval, or None without two classes and two patients that may test.
+    """Return the accuracy on new patients with its 95 % interval, or None until two classes have labels and one tests.
 
     may_test: bool (N,), true for random images and earlier labels. Images without a label are ignored.
     """
-    labelled = (archive.labels != NO_LABEL).nonzero()[:, 0]
-    y = archive.labels[labelled]
-    units = archive.groups[labelled]
-    may_test = may_test[labelled]
-    if len(y.unique()) < 2 or len(units[may_test].unique()) < 2:
+    if archive.counts.count_nonzero() < 2 or not may_test[archive.labelled].any():
         return None
-    is_right = hits(archive.features[labelled], y, units, may_test, archive.zero_shot)
-    return share(is_right.numpy(), units[may_test].numpy())
+    tested = held_out(archive, may_test)
+    return share_or_none(tested.is_right.numpy(), tested.units.numpy())
