@@ -18,7 +18,7 @@ from quorate.learning.active.archive import Archive as Archive  # noqa: PLC0414
 from quorate.learning.active.points import BLOCK
 from quorate.learning.active.variety import Shown, ranks_within
 
-MOST_SCORED = 10_000
+MOST_SCORED = 20_000
 """Each batch comes from a new random sample of so many candidates, so a larger archive takes no longer."""
 
 MOST_LEARNED = 2000
@@ -28,7 +28,7 @@ TYPICAL_AMONG = 500
 """Typical images stand for the clusters of so many."""
 
 SHORTLIST = 4
-"""Varied images are chosen among so many batches of the least sure."""
+"""Varied images are chosen among so many batches of the least sure, but among at most one in so many candidates."""
 
 ENOUGH, ONE_IN = 3, 4
 """A class with fewer labels than the first is sought, with at most one in so many images of a batch."""
@@ -75,7 +75,7 @@ def next_images(
     chosen = _likeliest(candidates, scores[:, _sought(archive, count, generator)], shown, generator)
     if rest := count - len(chosen):
         least_sure = _without(candidates[sureness.argsort(stable=True)], chosen)
-        among = shown.shortlist(least_sure, min(SHORTLIST * rest, len(candidates) // 2), rest)
+        among = shown.shortlist(least_sure, min(SHORTLIST * rest, len(candidates) // SHORTLIST), rest)
         chosen = torch.cat([chosen, shown.add_varied(among, rest, generator)])
     return _shuffled(chosen, generator)  # the order must not show a guess
 

@@ -12,6 +12,7 @@ from quorate.data.encoding._statistics import image_features
 from quorate.data.encoding.features import Features
 from quorate.data.encoding.half_features import HalfFeatures, Rows
 from quorate.learning.active.choice import Joint
+from quorate.learning.active.points import BLOCK
 from quorate.learning.inference.classifier import Classifier, Unreadable
 from quorate.orchestrator.storage.model_lookup import Wanted
 from quorate.schemas.adapter import AdapterFacts
@@ -23,9 +24,6 @@ from quorate.use.open_model import open_model
 
 MOST_ENCODED = 64
 """A model that cannot use the archive's features scores so many images for a batch, because it must encode them."""
-
-BLOCK = 256
-"""Features that are scored at a time."""
 
 
 @dataclass(frozen=True)
@@ -42,7 +40,7 @@ class JointModel:
     @classmethod
     def open(cls, wanted: Wanted, classes: Sequence[str] = ()) -> Self:
         """Open a run, an export or an adapter file. classes: by default those of the model. Raises ConfigError."""
-        with open_model(wanted, partial(_check, classes=classes)) as opened:
+        with open_model(wanted, partial(check_model, classes=classes)) as opened:
             facts = opened.classifier.facts
             return cls(opened.classifier, tuple(classes or facts.classes), _columns(facts, classes or facts.classes))
 
@@ -52,8 +50,12 @@ class JointModel:
         if unknown := [name for name, column in zip(self.classes, self.columns, strict=True) if column is None]:
             notes.append(f"the model does not know {_listed(unknown)}, so only your labels help to find such images")
         if not self._takes_features_of(encoder):
-            why = "has another backbone" if self.classifier.module.cached else "cannot use cached features"
-            notes.append(f"the model {why}, so it encodes up to {MOST_ENCODED} images for each batch, which takes time")
+            why = (
+                "needs other features than the archive has"
+                if self.classifier.module.cached
+                else "cannot use cached features"
+            )
+            notes.append(f"the model {why}, so each batch waits while it encodes some images")
         return notes
 
     def on(self, encoder: Features, features: Rows, paths: Sequence[Path]) -> Joint:
@@ -75,7 +77,7 @@ class JointModel:
     def _of_features(self, features: Rows, images: torch.Tensor) -> torch.Tensor:
         width = sum(self.classifier.widths)
         with torch.no_grad():
-            found = [self.classifier.module(features[some][:, :width]) for some in images.split(BLOCK)]
+            found = [self.classifier.module(features[some][:, :width]) for some in torch.split(images, BLOCK)]
         return self._of_classes(torch.cat(found))
 
     def _of_files(self, paths: Sequence[Path], images: torch.Tensor) -> torch.Tensor:
@@ -90,7 +92,8 @@ class JointModel:
         return torch.column_stack([unknown if column is None else probabilities[:, column] for column in self.columns])
 
 
-def _check(facts: AdapterFacts, classes: Sequence[str]) -> None:
+def check_model(facts: AdapterFacts, classes: Sequence[str]) -> None:
+    """Raise ConfigError for a model that cannot tell images of these classes apart. Without classes, it names them."""
     if facts.objective != "single_label":
         kind = "was trained on captions" if facts.objective == "captions" else "gives an image several labels"
         hint = "name a model with one class per image, or leave out " + Flag("model")
