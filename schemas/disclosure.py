@@ -343,7 +343,7 @@ DISCLOSURES = (
     ),
     Disclosure(
         "sums for each fifth of the images, test images included, and how many images and folds these are",
-        {"Split": "cross_validated empty_folds"},
+        {"Split": "cross_validated empty_folds unscored"},
         kind=Kind.FOLDS,
         when="with `use_all_labels`, and never with `privacy`, a `min_count` or `cross_validation: false`",
         is_sent=_has_folds,

@@ -357,7 +357,7 @@ class Split(Frozen):
     """Numbers of images of one client or held-out domain.
 
     cross_validated: the training images that are in folds. They take the place of test images if there are none.
-    empty_folds: how many folds have none of them.
+    empty_folds: how many folds have none of them. unscored: those of them that may only train.
     """
 
     train: Count = 0
@@ -365,6 +365,7 @@ class Split(Frozen):
     test: Count = 0
     cross_validated: Count = Field(default=0, exclude_if=operator.not_)
     empty_folds: Count = Field(default=0, exclude_if=operator.not_)
+    unscored: Count = Field(default=0, exclude_if=operator.not_)
 
     @property
     def images(self) -> int:
@@ -374,7 +375,7 @@ class Split(Frozen):
     @property
     def tested(self) -> int:
         """How many images the scores are about."""
-        return self.test or self.cross_validated
+        return self.test or max(0, self.cross_validated - self.unscored)
 
 
 class Description(Frozen):

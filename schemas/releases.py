@@ -68,6 +68,7 @@ RECALLS = Since("0.38")
 FILLED_FOLDS = Since("0.39")  # and a site with a rare class keeps its plain split
 SHARED_TESTS = Since("0.39")
 IMAGE_CHANGES = Since("0.39")
+CHOSEN_IMAGES = Since("0.39")  # the scores leave them out all the same
 
 # What a stored run has done. The report of an older one stays as it was.
 CONSTANTS_ONCE = Since("0.31")

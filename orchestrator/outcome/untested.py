@@ -23,6 +23,10 @@ CAUSES: dict[Cause, tuple[str, str]] = {
         "leave out start_from, or add images of new patients or groups",
     ),
     "learned": ("the model learns from the groups or copies of all held-out images", "hold out other patients"),
+    "chosen": (
+        "a model chose all labelled images, and such images only train",
+        "label more, because a fifth of each batch is random",
+    ),
     "unknown": (
         "there are too few images or groups, a given split has none, or an earlier model has learned from all",
         "add images of new patients or groups",

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import numpy as np
 import torch
 from PIL import Image
 
@@ -17,6 +18,7 @@ from quorate.data.image_contents import with_contents
 from quorate.data.image_copies import with_copies
 from quorate.data.images import UNREADABLE_HINT, Images
 from quorate.data.public_images import about_public, public_warnings
+from quorate.data.reading.selection_column import CAN_TEST
 from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.label_records import with_relabelled
 from quorate.data.splitting.owners import Owner, Owners, owners_of, read_images
@@ -105,7 +107,7 @@ def check_experiment(plan: Plan, environment: Settings, findings: Findings) -> N
             voters = vote_rules.of_owners(shown)
             findings.warnings += [*vote_rules.warnings(plan, voters), *owner_count_warnings(plan, len(voters))]
             _check_images(shown, findings, status, decoded=experiment.data.params.get("on_unreadable") == "skip")
-            findings.summary += _unknown_labels(images)
+            findings.summary += _notes_on_labels(images)
             findings.problems += preflight.data_problems(experiment, owners)
             for name in sorted(plan.method.named - {*owners.clients, *owners.held_out}):
                 message = f"the method's parameters name the owner {name}, which nobody has"
@@ -227,7 +229,7 @@ def check_site(site: SiteData, environment: Settings, findings: Findings) -> Non
         findings.warnings += untested_at_site(site, images, owners)
         findings.facts += _unfilled_folds(site, images)
         _check_images(owners, findings, status, decoded=site.data.params.get("on_unreadable") == "skip")
-        findings.summary += _unknown_labels(images)
+        findings.summary += _notes_on_labels(images)
         findings.warnings += name_warnings(owners.classes)
         _check_shapes(images.paths, None, findings)
         training_time.check_cores_of_site(images.paths, findings)
@@ -323,8 +325,8 @@ def _data_summary(owners: Owners) -> Iterator[str]:
             yield f"{heading}: {listed(sizes, _MOST_NAMED - 1)}."
 
 
-def _unknown_labels(images: Images) -> list[str]:
-    kinds = ("unknown labels", "unknown by label")
+def _notes_on_labels(images: Images) -> list[str]:
+    kinds = ("unknown labels", "unknown by label", CAN_TEST)
     return [f"{text[0].upper()}{text[1:]}." for text in (str(own) for own in images.findings if own.kind in kinds)]
 
 
@@ -332,12 +334,17 @@ def _counts(owner: Owner, *, held_out: bool) -> str:
     parts, classes = owner.parts, int((owner.images.class_counts() > 0).sum())
     what = "with captions" if owner.images.objective == "captions" else f"of {counted(classes, 'class')}"
     kind = "held out" if held_out else f"{len(parts.train)} train, {len(parts.val)} val"
+    unused = len(np.setdiff1d(np.union1d(parts.beside_val, parts.beside_test), parts.train))
+    aside = f", {unused} set aside with them" if unused and not held_out else ""
     if in_folds := split_of(owner).cross_validated:
+        aside += f"; {len(parts.tested)} are tested" if parts.beside_folds else ""
         kept = {"val": len(parts.val), "test": len(parts.test)}
         others = "".join(f", {count} {part}" for part, count in kept.items() if count)
         which = "all" if in_folds == len(parts.train) else f"{in_folds} of them"
-        return f"{counted(len(owner.images), 'image')} {what}: {len(parts.train)} train, {which} in folds{others}"
-    return f"{counted(len(owner.images), 'image')} {what}: {kind}, {len(parts.test)} test"
+        return (
+            f"{counted(len(owner.images), 'image')} {what}: {len(parts.train)} train, {which} in folds{others}{aside}"
+        )
+    return f"{counted(len(owner.images), 'image')} {what}: {kind}, {len(parts.test)} test{aside}"
 
 
 def _domain(owner: Owner) -> str:

@@ -37,6 +37,7 @@ def with_central_test(owned: Images, test: Images) -> Images:
         names=owned.names and (*owned.names, *(test.names or map(str, test.paths))),
         groups=_joined(owned.groups, len(owned), test.groups, count, blank=""),
         corrected=_joined(owned.corrected, len(owned), test.corrected, count, blank=False),
+        selection=_joined(owned.selection, len(owned), test.selection, count, blank=""),
         texts=(*owned.texts, *test.texts),
         contents=(),
         stamps=(),

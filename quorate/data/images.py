@@ -19,6 +19,7 @@ from quorate.data._opened_once import remembered
 from quorate.data.findings import Finding
 from quorate.data.path_list import PathList
 from quorate.data.plain_headers import plain_header
+from quorate.data.selection import ACTIVE
 from quorate.old_paths import keep_released_names
 from quorate.pixels import image_files
 from quorate.schemas.collected_errors import ErrorCollector
@@ -28,6 +29,9 @@ from quorate.schemas.objective import Objective
 
 Indices = npt.NDArray[np.int64]
 """Positions in an Images, int64."""
+
+Mask = npt.NDArray[np.bool_]
+"""One value for each image."""
 
 OnUnreadable = Literal["fail", "skip"]
 """What to do about a file that is not an image: refuse the data set, or leave the file out and count it."""
@@ -45,6 +49,7 @@ UNREADABLE_HINT = "repair the file, or leave such files out: data.params.on_unre
 
 _PER_IMAGE = (
     "domains", "clients", "parts", "groups", "texts", "unknown", "names", "contents", "stamps", "copies", "corrected",
+    "selection",
 )  # fmt: skip
 
 
@@ -73,6 +78,7 @@ class Images:
     corrected: whether a review has changed the labels of each image; empty if it has changed none.
     dropped: how many images of the whole data set it has left out. dropped_from_training: those of them that a given
     split keeps out of the test. has_uncounted_review: the labels come from a review whose changes are not on record.
+    selection: how each image came to be labelled (see `selection`); empty if the data do not say.
     """
 
     paths: Sequence[Path]
@@ -103,9 +109,20 @@ class Images:
     dropped: int = 0
     dropped_from_training: int = 0
     has_uncounted_review: bool = False
+    selection: tuple[str, ...] = ()
 
     def __len__(self) -> int:
         return len(self.paths)
+
+    @property
+    def has_chosen(self) -> bool:
+        """Whether a model chose some of the images for labelling."""
+        return ACTIVE in self.selection
+
+    @property
+    def may_test(self) -> Mask:
+        """For each image, whether it may test, validate and calibrate. One that a model chose may only train."""
+        return np.array(self.selection) != ACTIVE if self.selection else np.ones(len(self), dtype=np.bool_)
 
     def with_findings(self, *findings: Finding) -> "Images":
         """The images with further findings, whose sentences are added to `notes` and `warnings`."""

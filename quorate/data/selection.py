@@ -9,3 +9,6 @@ RANDOM = "random"
 """The image came from a random order that was fixed beforehand. It may test, validate and calibrate."""
 ACTIVE = "active"
 """A model chose the image. It may only train."""
+
+GROUP_COLUMN = "group"
+"""The column of the patients in such a table."""

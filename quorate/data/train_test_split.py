@@ -9,12 +9,16 @@ from typing import get_args
 import numpy as np
 
 from quorate.data.findings import note
-from quorate.data.images import Images, Indices, Part
+from quorate.data.images import Images, Indices, Mask, Part
 from quorate.schemas.base import derive
 
 PARTS: tuple[Part, ...] = get_args(Part)
 FIFTHS: tuple[Part, ...] = ("train", "train", "train", "val", "test")
 CHECKING_FOLD = 1
+
+
+def _none() -> Indices:
+    return np.empty(0, dtype=np.int64)
 
 
 @dataclass(frozen=True)
@@ -23,6 +27,8 @@ class Parts:
 
     folds: with cross-validation, the training images of each fold. Some training images may be in none.
     former_val: the validation images, if the joint model trains on them without folds. They still tune local models.
+    beside_val, beside_test, beside_folds: the images that belong to these parts, but may only train. No score covers
+    them. A model learns from them if it learns from their part, so it is never tested on their groups or copies.
     """
 
     train: Indices
@@ -30,7 +36,42 @@ class Parts:
     test: Indices
     _: KW_ONLY
     folds: tuple[Indices, ...] = ()
-    former_val: Indices = field(default_factory=lambda: np.empty(0, dtype=np.int64))
+    former_val: Indices = field(default_factory=_none)
+    beside_val: Indices = field(default_factory=_none)
+    beside_test: Indices = field(default_factory=_none)
+    beside_folds: tuple[Indices, ...] = ()
+
+    def scoring_only(self, may_test: Mask) -> "Parts":
+        """The split in which all other images stand beside the parts that are scored."""
+
+        def beside(part: Indices, so_far: Indices) -> Indices:
+            return np.union1d(so_far, part[~may_test[part]])
+
+        return replace(
+            self,
+            val=self.val[may_test[self.val]],
+            test=self.test[may_test[self.test]],
+            folds=tuple(fold[may_test[fold]] for fold in self.folds),
+            beside_val=beside(self.val, self.beside_val),
+            beside_test=beside(self.test, self.beside_test),
+            beside_folds=tuple(beside(fold, self._beside_fold(k)) for k, fold in enumerate(self.folds)),
+        )
+
+    @property
+    def whole(self) -> "Parts":
+        """The three parts, each with the images that stand beside it."""
+        if not (len(self.beside_val) or len(self.beside_test)):
+            return self
+        val = np.union1d(self.val, np.setdiff1d(self.beside_val, self.train))
+        return Parts(self.train, val, np.union1d(self.test, self.beside_test))
+
+    @property
+    def whole_folds(self) -> tuple[Indices, ...]:
+        """The images that the models of each fold leave out. The sums of a fold are about all of these."""
+        return tuple(np.union1d(fold, self._beside_fold(k)) for k, fold in enumerate(self.folds))
+
+    def _beside_fold(self, fold: int) -> Indices:
+        return self.beside_folds[fold] if self.beside_folds else _none()
 
     @property
     def tuning(self) -> Indices:
@@ -61,9 +102,38 @@ class Parts:
         """The split in which these images validate and test, and the other training images train."""
         return Parts(np.setdiff1d(self.train, np.concatenate([val, test])), val, test)
 
+    def tuning_turn(self) -> "Parts":
+        """The split in which the images of `tuning` validate."""
+        beside = self._beside_fold(0) if self.folds else self.beside_val
+        turn = self.with_turn(self.tuning, self.test)
+        return replace(turn, train=np.setdiff1d(turn.train, beside), beside_val=beside)
+
+    def fold_turn(self, val: int, test: int) -> "Parts":
+        """The split in which one fold validates, and another one tests."""
+        beside_val = self._beside_fold(val)
+        beside_test = self._beside_fold(test)
+        turn = self.with_turn(self.folds[val], self.folds[test])
+        train = np.setdiff1d(turn.train, np.concatenate([beside_val, beside_test]))
+        return replace(turn, train=train, beside_val=beside_val, beside_test=beside_test)
+
     def without_val(self) -> "Parts":
         """The split that trains on the validation images too."""
-        return replace(self, train=np.union1d(self.train, self.val), val=self.val[:0], former_val=self.val)
+        return replace(self, train=np.union1d(self.train, self.whole.val), val=self.val[:0], former_val=self.val)
+
+    def among(self, left: Indices) -> "Parts":
+        """The split of only these images, with their places among them."""
+
+        def places(part: Indices) -> Indices:
+            return np.flatnonzero(np.isin(left, part))
+
+        return Parts(
+            *map(places, (self.train, self.val, self.test)),
+            folds=tuple(map(places, self.folds)),
+            former_val=places(self.former_val),
+            beside_val=places(self.beside_val),
+            beside_test=places(self.beside_test),
+            beside_folds=tuple(map(places, self.beside_folds)),
+        )
 
 
 def stratified(labels: Indices, generator: np.random.Generator) -> Parts:

@@ -127,6 +127,8 @@ def details(record: SentRecord) -> Iterator[str]:
             yield f"{owner}: {parts['train']} training, {parts['val']} validation and {parts['test']} test images"
             if in_folds := parts.get("cross_validated"):
                 yield f"{owner}: {in_folds} of the training images are in folds"
+            if unscored := parts.get("unscored"):
+                yield f"{owner}: {unscored} of those only train"
         yield f"classes: {', '.join(content['classes']) or 'none'}"
         if domains := sorted({name for names in content.get("domains", {}).values() for name in names}):
             yield f"domains: {', '.join(domains)}"

@@ -254,7 +254,7 @@ class Evaluations:
         """The owners with test images and the silent sites that have not evaluated a version, if that was due."""
         if self.keeps_scores or version not in self.accuracies:
             return []
-        tested = {name for name, split in self.clients.items() if split.get("test") or split.get("cross_validated")}
+        tested = {name for name, split in self.clients.items() if split.get("test") or _tested_in_folds(split)}
         tested |= self.held_out & self.accuracies[version].keys()  # their numbers of images are not on record
         return sorted((tested | self.silent_sites()) - self.facts.get(version, {}).keys())
 
@@ -286,7 +286,7 @@ class Evaluations:
     def cross_validated(self) -> tuple[str, ...]:
         """The clients that are tested on their folds."""
         splits = sorted(self.clients.items())
-        return tuple(name for name, split in splits if split.get("cross_validated") and not split.get("test"))
+        return tuple(name for name, split in splits if _tested_in_folds(split) and not split.get("test"))
 
     @property
     def objective(self) -> Objective:
@@ -416,3 +416,7 @@ def _tail_accuracy(tails: Mapping[str, tuple[float, float]]) -> float | None:
     """The accuracy on the images of all owners together. tails: of each, its accuracy and its number of images."""
     images = sum(count for _, count in tails.values())
     return sum(accuracy * count for accuracy, count in tails.values()) / images if images else None
+
+
+def _tested_in_folds(split: Mapping[str, int]) -> bool:
+    return split.get("cross_validated", 0) > split.get("unscored", 0)

@@ -10,8 +10,9 @@ from quorate.schemas.names import reading
 from quorate.schemas.scores.review import ReviewCounts
 from quorate.schemas.splits import FOLDS
 
-Cause = Literal["few", "given", "privacy", "start_from", "learned", "unknown"]
-"""Why an owner has no test image. `learned`: it is held out, but the model learns from all its groups."""
+Cause = Literal["few", "given", "privacy", "start_from", "learned", "chosen", "unknown"]
+"""Why an owner has no test image. `learned`: it is held out, but the model learns from all its groups.
+`chosen`: a model chose all its images for labelling."""
 
 
 class Gaps(Frozen):

@@ -55,9 +55,20 @@ def describe(
         digests=_digests(owners, site, experiment) if site and releases.NOTICES.is_known_to(sender) else None,
         filled_folds=filled_folds(owners) if lists_filled else None,
     )
+    if not releases.CHOSEN_IMAGES.is_known_to(sender):
+        described = _without_chosen(described)
     if site and releases.IMAGE_CHANGES.is_known_to(sender) and not experiment.evaluate.all_images:
         return _with_changes(described, owners, site)
     return described
+
+
+def _without_chosen(described: Description) -> Description:
+    """The description for a loop that does not know images that may only train."""
+    clients = {name: split.model_copy(update={"unscored": 0}) for name, split in described.clients.items()}
+    if gaps := described.gaps:
+        causes = {name: "few" if cause == "chosen" else cause for name, cause in gaps.owners.items()}
+        gaps = gaps.model_copy(update={"owners": causes})
+    return described.model_copy(update={"clients": clients, "gaps": gaps})
 
 
 def _with_changes(described: Description, owners: Owners, site: Site) -> Description:

@@ -193,5 +193,5 @@ def _with_leaks(changes: SplitChanges | None, owners: Owners) -> SplitChanges | 
     counts["shared"] = len(shared_tests(owners))
     if changes:
         return changes.model_copy(update=counts)
-    counts["not_tested"] = sum(len(owner.images) - len(owner.parts.test) for owner in owners.held_out.values())
+    counts["not_tested"] = sum(owner.not_tested for owner in owners.held_out.values())
     return SplitChanges.model_validate({"new": 0, "is_complete": True, **counts}) if any(counts.values()) else None

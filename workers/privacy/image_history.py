@@ -102,7 +102,7 @@ def _rows(owner: Owner) -> Iterator[Row]:
     has_captions = images.objective == "captions"
     folds = np.full(len(images), UNTRAINED)
     folds[owner.parts.train] = WITHOUT_FOLD
-    for number, members in enumerate(owner.parts.folds):
+    for number, members in enumerate(owner.parts.whole_folds):
         folds[members] = number
     validating = set(validation_images(owner).tolist()) if has_captions else set()
     for i, path in enumerate(images.paths):

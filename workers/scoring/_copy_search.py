@@ -191,13 +191,17 @@ def _labelled(owners: Sequence[Owner]) -> Iterator[tuple[Labelled, torch.Tensor]
         [numbers.setdefault(kind, len(numbers)) for kind in zip(labels.tolist(), domains, strict=True)]
     )
     is_learned, turns = torch.zeros(len(labels), dtype=torch.bool), torch.full_like(labels, -1)
+    is_tested = torch.zeros_like(is_learned)
     start = 0
     for owner in owners:
         is_learned[start + np.concatenate([owner.parts.train, owner.parts.val])] = True
         for turn, part in enumerate((owner.parts.test, *owner.parts.test_folds)):
             turns[start + part] = turn
+            is_tested[start + part] = True
+        for turn, part in enumerate(owner.parts.beside_folds if owner.parts.test_folds else (), start=1):
+            turns[start + part] = turn
         start += len(owner.images)
-    tested = (turns >= 0).nonzero()[:, 0]
+    tested = is_tested.nonzero()[:, 0]
     queries = tested[evenly(len(tested), MOST_SEARCHED)]
     for turn in sorted({0, *turns[queries].tolist()}):
         yield Labelled(labels, kinds, is_learned & (turns != turn)), queries[turns[queries] == turn]

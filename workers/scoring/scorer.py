@@ -86,13 +86,13 @@ class Scorer:
             return found if fold in OUTSIDE_THE_OUTLINE else replace(found, _distances=None)
 
         if parts.folds:
-            yield Turn(parts.with_turn(parts.tuning, parts.test), left_out(0, 0), test)
+            yield Turn(parts.tuning_turn(), left_out(0, 0), test)
         elif len(parts.former_val):  # the noise of privacy leaves the model little memory of these images
             val = self.scored(self._without(), owner, examples, parts.tuning)
-            yield Turn(parts.with_turn(parts.tuning, parts.test), val, test)
-        for fold, tested in enumerate(parts.test_folds):
+            yield Turn(parts.tuning_turn(), val, test)
+        for fold in range(len(parts.test_folds)):
             other = next_fold(fold)
-            yield Turn(parts.with_turn(parts.folds[other], tested), left_out(other, fold, other), left_out(fold, fold))
+            yield Turn(parts.fold_turn(other, fold), left_out(other, fold, other), left_out(fold, fold))
 
     def like_delivered(self, owner: Owner, examples: Examples) -> list[Scored]:
         """Each fold by the model that leaves it out, with logits that spread as widely as the delivered model's.
@@ -100,9 +100,10 @@ class Scorer:
         A temperature suits one scale of logits, and nothing makes the models of the folds share the delivered one's.
         The scales are compared on the other folds, from which both models have learned.
         """
-        folds, scaled = owner.parts.folds, list[Scored]()
+        folds = owner.parts.whole_folds
+        scaled = list[Scored]()
         delivered = self._spreads(self._without(), examples, folds)
-        for fold, images in enumerate(folds):
+        for fold, images in enumerate(owner.parts.folds):
             own, is_other = self._spreads(self._without(fold), examples, folds), torch.arange(len(folds)) != fold
             factor = (delivered[is_other].sum() / own[is_other].sum()).nan_to_num(1.0, 1.0)
             found = self.left_out(owner, examples, fold)

@@ -5,6 +5,7 @@ field_values   lists the images, and finds the values of a field; `tables` opens
 caption_files  reads captions in JSON, and in a text file beside each image
 cells          the rules for ids, labels and missing values
 label_columns  reads a column of 0 and 1 for each label; `label_cells` and `unknown_labels` say what a cell means
+selection_column  reads the column that says which images a model chose for labelling
 rows           applies a recipe: each image's labels, owner, group and split, or why it is left out
 loader         checks the files of these rows, and builds the `Images`
 old_keys       translates `columns` and tables in `groups`, so that older experiments keep their splits

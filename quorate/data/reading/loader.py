@@ -28,7 +28,9 @@ from quorate.data.reading.layouts import with_split
 from quorate.data.reading.patients import with_patients
 from quorate.data.reading.recipe import OBJECTIVES, Recipe
 from quorate.data.reading.rows import ImageRows
+from quorate.data.reading.selection_column import can_test_note
 from quorate.data.reading.tables import TableFile, is_group_name, plain
+from quorate.data.selection import SELECTION_COLUMN
 from quorate.data.train_test_split import PARTS, complete_split
 from quorate.infra.formats.json_tables import ALL_CHOICES
 from quorate.schemas.advice import Flag, Wording
@@ -39,6 +41,7 @@ from quorate.schemas.names import reading
 def load_images(recipe: Recipe) -> Images:
     """The images of a recipe, sorted by domain, class and path (ImageFolder's order). Raises DataError."""
     rows = ImageRows(recipe)
+    recipe = rows.recipe
     listed = _listed(rows)
     images = replace(_checked(listed, rows), ignored=rows.found.ignored, splits=rows.found.splits)
     ids = images.groups
@@ -46,6 +49,7 @@ def load_images(recipe: Recipe) -> Images:
     images = _with_group_spellings(with_patients(with_groups(images, recipe.groups, folder)), rows)
     if ids and len(recipe.roles.get("group", ())) < 2:
         images = images.with_findings(*check_ids(ids, images.groups, _fix_for_ids(recipe)))
+    images = _with_selection(images, rows)
     if rows.main:
         images = images.with_findings(*_unused_parts(rows, rows.main))
     return _with_whole_split(images.with_findings(*_ungrouped(images, recipe, rows.main)), rows)
@@ -98,6 +102,14 @@ def _with_unknown_labels(images: Images, rows: ImageRows) -> Images:
     return replace(images, unknown=unknown if any(unknown) else (), recorded=rows.label_columns.recorded)
 
 
+def _with_selection(images: Images, rows: ImageRows) -> Images:
+    if not rows.selection:
+        return images
+    by_path = {rows.fields.index.root / row.path: row.selection for row in rows.used.values()}
+    images = replace(images, selection=tuple(by_path[path] for path in images.paths))
+    return images.with_findings(can_test_note(images))
+
+
 def _with_whole_split(images: Images, rows: ImageRows) -> Images:
     recipe, names = rows.recipe, rows.split_names
     if not names or (recipe.old and recipe.old.keeps_split):
@@ -148,7 +160,10 @@ def unused_columns(file: TableFile, recipe: Recipe) -> list[str]:
 def _unused_parts(rows: ImageRows, main: JoinedTable) -> Iterator[Finding]:
     """Notes on the columns and rows of the main table that add nothing."""
     for file in main.files:
-        if titles := unused_columns(file, rows.recipe):
+        is_read = rows.selection and file in rows.selection.files
+        if titles := [
+            own for own in unused_columns(file, rows.recipe) if not is_read or plain(own) != SELECTION_COLUMN
+        ]:
             yield note("ignored columns", f"ignored columns of {file.text.file}: {', '.join(titles)}")
         lacking = [title for title in rows.recipe.flags if plain(title) not in file.columns]
         if lacking and rows.recipe.target == "class":

@@ -3,7 +3,7 @@
 import os
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain, compress
 
@@ -19,6 +19,7 @@ from quorate.data.reading.label_columns import LabelColumns, has_label_columns
 from quorate.data.reading.layouts import split_names
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.role_values import RoleValues, Values
+from quorate.data.reading.selection_column import SelectionColumn
 from quorate.data.reading.tables import Join, TableFile, check_column, check_last_name, plain, raise_row_errors
 from quorate.data.train_test_split import PARTS
 from quorate.schemas.errors import DataError
@@ -30,6 +31,9 @@ COVERED = 0.9
 FILLED = ("class", "owner", "domain", "group", "split")
 """The roles for which an empty cell means nothing."""
 
+UNLABELLED = ("no label", "no class")
+"""The reasons to leave out an image that lacks its label."""
+
 FEW_DISPUTED = 0.01
 """Up to this share of the images, rows with different labels are slips. More suggest several labels for each."""
 
@@ -38,7 +42,7 @@ FEW_DISPUTED = 0.01
 class ImageRow:
     """One image. path: from the root. labels: its class, its labels or its captions. left_out: why it is not used.
 
-    unknown: the labels that it may or may not have.
+    unknown: the labels that it may or may not have. selection: how it came to be labelled.
     """
 
     path: str
@@ -49,6 +53,7 @@ class ImageRow:
     split: Part | None = None
     left_out: str = ""
     unknown: tuple[str, ...] = ()
+    selection: str = ""
 
 
 class ImageRows:
@@ -56,19 +61,22 @@ class ImageRows:
 
     all: those of all listed images. used: those that are not left out, by path. split_names: what the parts are called.
     label_columns: those that give several labels, if any. The rows then have their labels under the new names.
+    selection: the column of `quorate label`, if there is one. `recipe` then also has that table's patients.
     """
 
     def __init__(self, recipe: Recipe) -> None:
-        self.recipe = recipe
         self.found, self.fields = find_images(recipe)
+        self.selection = SelectionColumn.find(recipe, self.fields)
+        self.recipe = self.selection.with_patients(recipe) if self.selection else recipe
         self.main = self.fields.tables.get(MAIN)
         self.all = [ImageRow(path) for path in self.found.images]
         self.used = {row.path: row for row in self.all}
         self.split_names = self.found.parts
         self.findings = list(self.found.findings)
-        self._values = RoleValues(recipe, self.fields)
+        self._values = RoleValues(self.recipe, self.fields)
         self.label_columns: LabelColumns | None = None
         self._check_main_table()
+        self._read_selection()
         self._read_split_lists()
         self._skip()
         self._read_labels()
@@ -99,6 +107,15 @@ class ImageRows:
             if title and role != "caption":
                 _check_end(self.main.files, title, has_lists=role == "labels")
 
+    def _read_selection(self) -> None:
+        """In such a table most images have no label yet, which needs no line."""
+        if not self.selection:
+            return
+        for row in self.all:
+            row.selection = self.selection.of(row.path)
+        self.findings = [own for own in self.findings if own.kind != "not in the table"]
+        self.findings += self.selection.findings()
+
     def _read_split_lists(self) -> None:
         if not (pattern := self.recipe.split_lists):
             return
@@ -110,7 +127,9 @@ class ImageRows:
             self.used[path].split = part = parts[first.table.name]
             if other := next((row for row in others if parts[row.table.name] != part), None):
                 raise DataError(f"{other.at}{path} is also in the list for {part}", hint="keep it in one list")
-        self._leave_out([row for row in self.all if row.path not in lists.rows], "in no split list")
+        for row in self.all:
+            row.split = row.split or ("train" if row.selection else None)
+        self._leave_out([row for row in self.all if not row.split], "in no split list")
         self._require_images(f"the lists {index.root / pattern} name none of the images at the start of a line")
 
     def _skip(self) -> None:
@@ -176,7 +195,10 @@ class ImageRows:
         is_chosen = bool(roles.keys() & {"split", *PARTS})
         if not is_chosen and (self.recipe.split_lists or not self.split_names):
             return
-        found = self._required("split", self._selected_parts() if roles.keys() & PARTS else self._named_parts())
+        given = self._selected_parts() if roles.keys() & PARTS else self._named_parts()
+        is_new = [bool(row.selection) for row in self.all]  # labelled after the split was made
+        given = [own or (["train"] if new else None) for own, new in zip(given, is_new, strict=False)]
+        found = self._required("split", given)
         for row, parts in found:
             row.split = PARTS[max(map(PARTS.index, parts))]
         if several := [row.path for row, parts in found if len(parts) > 1]:
@@ -190,10 +212,16 @@ class ImageRows:
             self.findings.append(Finding("only training images", text, "name the role test"))
 
     def _named_parts(self) -> Sequence[Values]:
-        fields = [self._values.read("split", field, self.used) for field in self._fields_of("split")]
+        fields = [self._values.read("split", field, self._needing_part(field)) for field in self._fields_of("split")]
         if len(fields) == 1:
             return fields[0]
         return [list(set(chain(*filter(None, own)))) or None for own in zip(*fields, strict=True)]
+
+    def _needing_part(self, field: Source) -> Container[str]:
+        """The images whose cell of the split must be right. A new label may have none."""
+        if not self.selection:
+            return self.used
+        return {row.path for row, values in self._with(self.fields.all_of(field)) if values or not row.selection}
 
     def _selected_parts(self) -> list[Values]:
         """The parts that selections give. Other images are for training, or the test if only `train` is selected."""
@@ -293,7 +321,8 @@ class ImageRows:
         for row in rows:
             row.left_out = reason
             del self.used[row.path]
-        self.findings += left_out([row.path for row in rows], reason)
+        if not (self.selection and reason in UNLABELLED):
+            self.findings += left_out([row.path for row in rows], reason)
 
     def _require_images(self, message: str, hint: str = "") -> None:
         """Raise DataError if no image is left. Wrong cells are the likelier cause, so they come first."""

@@ -4,18 +4,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
-import numpy.typing as npt
 
 from quorate.data.image_contents import with_contents
-from quorate.data.images import Images
+from quorate.data.images import Images, Mask
 from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.owners import Owner, Owners, owners_of
 from quorate.data.splitting.run_split import Splitter
 from quorate.data.splitting.split_records import LEARNED_FROM, _keys, _Uses, group_aliases
-from quorate.data.train_test_split import all_for_testing
 from quorate.schemas.splits import SplitChanges, SplitRecord
-
-Mask = npt.NDArray[np.bool_]
 
 
 def learned_from(images: Images, record: SplitRecord) -> tuple[Mask, Mask]:
@@ -45,7 +41,7 @@ class ScoringSplitter(Splitter):
         is_complete, keeps_groups = all(r.is_complete for r in earlier), any(r.keeps_groups for r in earlier)
         record = _Uses(*earlier).updated([], is_complete=is_complete, keeps_groups=keeps_groups)
         owners = self.owners(images, record)
-        left_out = sum(len(own.images) - len(own.parts.test) for own in (owners.clients | owners.held_out).values())
+        left_out = sum(own.not_tested for own in (owners.clients | owners.held_out).values())
         return record, SplitChanges(new=0, not_tested=left_out, is_complete=is_complete)
 
     def guess(self, images: Images) -> SplitRecord:
@@ -60,8 +56,7 @@ class ScoringSplitter(Splitter):
         seen = {images.contents[i] for i in np.flatnonzero(same | related)}
 
         def tested(owner: Owner) -> Owner:
-            test = np.flatnonzero([content not in seen for content in owner.images.contents])
-            return replace(owner, parts=replace(all_for_testing(0), test=test))
+            return owner.testing(np.flatnonzero([content not in seen for content in owner.images.contents]))
 
         return replace(
             owners,

@@ -18,6 +18,9 @@ NONE = -1
 EVERYONE = ""
 """In place of an owner: the classes of all owners together are spread evenly too."""
 
+SCORED = " scored "
+"""Before the name of an owner: if some images may only train, the others are spread evenly by themselves too."""
+
 
 def with_more_training(record: SplitRecord, images: Images, owners: Owners, *, keeps_val: bool) -> SplitRecord:
     """The record in which the clients train on all images, except a test split that the data give.
@@ -48,6 +51,7 @@ def drawn_folds(
 ) -> tuple[str, ...]:
     """The keys of the training images in each fold. Groups and copies stay together, and classes are spread evenly.
 
+    Images that may only train get a fold too. Otherwise the sums of a fold would be of few images, and show them.
     earlier: the records of the model that the run starts from. kept: the folds so far, if the run has begun before.
     """
     listed = _all_images(images, owners)
@@ -56,8 +60,12 @@ def drawn_folds(
     fixed = {unit: min(folds) for unit, folds in before.items() if len(folds) == 1 and NONE not in folds}
     folded = [i for i in listed if i.use == "train" and (units[i.content] in fixed or not before[units[i.content]])]
     sizes = defaultdict[str, Sizes](Counter)
+    has_chosen = images.has_chosen
     for image in folded:
-        sizes[units[image.content]].update((image.stratum, (image.stratum[0], None), (EVERYONE, image.stratum[1])))
+        strata = (image.stratum, (image.stratum[0], None), (EVERYONE, image.stratum[1]))
+        sizes[units[image.content]].update(strata)
+        if has_chosen and image.may_test:
+            sizes[units[image.content]].update((SCORED + owner, label) for owner, label in strata)
     fixed = {unit: fold for unit, fold in fixed.items() if unit in sizes}
     shares = dict.fromkeys(generator.permutation(FOLDS).tolist(), 1 / FOLDS)  # or small sites would all fill the first
     fold_of = fixed | deal(sizes, fixed, shares, generator, fills_gaps=False)

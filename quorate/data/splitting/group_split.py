@@ -4,9 +4,10 @@ Images that a group or a copy connects form a unit. Like scikit-learn's Stratifi
 that each class comes close to its shares. Here the shares are unequal, and they hold for each owner.
 """
 
+import math
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Generic, TypeVar
 
 import numpy as np
@@ -33,12 +34,28 @@ P = TypeVar("P", bound=Hashable)
 GROUP = " group "
 """Sorts before every content, so a unit is named after its group, whichever images it has."""
 
+CHOSEN = " chosen "
+"""Stands for all units whose images may only train."""
+
 
 def units_of(images: Images) -> list[str]:
     """A key for each image, which is the same for all images of a unit."""
     own = images.copies or [str(i) for i in range(len(images))]
     sets = DisjointSets((key, f"group {group}") for key, group in zip(own, images.groups, strict=False) if group)
     return [sets.root(key) for key in own]
+
+
+def with_new_labels_placed(images: Images, hold_out: Collection[str]) -> Images:
+    """The images of a given split, in which each newly labelled one joins a test or validation image of its unit."""
+    units = units_of(images)
+    scored: tuple[Part, ...] = ("test",) if images.is_val_added else ("test", "val")
+    places: dict[str, Part] = {}
+    for unit, part, domain, may_test in zip(units, images.parts, images.domains, images.may_test, strict=True):
+        if may_test and part in scored and domain not in hold_out and places.get(unit) != "test":
+            places[unit] = part
+    rows = zip(units, images.parts, images.selection, strict=True)
+    parts = (places.get(unit, part) if is_new and part != "test" else part for unit, part, is_new in rows)
+    return replace(images, parts=tuple(parts))
 
 
 def kept_together(
@@ -49,6 +66,7 @@ def kept_together(
 
     Without groups, only units that lie in several parts move. Of a split that the data give, only the validation images
     that Quorate has added change. test_share: deal all units out again, to a test part of this size and to training.
+    Images that may only train follow their unit. If it has no other, it trains, and more of the others are scored.
     """
     shares = SHARES if not images.parts else SHARES_WITHOUT_TEST if images.is_val_added else {}
     if test_share:
@@ -56,15 +74,44 @@ def kept_together(
         shares = {} if images.parts else {"train": 1 - test_share, "test": test_share}
     units, labels = units_of(images), images.labels.tolist()
     sizes, places = defaultdict[str, Sizes](Counter), defaultdict[str, set[Part]](set)
+    may_test = images.may_test
     for name, (mine, parts) in clients.items():
         for part in shares:
-            for i in mine[getattr(parts, part)].tolist():
+            own = mine[getattr(parts, part)]
+            for i in own[may_test[own]].tolist():
                 sizes[units[i]].update(((name, labels[i]), (name, None)))
                 places[units[i]].add(part)
     whole = {unit: min(found) for unit, found in places.items() if len(found) == 1}
-    fixed = {} if images.groups or test_share else whole
+    fixed = {} if images.groups or test_share or images.has_chosen else whole
+    if images.has_chosen and shares:
+        movable = {
+            name: mine[np.concatenate([getattr(own, p) for p in shares])] for name, (mine, own) in clients.items()
+        }
+        sizes[CHOSEN] = _stand_in(movable, units, labels, sizes)
+        fixed = {CHOSEN: "train"}
     dealt = deal(sizes, fixed, shares, generator) if len(fixed) < len(sizes) else {}
+    dealt |= {unit: "train" for unit in units if unit not in sizes}
     return {name: _moved(parts, [dealt.get(units[i]) for i in mine], shares) for name, (mine, parts) in clients.items()}
+
+
+def _stand_in(
+    owned: Mapping[str, Indices], units: Sequence[str], labels: Sequence[int], scorable: Mapping[str, Sizes]
+) -> Sizes:
+    """How much the units that may only train fill the training part. scorable: the sizes of the other units.
+
+    They count with the mix of classes of the others. Their own mix would favour hard classes in the test. A class that
+    they lack does not count, so that it still gets training images.
+    """
+    totals = Sizes()
+    for own in scorable.values():
+        totals.update(own)
+    found = Sizes()
+    for name, images in owned.items():
+        chosen = [labels[i] for i in images.tolist() if units[i] not in scorable]
+        ratio = len(chosen) / max(1, len(images) - len(chosen))
+        for label in (None, *set(chosen)):
+            found[name, label] = math.ceil(ratio * totals[name, label])
+    return found
 
 
 def _moved(parts: Parts, targets: Sequence[Part | None], movable: Mapping[Part, float]) -> Parts:

@@ -24,6 +24,7 @@ from quorate.data.splitting.group_split import (
     overlaps,
     units_of,
     validation_units,
+    with_new_labels_placed,
 )
 from quorate.data.splitting.owner_names import owner_names
 from quorate.data.train_test_split import (
@@ -48,11 +49,27 @@ from quorate.schemas.validation_errors import suggestion
 
 @dataclass(frozen=True, eq=False)
 class Owner:
-    """One owner's images and their split. Compared by identity."""
+    """One owner's images and their split. Compared by identity.
+
+    Whatever split it is given, the images that may only train are in no part that is scored.
+    """
 
     name: str
     images: Images
     parts: Parts
+
+    def __post_init__(self) -> None:
+        if self.images.has_chosen:
+            object.__setattr__(self, "parts", self.parts.scoring_only(self.images.may_test))
+
+    @property
+    def not_tested(self) -> int:
+        """Of an owner that is only evaluated, the images that may test but are left out."""
+        return int(self.images.may_test.sum()) - len(self.parts.test)
+
+    def testing(self, images: Indices) -> "Owner":
+        """The same owner with these test images, and without any other part."""
+        return replace(self, parts=replace(all_for_testing(0), test=images))
 
     @property
     def domains(self) -> tuple[str, ...]:
@@ -72,10 +89,7 @@ class Owner:
     def without(self, removed: Collection[int]) -> "Owner":
         """The same owner without some of its images."""
         left = np.setdiff1d(np.arange(len(self.images)), list(removed))
-        parts = (self.parts.train, self.parts.val, self.parts.test, self.parts.former_val, *self.parts.folds)
-        train, val, test, former_val, *folds = (np.flatnonzero(np.isin(left, part)) for part in parts)
-        remaining = Parts(train, val, test, folds=tuple(folds), former_val=former_val)
-        return Owner(self.name, self.images.take(left), remaining)
+        return Owner(self.name, self.images.take(left), self.parts.among(left))
 
 
 @dataclass(frozen=True)
@@ -200,6 +214,8 @@ def owners_of(
     has_given_split = bool(images.parts)
     if independent:
         images = with_independent_parts(with_contents(images), secret or seed)
+    elif images.parts and images.selection:
+        images = with_new_labels_placed(images, hold_out)
     kept = np.flatnonzero([d not in hold_out for d in images.domains])
     if not len(kept):
         raise DataError("every domain is held out: nothing is left to train on", hint="shorten hold_out")
@@ -219,7 +235,7 @@ def owners_of(
         warnings=images.warnings,
         has_given_split=has_given_split,
     )
-    deals_units = test_share or _has_units(images, data)
+    deals_units = test_share or _has_units(images, data) or images.has_chosen
     return _with_whole_units(owners, images, mine | held, seed, test_share) if deals_units else owners
 
 
@@ -236,14 +252,13 @@ def _with_whole_units(
 
     owned: the images of each owner.
     """
-    before = {name: (owned[name], owner.parts) for name, owner in owners.clients.items()}
+    before = {name: (owned[name], owner.parts.whole) for name, owner in owners.clients.items()}
     parts = kept_together(images, before, np.random.default_rng(derive(seed, "units")), test_share)
     units = units_of(images)
     learned = {units[i] for name, own in parts.items() for i in owned[name][np.concatenate([own.train, own.val])]}
     held_out = {}
     for name, owner in owners.held_out.items():
-        test = np.flatnonzero([units[i] not in learned for i in owned[name]])
-        held_out[name] = replace(owner, parts=replace(owner.parts, test=test))
+        held_out[name] = owner.testing(np.flatnonzero([units[i] not in learned for i in owned[name]]))
     clients = {name: replace(owner, parts=parts[name]) for name, owner in owners.clients.items()}
     return replace(owners, clients=clients, held_out=held_out)
 

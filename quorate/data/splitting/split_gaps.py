@@ -53,6 +53,7 @@ def find_gaps(owners: Owners, *, has_earlier: bool = False, is_private: bool = F
     causes: dict[str, Cause] = {name: "learned" for name, own in owners.held_out.items() if not len(own.parts.test)}
     for owner in (owner for owner in clients if not len(owner.parts.tested)):
         causes[owner.name] = _cause(owner, owners, has_earlier=has_earlier, is_private=is_private)
+    causes |= {owner.name: "chosen" for owner in everyone if owner.images.has_chosen and not any(owner.images.may_test)}
 
     def counts(parts: Iterable[tuple[Owner, Indices]]) -> Indices:
         zeros = np.zeros(len(owners.classes), dtype=np.int64)
@@ -61,7 +62,7 @@ def find_gaps(owners: Owners, *, has_earlier: bool = False, is_private: bool = F
     trained = counts((owner, owner.parts.train) for owner in clients)
     one_fold: dict[str, int] = {}
     for fold in range(FOLDS):
-        inside = counts((owner, owner.parts.folds[fold]) for owner in clients if owner.parts.test_folds)
+        inside = counts((owner, owner.parts.whole_folds[fold]) for owner in clients if owner.parts.test_folds)
         one_fold |= dict.fromkeys(compress(owners.classes, (inside == trained) & (trained > 0)), fold)
     return Gaps(
         owners=causes,
@@ -81,7 +82,7 @@ def unfilled_classes(owners: Owners) -> list[str]:
     clients = [owner for owner in owners.clients.values() if owner.images.objective != "captions"]
     in_folds: set[str] = set()
     for owner in clients:
-        for fold in owner.parts.folds:
+        for fold in owner.parts.whole_folds:
             in_folds.update(compress(owner.images.classes, _class_counts(owner.images, fold) > 0))
     return sorted(in_folds.difference(*map(_filling_classes, clients)))
 
@@ -89,7 +90,7 @@ def unfilled_classes(owners: Owners) -> list[str]:
 def _filling_classes(owner: Owner) -> tuple[str, ...]:
     if not owner.parts.folds or owner.images.objective == "captions":
         return ()
-    is_present = [_is_present(owner.images, fold) for fold in owner.parts.folds]
+    is_present = [_is_present(owner.images, fold) for fold in owner.parts.whole_folds]
     return tuple(compress(owner.images.classes, np.all(is_present, axis=0)))
 
 

@@ -40,7 +40,7 @@ class _Image:
 
     group: the content if it has none. copy: shared with its copies. is_given: the data decide the use, not chance.
     is_untested: it is held out, but a client learns from its unit. stratum: what is split 60/20/20.
-    aliases: the keys that its group may have in earlier records.
+    aliases: the keys that its group may have in earlier records. may_test: as in `Images`.
     """
 
     content: str
@@ -53,6 +53,7 @@ class _Image:
     is_untested: bool = False
     stratum: tuple[str, int] = ("", 0)
     aliases: tuple[str, ...] = ()
+    may_test: bool = True
 
 
 class _Uses:
@@ -104,11 +105,13 @@ def next_record(images: Images, owners: Owners, earlier: Sequence[SplitRecord]) 
     decided = _kept(listed, units, known)
     had_folds = any(record.had_folds for record in earlier)
     # After cross-validation all earlier images are for training. If they counted, no new image would be.
-    strata = lists_by_key((i.stratum, i) for i in listed if not (had_folds and units[i.content] in decided))
+    scorable = [image for image in listed if image.may_test]
+    strata = lists_by_key((i.stratum, i) for i in scorable if not (had_folds and units[i.content] in decided))
     for stratum in strata.values():
         _deal(stratum, units, decided)
+    decided = {units[i.content]: i.use for i in listed if not i.may_test and i.use != "free"} | decided
     final = [replace(image, use=decided.get(units[image.content], "free")) for image in listed]
-    for_testing = [image for image in listed if image.is_held_out or (image.is_given and image.use == "test")]
+    for_testing = [image for image in scorable if image.is_held_out or (image.is_given and image.use == "test")]
     changes = SplitChanges(
         new=sum(not known.of(image.content) for image in listed),
         not_tested=sum(decided.get(units[image.content]) in LEARNED_FROM for image in for_testing),
@@ -161,7 +164,7 @@ def _with_uses(owner: Owner, known: _Uses, *, is_held_out: bool) -> Owner:
         found.append(image.use if image.use in recorded else recorded[0])
     uses = np.array(found)
     if is_held_out:
-        return replace(owner, parts=replace(owner.parts, test=np.flatnonzero(~np.isin(uses, LEARNED_FROM))))
+        return owner.testing(np.flatnonzero(~np.isin(uses, LEARNED_FROM)))
     return replace(owner, parts=Parts(*(np.flatnonzero(uses == part) for part in PARTS)))
 
 
@@ -209,8 +212,10 @@ def _all_images(images: Images, owners: Owners) -> list[_Image]:
 
 def _images_of(owner: Owner, *, is_held_out: bool) -> Iterator[_Image]:
     images = owner.images
-    uses: dict[int, Use] = {i: part for part in PARTS for i in getattr(owner.parts, part).tolist()}
+    whole = owner.parts.whole
+    uses: dict[int, Use] = {i: part for part in PARTS for i in getattr(whole, part).tolist()}
     aliases = group_aliases(images)
+    may_test = images.may_test.tolist()
     for i, label in enumerate(images.labels.tolist()):
         yield _Image(
             *_keys(images, i),
@@ -220,6 +225,7 @@ def _images_of(owner: Owner, *, is_held_out: bool) -> Iterator[_Image]:
             is_untested=is_held_out and i not in uses,
             stratum=(owner.name, 0 if images.groups and images.is_pinned else label),
             aliases=aliases[i],
+            may_test=may_test[i],
         )
 
 

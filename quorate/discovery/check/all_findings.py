@@ -31,7 +31,7 @@ def all_findings(trial: Trial, files: Files, pairs: Sequence[Pair]) -> list[Find
         *images.findings,
         *_unreadable(images),
         *_unused_meanings(recipe, files),
-        *_without_a_row(recipe, files),
+        *([] if images.selection else _without_a_row(recipe, files)),
         *table_findings(recipe, files),
         *lines_or_reports(recipe, files),
         *unused_captions(recipe, files),

@@ -33,6 +33,8 @@ def data_findings(images: Images, owners: Owners) -> Iterator[Finding]:
     untested = [name for name, owner in owners.clients.items() if not len(owner.parts.tested)]
     if 0 < len(untested) < len(owners.clients):
         fix = "add images; for simulated owners, set `at_least: 10` in the partition `dirichlet`, or lower `clients`"
+        if any(owners.clients[name].images.has_chosen for name in untested):
+            fix = "label more there, because the images that a model chose only train"
         yield Finding("untested owners", f"no test image, and so no score: {listed(untested, 4)}", fix)
     for name in filter(_UNLABELLED.fullmatch, images.classes):
         text = f"the class {name!r} may hold images without a label"

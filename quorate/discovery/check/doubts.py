@@ -50,7 +50,7 @@ def doubts_of(images: Images, owners: Owners, twins: Twins) -> list[Finding]:
     found, labels, names = list[Finding](), _labels(images), images.clients or images.domains
     twins = twins.without(lambda same: _is_shared_test(images, names, same))
     if labels:
-        found += _too_many_classes(Counter(labels))
+        found += () if images.selection else _too_many_classes(Counter(labels))  # the labelling may have just begun
         found += _storage(images, labels, "class", twins)
         found += _spellings(images)
     if len(set(names) - set(images.splits)) > 1:
@@ -60,7 +60,10 @@ def doubts_of(images: Images, owners: Owners, twins: Twins) -> list[Finding]:
         found += _repeated_folders(images, twins)
     if not any(len(owner.parts.tested) for owner in (owners.clients | owners.held_out).values()):
         fix = f"{'a class' if images.classes else 'an owner'} needs several images, and several groups if there are any"
-        found.append(Finding("untested", "no image is left for the test", fix, is_grave=len(images) >= ENOUGH))
+        if not images.may_test.any():
+            fix = "a model chose all labelled images; label more, because a fifth of each batch is random"
+        is_grave = len(images) >= ENOUGH and not images.has_chosen
+        found.append(Finding("untested", "no image is left for the test", fix, is_grave=is_grave))
     return found
 
 

@@ -96,7 +96,7 @@ def _missed_groups(owners: Sequence[Owner]) -> Iterator[Finding]:
 
 def _untested(owners: Owners) -> Iterator[Finding]:
     for name, owner in owners.held_out.items():
-        if count := len(owner.images) - len(owner.parts.test):
+        if count := owner.not_tested:
             text = f"{name}: the test leaves out {counted(count, 'image')} whose copies or groups owners learn from"
             yield Finding("smaller test", text)
 

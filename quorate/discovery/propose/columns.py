@@ -25,7 +25,9 @@ from quorate.data.reading.old_keys import TARGETS
 from quorate.data.reading.part_names import part_named
 from quorate.data.reading.path_patterns import Fields
 from quorate.data.reading.rows import FEW_DISPUTED
+from quorate.data.reading.selection_column import says_how_chosen
 from quorate.data.reading.tables import ANNOTATOR, caption_series, column_indices, is_group_name, plain
+from quorate.data.selection import GROUP_COLUMN, SELECTION_COLUMN
 from quorate.discovery.options import Answer, Option, Question
 from quorate.discovery.propose.sheets import Sheet, sample, unsaved_formulas
 from quorate.discovery.propose.titles import Fit, Title, label_rank, title_of, title_words
@@ -93,6 +95,12 @@ class Columns:
                 self.roles[role] = min(fitting, key=self._preference)
         if self.target is None and not self._chosen_flags:
             self.roles |= self._guess_target()
+
+    @cached_property
+    def selection(self) -> int | None:
+        """The column in which `quorate label` says how each image was chosen, if there is one."""
+        column = column_indices(self.whole.header).get(SELECTION_COLUMN)
+        return column if column is not None and says_how_chosen(self.whole.values(column)) else None
 
     @property
     def target(self) -> int | None:
@@ -233,6 +241,8 @@ class Columns:
     def is_like(self, other: "Columns") -> bool:
         """Whether one recipe reads both tables: their columns have the same titles, or the same places."""
         one, two = ({role: plain(own.sheet.header[i]) for role, i in own.roles.items()} for own in (self, other))
+        if self.selection is not None or other.selection is not None:  # only some owners may know their patients
+            one, two = ({role: name for role, name in own.items() if name != GROUP_COLUMN} for own in (one, two))
         if self.possible_flags and other.possible_flags and all(key in TARGETS for key, _ in one.items() ^ two.items()):
             return True
         if self.flags.keys() & other.flags.keys():
@@ -270,7 +280,8 @@ class Columns:
 
     @property
     def _free(self) -> list[int]:
-        return [i for i, name in enumerate(self.sheet.header) if name and i not in self.roles.values()]
+        taken = {*self.roles.values(), self.selection}
+        return [i for i, name in enumerate(self.sheet.header) if name and i not in taken]
 
     def _flags_among(self, columns: Sequence[int]) -> list[str]:
         """The titles of those columns that have 0 or 1 for a label, or marks. A group such as `Findings` has all."""
@@ -313,8 +324,14 @@ class Columns:
 
     def _fits(self, role: str, column: int) -> bool:
         values = set(self.sheet.values(column))
+        if self.selection is not None and role == "split":  # new labels may have no part
+            cells = list(filter(None, self.sheet.values(column)))
+            is_named = any(map(ROLE_NAMES[role].fullmatch, self._title(column).names))
+            return bool(cells) and (is_named or len(set(cells)) > 1) and nearly_all(cells, part_named)
         if role == "group":
             name = self._group_name(column)
+            if self.selection is not None and any(values) and (name == GROUP_COLUMN or PERSON.search(name)):
+                return True  # so far each patient may have a single label
             fewest = 3 if PERSON.search(name) else FEWEST_GROUPS
             return bool(name) and fewest <= len(set(map(loose_id, values))) < len(self.sheet.rows)
         is_named = any(map(ROLE_NAMES[role].fullmatch, self._title(column).names))
@@ -370,6 +387,8 @@ class Columns:
         """Whether cells list several labels, or one annotator has given more than a few images different ones."""
         sheet, cells = self.sheet, self.sheet.values(column)
         is_plural = plain(sheet.header[column]).endswith("labels")
+        if self.selection is not None and not is_plural:
+            return False
         separators = re.compile(r"^\[|[|;,]|^$" if is_plural else r"^\[|\|")
         if any(separators.search(cell) or CHOICES.fullmatch(cell) for cell in set(cells)):
             return True

@@ -20,6 +20,7 @@ from quorate.data.reading.part_names import PART_NAME, part_named
 from quorate.data.reading.path_patterns import Fields, PathPattern, literal
 from quorate.data.reading.recipe import Recipe
 from quorate.data.reading.tables import Join, plain
+from quorate.data.selection import GROUP_COLUMN
 from quorate.discovery.propose.columns import ROLE_NAMES, Columns, divide_alike, united
 from quorate.discovery.propose.levels import Level, layout_of, levels_of, role
 from quorate.discovery.propose.sheets import Sheet, read_sheet, shape
@@ -47,6 +48,9 @@ MOST_ALIKE = 5
 
 LAST_RESORT = -1.5
 """The score of captions that are only read if the data have no plausible classes."""
+
+LABELLING = 20.0
+"""The score of a table of `quorate label`. It beats any other reading, although it has few of the images."""
 
 FEW_NAMESAKES = 5
 """If more files of one type have the names of images, they are side files and not tables."""
@@ -80,6 +84,12 @@ class Family(NamedTuple):
         """Whether a table has one of these columns, but no 0 or 1 in it."""
         flags = set(map(plain, self.flags))
         return any(flags & {*map(plain, own.whole.header)} - {*map(plain, own.flags)} for own, _ in self.members)
+
+    @property
+    def has_patients(self) -> bool:
+        """Whether one of several tables of `quorate label` has its column of patients. The others may lack it."""
+        written = (own for own, _ in self.members if own.selection is not None and "group" in own.roles)
+        return any(plain(own.whole.header[own.roles["group"]]) == GROUP_COLUMN for own in written)
 
     def column(self, sheet: Sheet, place: int) -> str:
         """What a recipe calls a column of one of the tables: its title, or its number if the titles differ."""
@@ -164,13 +174,15 @@ class TableSearch:
         rows = [row for columns, own in tables for row in rows_of(columns, own, self.index)]
         paths = [row.path for row in rows]
         levels = levels_of(self.tree.root, paths) if len({path.count("/") for path in paths}) == 1 else []
-        recipe = self._with_folders(self._recipe(Family(file, tables, skipped)), rows, levels)
+        labelling = _score_of_labelling(file, tables)
+        classes = {row.label for row in rows} if labelling else set()  # their folders may lie beside one of new images
+        recipe = self._with_folders(self._recipe(Family(file, tables, skipped)), rows, levels, classes)
         tags = sum((columns.tags for columns, _ in tables), Counter[str]())
         return Reading(
             recipe=recipe,
             images=len(set(paths)) + sum(columns.unlabelled for columns, _ in tables),
             classes=Counter(row.label for row in rows) if "class" in recipe.roles else tags,
-            score=_score(first, rows, levels, has_fields=bool(fields)),
+            score=labelling or _score(first, rows, levels, has_fields=bool(fields)),
             question=next((row.question(file) for row in rows if row.rival), None) or first.question(),
         )
 
@@ -184,6 +196,8 @@ class TableSearch:
         for key, place in first.roles.items():
             if key != "path":
                 recipe = recipe.with_role(ROLE_OF.get(key, key), Column(MAIN, family.column(first.sheet, place)))
+        if family.has_patients:
+            recipe = recipe.with_role("group", Column(MAIN, GROUP_COLUMN))
         if first.series:
             return recipe.with_role("caption", Column(MAIN, first.series))
         if first.flags:
@@ -253,12 +267,15 @@ class TableSearch:
         is_unlabelled = len(set(columns.labels)) == 1 and "test" in parts_in(path)
         return None if is_unlabelled else columns
 
-    def _with_folders(self, recipe: Recipe, rows: Sequence[Row], levels: Sequence[Level]) -> Recipe:
-        """The recipe with a root if its rows need one, and with a layout if folders add to its roles."""
+    def _with_folders(self, recipe: Recipe, rows: Sequence[Row], levels: Sequence[Level], classes: set[str]) -> Recipe:
+        """The recipe with a root if its rows need one, and with a layout if folders add to its roles.
+
+        classes: a level of folders with one of these names has no role.
+        """
         with_root = replace(recipe, root=self.tree.root, layout=self.choices.layout)
         if self.choices.layout:
             return with_root
-        free = {i: level for i, level in enumerate(levels) if level.pattern is None}
+        free = {i: level for i, level in enumerate(levels) if level.pattern is None and not classes & level.distinct}
         roles = {i: role(level, None) for i, level in free.items() if not _has_classes(level, rows)}
         layout = layout_of(levels, {i: name for i, name in roles.items() if name not in recipe.roles})
         if _crosses_folders(rows, layout):
@@ -306,6 +323,13 @@ def _has_classes(level: Level, rows: Sequence[Row]) -> bool:
     have_same_names = all((name, name) in pairs and not name.isdecimal() for name in level.distinct)
     are_labels = len(pairs) == len(level.distinct) or have_same_names
     return role(level, None) == "owner" and not level.names_owners and are_labels
+
+
+def _score_of_labelling(file: Path, tables: Sequence[tuple[Columns, Fields]]) -> float:
+    """That of the tables of `quorate label`, which also hold the earlier labels; 0 for others."""
+    if all(columns.selection is None or not columns.labels for columns, _ in tables):
+        return 0.0
+    return LABELLING * (2 if file.name == "labels.csv" else 1)  # a batch for another tool may lie beside it
 
 
 def _score(columns: Columns, rows: Sequence[Row], levels: Sequence[Level], *, has_fields: bool) -> float:

@@ -73,11 +73,21 @@ def rows_of(files: Files, trial: Trial | None = None) -> list[Row]:
 
 def folders_of(files: Files, trial: Trial | None = None) -> list[str]:
     """Lines on where the images lie, and which of them a trial has read."""
+    if trial and trial.images.selection and not trial.doubts and _has_all_tables(files, trial):
+        return []  # most images have no label yet
     paths = [] if files.is_huggingface else files.tree.images
     read = (
         {paths[place] for place in files.places(trial.images.paths) if place is not None} if trial and paths else None
     )
     return list(folder_lines(paths, read, is_doubtful=not trial or bool(trial.doubts)))
+
+
+def _has_all_tables(files: Files, trial: Trial) -> bool:
+    """Whether all images lie in or below the folder of a table that is read."""
+    family = files.family_of(trial.reading.recipe)
+    folders = {sheet.file.parent for sheet in family.sheets} if family else set()
+    with_images = {path.rpartition("/")[0] for path in files.tree.images}
+    return all(any(map((files.tree.root / own).is_relative_to, folders)) for own in with_images)
 
 
 def _without_illustrations(files: Files, trial: Trial) -> list[Field]:

@@ -14,6 +14,7 @@ from quorate.data.reading.old_keys import TableRule
 from quorate.data.reading.path_patterns import placeholders_in
 from quorate.data.reading.recipe import OBJECTIVES, Recipe
 from quorate.data.reading.tables import plain
+from quorate.data.selection import GROUP_COLUMN
 from quorate.data.train_test_split import PARTS
 from quorate.discovery.check.unused_tables import short_path
 from quorate.discovery.propose.layout_roles import field_in
@@ -60,6 +61,8 @@ class Origins:
         if not (count := len(set(images.groups) - {""})):
             return "no groups: each image counts as independent"
         ways = list(filter(None, [self._named("group"), *map(_rule_text, self._recipe.groups)]))
+        if images.selection and not ways and any(GROUP_COLUMN in table.columns for table in self._tables):
+            ways = [f"the column {GROUP_COLUMN!r}"]
         ways += ["the DICOM tags"] if any(map(tags_of, images.paths)) else []
         alone = images.groups.count("")
         rest = f"; {counted(alone, 'image')} without a group count{'s' * (alone == 1)} as independent" if alone else ""

@@ -29,6 +29,9 @@ MODELS = 1 + FOLDS
 NO_FOLD, VALIDATION, DELIVERED_ONLY = FOLDS, FOLDS + 1, FOLDS + 2
 """What stands in place of a fold for an example that all models learn from, that none does, or only model 0."""
 
+UNSCORED = DELIVERED_ONLY + 1
+"""Is added to the fold of an image that may only train. The same models learn from it, but it has no vote."""
+
 OUTSIDE_THE_OUTLINE = (0, 1)
 """The folds that the outline of the training images leaves out: one sets the flag `unfamiliar`, and one tests it."""
 
@@ -55,10 +58,12 @@ def left_out_name(folds: Sequence[int]) -> str:
 
 
 def fold_numbers(parts: Parts) -> torch.Tensor:
-    """The fold of each training image, or NO_FOLD: int64 (N,)."""
+    """The fold of each training image, or NO_FOLD: int64 (N,). See also UNSCORED."""
     numbers = np.full(len(parts.train), NO_FOLD, dtype=np.int64)
     for fold, images in enumerate(parts.folds):
         numbers[np.searchsorted(parts.train, images)] = fold
+    for fold, images in enumerate(parts.beside_folds):
+        numbers[np.searchsorted(parts.train, images)] = UNSCORED + fold
     return torch.from_numpy(numbers)
 
 
@@ -68,7 +73,7 @@ def learns(folds: torch.Tensor) -> torch.Tensor:
     for fold in range(FOLDS):
         table[fold, models_without([fold])] = False
     table[VALIDATION], table[DELIVERED_ONLY, 1:] = False, False
-    return table.to(folds.device)[folds]
+    return table.to(folds.device)[folds % UNSCORED]
 
 
 def votes(folds: torch.Tensor) -> torch.Tensor:
@@ -76,7 +81,7 @@ def votes(folds: torch.Tensor) -> torch.Tensor:
 
     Choice 0 is for the delivered model, and choice 1 + k for testing fold k. An image counts once in a choice, or not.
     """
-    table = torch.zeros(VALIDATION + 1, 1 + FOLDS, MODELS)
+    table = torch.zeros(UNSCORED + FOLDS, 1 + FOLDS, MODELS)
     for fold in (*range(FOLDS), VALIDATION):
         table[fold, 0, models_without([fold])] = 1
         for tested in set(range(FOLDS)) - {fold}:

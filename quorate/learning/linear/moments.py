@@ -8,7 +8,7 @@ import torch
 from quorate.compute.tensors import Tensors
 from quorate.data.encoding.lazy_images import select
 from quorate.learning.linear import admm, losses
-from quorate.learning.linear.folds import OUTSIDE_THE_OUTLINE
+from quorate.learning.linear.folds import OUTSIDE_THE_OUTLINE, UNSCORED
 from quorate.learning.linear.model_tensors import ModelTensors
 from quorate.learning.method import INNER, Examples
 from quorate.learning.methods._moments import symmetric, triangle_size
@@ -32,7 +32,7 @@ def of_images(
     moments = _by_part(GRAM, admm.second_moments(examples, model.widths, dtype)) | {COUNTS: counts}
     if folds is None or model.has_several_labels:
         return moments
-    is_outlined = ~torch.isin(folds, folds.new_tensor(OUTSIDE_THE_OUTLINE))
+    is_outlined = ~torch.isin(folds % UNSCORED, folds.new_tensor(OUTSIDE_THE_OUTLINE))
     outlined = Examples(select(examples.x, is_outlined.nonzero()[:, 0]), examples.y[is_outlined])
     return moments | _by_part(SKETCH, sketches(outlined, model.widths, dtype))
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from itertools import compress
 from pathlib import Path
 
 import torch
@@ -79,10 +80,11 @@ def adapt(
     classes, y = _classes(labelled, known)
     shares = _shares(parent, labelled, keep)
     record = record_of(parent, labelled, parent.wanted.site)
+    only_fits = _is_seen(record, labelled) | torch.from_numpy(~labelled.images.may_test)
     on_stage("fitting and comparing the models")
     with one_thread(), torch.no_grad():
         labels = _as_labels(parent.classifier, features, y, labelled, len(classes))
-        check, tensors = _checked_fit(labels, labelled, _is_seen(record, labelled), shares, classes)
+        check, tensors = _checked_fit(labels, labelled, only_fits, shares, classes)
         found = few_labels.answers(tensors, labels).argmax(dim=1)
     step = Adaptation(
         parent=parent.name,
@@ -104,7 +106,10 @@ def adapt(
 
 def _shares(parent: Opened, labelled: Labelled, keep: Mapping[str, float] | None) -> ClassShares | None:
     classes, y = _classes(labelled, parent.adapter.facts.classes)
-    return class_shares(parent, [classes[place] for place in y], keep)
+    labels = [classes[place] for place in y]
+    # Chosen images have another mix of classes. A class that only they have counts once.
+    typical = list(compress(labels, labelled.images.may_test))
+    return class_shares(parent, [*typical, *set(labels).difference(typical)], keep)
 
 
 def _checked_fit(

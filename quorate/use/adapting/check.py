@@ -41,7 +41,7 @@ def checked(
 ) -> tuple[AdaptationCheck | None, float]:
     """The comparison, or None for too few images; and the temperature that the left-out images call for.
 
-    is_seen: the images that the original model has learned from. They help to fit, but are not scored.
+    is_seen: the images that the original model has learned from, or that a model chose. They only help to fit.
     shares: of the classes, as in `few_labels.fit`, for the plain accuracy. keep: whether the fits get them too.
     classes: their names.
     """

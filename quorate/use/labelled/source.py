@@ -27,6 +27,7 @@ from quorate.data.reading.loader import unused_columns
 from quorate.data.reading.old_keys import TARGETS
 from quorate.data.reading.patients import with_patients
 from quorate.data.reading.recipe import Recipe
+from quorate.data.reading.selection_column import CAN_TEST
 from quorate.data.reading.tables import TableFile
 from quorate.data.splitting.group_split import units_of
 from quorate.data.splitting.owners import Owner, Owners, read_images
@@ -58,7 +59,7 @@ from quorate.use.labelled.true_labels import (
 MISREADINGS = ("drops", "copies", "storage", "stray", "measurements", "spelling")
 """The doubts of `init` that also matter if nothing is trained."""
 
-SHOWN_NOTES = ("repeated rows", "unknown labels", "unknown by label", "given meanings", "ticks")
+SHOWN_NOTES = ("repeated rows", "unknown labels", "unknown by label", "given meanings", "ticks", CAN_TEST)
 """The same for its notes."""
 
 NO_FINDING = re.compile(r"no[ _-]?findings?|none|normal|healthy", re.IGNORECASE)
@@ -72,6 +73,7 @@ class Labelled:
     data: says how they were read. experiment, site: the file that names them, if there is one.
     notes: sentences on how they were read. unreadable: why files were left out.
     offers: sentences on the options of a model's run that were not taken over.
+    whole: with `for_scores`, the images before it.
     """
 
     images: Images
@@ -81,6 +83,7 @@ class Labelled:
     notes: tuple[str, ...] = ()
     unreadable: tuple[str, ...] = ()
     offers: tuple[str, ...] = ()
+    whole: Images | None = None
 
     @cached_property
     def recipe(self) -> Recipe:
@@ -111,6 +114,17 @@ class Labelled:
         """The labels of each image."""
         images = self.images
         return images.texts or [(images.classes[label],) for label in images.labels.tolist()]
+
+    def for_scores(self) -> "Labelled":
+        """Without the images that may only train. Raises DataError if none is left."""
+        images = self.images
+        if not images.has_chosen:
+            return self
+        if not images.may_test.any():
+            message = f"a model chose all {len(images):,} labelled images, so a score on them would be too low"
+            raise DataError(message, hint="label more, because a fifth of each batch is random")
+        kept = replace(images.take(np.flatnonzero(images.may_test)), splits=images.splits)
+        return replace(self, images=kept, whole=images)
 
     def without(self, reasons: Mapping[int, str]) -> "Labelled":
         """Without the images that cannot be read. reasons: by their places. Raises DataError if none is left."""

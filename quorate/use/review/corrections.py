@@ -8,6 +8,7 @@ from quorate.data.image_contents import with_contents
 from quorate.data.images import NO_DOMAIN
 from quorate.data.reading.corrections import labels_of
 from quorate.data.reading.review_tables import CHECKED, Original, Row, SourceRecord, separator_for
+from quorate.data.selection import SELECTION_COLUMN
 from quorate.data.splitting.owners import _with_split_or_domains
 from quorate.infra.disk.file_status import resolve
 from quorate.infra.formats.safe_csv import BYTE_ORDER_MARK, Cell, csv_line, without_marks
@@ -87,6 +88,7 @@ def _columns(labelled: Labelled) -> Mapping[str, Sequence[str]]:
     parts = ["train" if part == "val" and images.is_val_added else part for part in images.parts]
     domains = () if set(images.domains) == {NO_DOMAIN} else images.domains
     found = {"domain": domains, "client": images.clients, "group": images.groups, "split": parts}
+    found[SELECTION_COLUMN] = images.selection
     return {name: values for name, values in found.items() if values}
 
 

@@ -49,6 +49,7 @@ def evaluate(
     by: columns to split the scores by. site: the site.yaml whose records tell what was trained on.
     """
     labelled, added = _read(models, source, choices, site)
+    labelled = labelled.for_scores()
     if labelled.images.objective == "captions":
         return evaluate_pairs(models, labelled, by, site)
     labelled, renames = with_shared_names(models, labelled, choices.classes)

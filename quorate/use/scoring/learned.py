@@ -20,7 +20,10 @@ def seen_by(opened: Opened, labelled: Labelled, site: Path | None) -> tuple[Seen
     if record is None:
         return None, np.zeros(len(labelled.images), dtype=bool)
     paths = list(map(path_text, labelled.images.paths))
-    same, related = learned_from(labelled.images, record)
+    whole = labelled.whole or labelled.images  # an image that is not scored may be the copy that was learned
+    places = {path: place for place, path in enumerate(whole.paths)}
+    scored = [places[path] for path in labelled.images.paths] if labelled.whole else slice(None)
+    same, related = (mask[scored] for mask in learned_from(whole, record))
     images = tuple(compress(paths, same))
     same_group = tuple(compress(paths, related))
     return Seen(images=images, same_group=same_group, is_complete=record.is_complete), same | related

@@ -1,0 +1,94 @@
+"""Reads the column `selection` of a table of labels. No parameter names it, so older experiments and sites obey it too.
+
+Its cells tell it from an unrelated column with the same title.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from quorate.data.findings import Finding, note
+from quorate.data.images import Images
+from quorate.data.reading.cells import MISSING
+from quorate.data.reading.field_values import FieldValues
+from quorate.data.reading.fields import MAIN, Column, columns_in
+from quorate.data.reading.recipe import Recipe
+from quorate.data.reading.tables import TableFile, TableRow, plain
+from quorate.data.selection import ACTIVE, GROUP_COLUMN, RANDOM, SELECTION_COLUMN
+from quorate.infra.terminal.formatting import counted
+
+MOST_SLIPS = 0.1
+"""The share of other words up to which a column with both known ones still counts."""
+
+CAN_TEST = "can test"
+"""The kind of the note that counts the images."""
+
+
+def says_how_chosen(cells: Iterable[str]) -> bool:
+    """Whether these are the cells of the column that `quorate label` writes."""
+    counts = Counter(filter(None, map(_word, cells)))
+    slips = counts.total() - counts[RANDOM] - counts[ACTIVE]
+    if slips:
+        return bool(counts[RANDOM] and counts[ACTIVE]) and slips <= max(1, MOST_SLIPS * counts.total())
+    return bool(counts)
+
+
+@dataclass(frozen=True)
+class SelectionColumn:
+    """table: the name of the one with the labels. files: those of its files that have the column. rows: by image."""
+
+    table: str
+    files: Sequence[TableFile]
+    rows: dict[str, list[TableRow]]
+
+    @classmethod
+    def find(cls, recipe: Recipe, fields: FieldValues) -> "SelectionColumn | None":
+        """The column, unless the table lacks it or the recipe gives it a role. Raises DataError."""
+        of_labels = columns_in(*recipe.roles.get(recipe.target, ()))
+        name = of_labels[0].table if of_labels else MAIN
+        if not (of_labels or recipe.file) or _has_role(recipe, name, SELECTION_COLUMN):
+            return None
+        table = fields.table(name)
+        titled = (file for file in table.files if SELECTION_COLUMN in file.columns)
+        files = [file for file in titled if says_how_chosen(row.cell(SELECTION_COLUMN) for row in file.rows())]
+        return cls(name, files, table.rows) if files else None
+
+    def of(self, path: str) -> str:
+        """How an image came to be labelled. In doubt it may only train."""
+        words = {_word(row.cell(SELECTION_COLUMN)) for row in self.rows.get(path, ()) if row.table in self.files}
+        if words - {"", RANDOM}:
+            return ACTIVE
+        return RANDOM if RANDOM in words else ""
+
+    def with_patients(self, recipe: Recipe) -> Recipe:
+        """The recipe with the table's patients, unless it has groups already. It may be older than that column."""
+        has_groups = "group" in {*recipe.roles, *recipe.placeholders} or recipe.old_groups
+        has_column = any(GROUP_COLUMN in file.columns for file in self.files)
+        if has_groups or not has_column or _has_role(recipe, self.table, GROUP_COLUMN):
+            return recipe
+        return recipe.with_role("group", Column(self.table, GROUP_COLUMN))
+
+    def findings(self) -> Iterator[Finding]:
+        """A warning if cells have other words."""
+        rows = (row for own in self.rows.values() for row in own if row.table in self.files)
+        if odd := [row for row in rows if _word(row.cell(SELECTION_COLUMN)) not in ("", RANDOM, ACTIVE)]:
+            cell = odd[0].cell(SELECTION_COLUMN)
+            text = f"{odd[0].at}the selection {cell!r} is unknown, so {counted(len(odd), 'image')} can only train"
+            yield Finding("unknown selection", text, f"write {RANDOM} or {ACTIVE}, or nothing for an earlier label")
+
+
+def can_test_note(images: Images) -> Finding:
+    """The line that says how many of the images can test."""
+    count = int(images.may_test.sum())
+    text = f"{count:,} of the {counted(len(images), 'labelled image')} can test"
+    if count < len(images):
+        text += f"; a model chose the other {len(images) - count:,} (column {SELECTION_COLUMN}), so they only train"
+    return note(CAN_TEST, text)
+
+
+def _word(cell: str) -> str:
+    return "" if cell in MISSING else cell.strip().lower()
+
+
+def _has_role(recipe: Recipe, table: str, title: str) -> bool:
+    return any(column.table == table and plain(column.title) == title for column in recipe.columns)
