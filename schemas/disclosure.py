@@ -283,7 +283,7 @@ DISCLOSURES = (
     ),
     Disclosure(
         "which classes lack test or training images, and why an owner has no test image",
-        {"Description": "gaps", "Gaps": "owners without_test without_training"},
+        {"Description": "gaps", "Gaps": "owners without_test without_training chosen"},
         kind=Kind.PER_CLASS,
         with_captions="why an owner has no test image",
         when="with `evaluate.per_class`, and never with `privacy` or a `min_count`",

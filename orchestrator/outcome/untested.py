@@ -23,16 +23,14 @@ CAUSES: dict[Cause, tuple[str, str]] = {
         "leave out start_from, or add images of new patients or groups",
     ),
     "learned": ("the model learns from the groups or copies of all held-out images", "hold out other patients"),
-    "chosen": (
-        "a model chose all labelled images, and such images only train",
-        "label more, because a fifth of each batch is random",
-    ),
     "unknown": (
         "there are too few images or groups, a given split has none, or an earlier model has learned from all",
         "add images of new patients or groups",
     ),
 }
 """Why there is no test image, and the cure."""
+
+_ALL_CHOSEN = "a model chose all labelled images, so they only train (label more: a fifth of each batch is random)"
 
 _GAPS = {
     "one_fold": (
@@ -93,10 +91,12 @@ def legend(names: Iterable[str], unlearned: Collection[str]) -> str:
 
 def of_owners(untested: Untested, *, for_site: bool = False, has_captions: bool = False) -> Iterator[str]:
     """Yield a sentence for each cause. for_site: the reader can change the images, but not the experiment."""
+    if untested.chosen:
+        yield f"no test image, and so no score, at {listed(untested.chosen, _MOST_NAMED)}: {_ALL_CHOSEN}"
     for cause, (reason, usual_cure) in CAUSES.items():
         cure = _MORE_GROUPS if for_site and cause == "few" else usual_cure
         cure = cure.replace(_ALL_LABELS, "") if has_captions else cure
-        if names := [name for name, own in untested.owners.items() if own == cause]:
+        if names := [name for name, own in untested.owners.items() if own == cause and name not in untested.chosen]:
             yield f"no test image, and so no score, at {listed(names, _MOST_NAMED)}: {reason} ({cure})"
 
 

@@ -476,7 +476,9 @@ def untested_at_site(site: SiteData, images: Images, owners: Owners) -> Iterator
     has_folds = site.policy.allows_folds and not site.policy.epsilon
     when = "without cross-validation, there is " if has_folds else ""
     gaps = find_gaps(owners)
-    yield from (when + text for text in untested.of_owners(Untested(owners=gaps.owners), for_site=True))
+    others = {name: cause for name, cause in gaps.owners.items() if name not in gaps.chosen}
+    yield from untested.of_owners(Untested(chosen=gaps.chosen))
+    yield from (when + text for text in untested.of_owners(Untested(owners=others), for_site=True))
     if site.policy.epsilon and not owners.has_given_split:
         tested = (owner for name, owner in owners.clients.items() if name not in gaps.owners)
         if small := [owner.name for owner in tested if len(set(units_of(owner.images))) < _FEWEST_PRIVATE]:

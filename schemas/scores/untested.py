@@ -1,5 +1,6 @@
 """The classes and owners that a run cannot test, and why."""
 
+import operator
 from collections.abc import Collection, Iterable, Mapping
 from typing import Annotated, Literal
 
@@ -10,9 +11,8 @@ from quorate.schemas.names import reading
 from quorate.schemas.scores.review import ReviewCounts
 from quorate.schemas.splits import FOLDS
 
-Cause = Literal["few", "given", "privacy", "start_from", "learned", "chosen", "unknown"]
-"""Why an owner has no test image. `learned`: it is held out, but the model learns from all its groups.
-`chosen`: a model chose all its images for labelling."""
+Cause = Literal["few", "given", "privacy", "start_from", "learned", "unknown"]
+"""Why an owner has no test image. `learned`: it is held out, but the model learns from all its groups."""
 
 
 class Gaps(Frozen):
@@ -20,12 +20,14 @@ class Gaps(Frozen):
 
     owners: those without a test image. without_test, without_training: classes without such images.
     one_fold: the classes whose training images are all in one fold that is tested, with its number.
+    chosen: those of the owners whose images a model chose for labelling, so that they only train.
     """
 
     owners: dict[Name, Cause] = {}
     without_test: tuple[Label, ...] = ()
     without_training: tuple[Label, ...] = ()
     one_fold: dict[Label, Annotated[int, Field(ge=0, lt=FOLDS)]] = {}
+    chosen: tuple[Name, ...] = Field(default=(), exclude_if=operator.not_)
 
 
 class SiteTest(Frozen):
@@ -43,6 +45,9 @@ class Untested(Frozen):
     without_test: tuple[Label, ...] = Field(default=(), description="classes without test images")
     without_training: tuple[Label, ...] = Field(default=(), description="tested classes without training images")
     one_fold: tuple[Label, ...] = Field(default=(), description="classes whose images are all in one fold")
+    chosen: tuple[Name, ...] = Field(
+        default=(), exclude_if=operator.not_, description="those of the owners whose images were all chosen by a model"
+    )
 
     @classmethod
     def of(cls, sites: Collection[SiteTest], classes: Iterable[str], owners: Mapping[str, Cause]) -> "Untested":
@@ -52,6 +57,7 @@ class Untested(Frozen):
         for name in classes if sites else ():
             if gap := _common_gap([own[reading(name)] for own in by_class if reading(name) in own]):
                 found[gap].append(name)
+        found["chosen"] = [name for site in sites if site.gaps for name in site.gaps.chosen if name in owners]
         causes = {name: cause for site in sites if site.gaps for name, cause in site.gaps.owners.items()}
         return cls.model_validate(found | {"owners": {name: causes.get(name, own) for name, own in owners.items()}})
 

@@ -115,7 +115,7 @@ def test_owners_with_no_or_few_random_images_train_and_the_report_says_why_they_
         [row._replace(selection="random") for row in chosen[:random_in_north]] + chosen[random_in_north:], chosen
     )
     report = run(**changes).details
-    assert report.accuracy.final["south"] is None and report.untested.owners["south"] == "chosen"
+    assert report.accuracy.final["south"] is None and "south" in report.untested.chosen
     assert (report.accuracy.final["north"] is None) == ("north" in report.untested.owners)
     assert "south" not in report.cross_validated and not report.left_out
 
@@ -133,7 +133,7 @@ def test_sites_score_only_their_random_images(tmp_path):
     south = [row._replace(selection="active") for row in with_wrong_labels()]
     outcome = at_sites(tmp_path, south, use_all_labels=True)
     tested = {e.client: e.facts["examples"] for e in outcome.events if e.event == "evaluated"}
-    assert tested == {"north": 12, "south": 0} and outcome.report.untested.owners == {"south": "chosen"}
+    assert tested == {"north": 12, "south": 0} and outcome.report.untested.chosen == ("south",)
 
 
 @pytest.mark.slow
@@ -145,9 +145,9 @@ def test_masks_keep_their_folds_because_chosen_images_fill_them_too():
     assert len(result.details.cross_validated) == 3 and images_tested(result) == 12
 
 
-def test_an_older_coordinator_gets_no_field_or_cause_that_it_would_refuse():
+def test_an_older_coordinator_gets_no_field_that_it_would_refuse():
     split = Split(train=10, cross_validated=10, unscored=10)
-    new = Description(site="a", clients={"a": split}, classes=NAMES, fingerprint="f", gaps=Gaps(owners={"a": "chosen"}))
+    new = Description(site="a", clients={"a": split}, classes=NAMES, fingerprint="f", gaps=Gaps(chosen=("a",)))
     assert all(word in new.model_dump_json() for word in ("unscored", "chosen"))
     assert not any(word in _without_chosen(new).model_dump_json() for word in ("unscored", "chosen"))
 
@@ -162,7 +162,7 @@ def test_the_commands_for_a_finished_model_score_only_random_images():
     assert "except 96" in Path("exported/README.md").read_text()
     table = labelled("new", with_wrong_labels(100))
     assert quorate.evaluate(result, "new").scores.images == 20
-    (step,) = quorate.adapt(result, "new").adaptations
+    step = quorate.adapt(result, "new", to="adapted").adaptation
     assert (step.images, step.check.images, step.check.given.after) == (100, 20, 1)
     command("review", "new", "--backbone", "tiny", "--to", "checked.csv")
     assert read_table("checked.csv").selection == read_table(table).selection

@@ -276,7 +276,7 @@ def test_with_privacy_no_image_affects_the_part_of_another(all_labels):
 @pytest.mark.parametrize("has_folds", [False, True])
 def test_an_owner_without_random_images_trains_on_all_and_the_cause_is_named(has_folds):
     _, owners, _ = split([row._replace(selection="active") for row in batches(10)], uses_all_labels=has_folds)
-    assert len(owners.clients["client-0"].parts.train) == 10 and find_gaps(owners).owners == {"client-0": "chosen"}
+    assert len(owners.clients["client-0"].parts.train) == 10 and find_gaps(owners).chosen == ("client-0",)
 
 
 def test_min_count_counts_the_images_that_are_scored():

@@ -65,9 +65,7 @@ def describe(
 def _without_chosen(described: Description) -> Description:
     """The description for a loop that does not know images that may only train."""
     clients = {name: split.model_copy(update={"unscored": 0}) for name, split in described.clients.items()}
-    if gaps := described.gaps:
-        causes = {name: "few" if cause == "chosen" else cause for name, cause in gaps.owners.items()}
-        gaps = gaps.model_copy(update={"owners": causes})
+    gaps = described.gaps and described.gaps.model_copy(update={"chosen": ()})
     return described.model_copy(update={"clients": clients, "gaps": gaps})
 
 

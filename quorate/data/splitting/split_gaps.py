@@ -53,7 +53,6 @@ def find_gaps(owners: Owners, *, has_earlier: bool = False, is_private: bool = F
     causes: dict[str, Cause] = {name: "learned" for name, own in owners.held_out.items() if not len(own.parts.test)}
     for owner in (owner for owner in clients if not len(owner.parts.tested)):
         causes[owner.name] = _cause(owner, owners, has_earlier=has_earlier, is_private=is_private)
-    causes |= {owner.name: "chosen" for owner in everyone if owner.images.has_chosen and not any(owner.images.may_test)}
 
     def counts(parts: Iterable[tuple[Owner, Indices]]) -> Indices:
         zeros = np.zeros(len(owners.classes), dtype=np.int64)
@@ -69,6 +68,7 @@ def find_gaps(owners: Owners, *, has_earlier: bool = False, is_private: bool = F
         without_test=tuple(compress(owners.classes, counts((owner, owner.parts.tested) for owner in everyone) == 0)),
         without_training=tuple(compress(owners.classes, trained == 0)),
         one_fold=one_fold,
+        chosen=tuple(owner.name for owner in everyone if owner.images.has_chosen and not owner.images.may_test.any()),
     )
 
 
