@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate.infra.terminal.formatting import one_line, path_text, plain
-from quorate.schemas.advice import spelled
+from quorate.infra.terminal.host_commands import spelled
 from quorate.schemas.errors import QuorateError
 from quorate.use.labelling.session import Session
 

@@ -19,7 +19,7 @@ from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.routing import Route
 
 from quorate.infra.terminal.formatting import one_line
-from quorate.schemas.advice import spelled
+from quorate.infra.terminal.host_commands import spelled
 from quorate.schemas.errors import DataError, QuorateError
 from quorate.use.labelling.own_browser import is_own_connection
 from quorate.use.labelling.page_state import SKIP, Document, PageState
