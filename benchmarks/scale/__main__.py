@@ -19,7 +19,11 @@ import yaml
 from benchmarks.machine import ROOT, here
 from benchmarks.markdown import place, table
 
-HEAD = ["images", "classes", "owners", "program", "CPU s", "wall s", "memory GB", "traffic GB", "joint %", "alone %"]
+HEAD = [
+    "images", "classes", "owners", "program", "CPU s", "wall s", "of these, comparing s", "memory GB", "traffic GB",
+    "joint %", "alone %",
+]  # fmt: skip
+"""Comparing is all that follows the last version: the last scores, and the owners' own and personal models."""
 
 
 @dataclass(frozen=True)
@@ -43,10 +47,16 @@ class Checkout:
         report = json.loads((self.folder / "runs/measured/report.json").read_text(encoding="utf-8"))
         if report["encodes"]:
             sys.exit(f"the run encoded the images, so it did not use the made-up features in {self.folder / 'cache'}")
-        costs = [f"{used.ru_utime + used.ru_stime:,.0f}", f"{seconds:,.0f}", f"{used.ru_maxrss * 1024 / 1e9:.1f}"]
+        times = (used.ru_utime + used.ru_stime, seconds, self._comparing_s())
+        costs = [*(f"{taken:,.0f}" for taken in times), f"{used.ru_maxrss * 1024 / 1e9:.1f}"]
         accuracies = [f"{100 * report['benefit']['mean'][model]:.1f}" for model in ("joint", "alone")]
         traffic = f"{(report['bytes_up'] + report['bytes_down']) / 1e9:.2f}"
         return [f"Quorate {report['code_version']}", *costs, traffic, *accuracies]
+
+    def _comparing_s(self) -> float:
+        lines = (self.folder / "runs/measured/journal.jsonl").read_text(encoding="utf-8").splitlines()
+        latest = {event["event"]: event["wall"] for event in map(json.loads, lines)}
+        return float(latest["finished"] - latest["committed"])
 
     def _experiment(self) -> str:
         """What `init` writes, with the set's own tower."""

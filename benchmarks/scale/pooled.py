@@ -25,7 +25,7 @@ def row(folder: Path) -> list[str]:
     model, began, used = LogisticRegression(max_iter=200, warm_start=True), time.monotonic(), time.process_time()
     scores = [(model.set_params(C=c).fit(*train).score(*val), model.score(*test)) for c in INVERSE_PENALTIES]
     costs = [f"{time.process_time() - used:,.0f}", f"{time.monotonic() - began:,.0f}"]
-    return ["scikit-learn, pooled", *costs, "", "", f"{100 * max(scores, key=lambda pair: pair[0])[1]:.1f}", ""]
+    return ["scikit-learn, pooled", *costs, "", "", "", f"{100 * max(scores, key=lambda pair: pair[0])[1]:.1f}", ""]
 
 
 if __name__ == "__main__":
