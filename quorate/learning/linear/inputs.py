@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain
+from itertools import chain, groupby
 from typing import Protocol
 
 import torch
@@ -64,7 +64,7 @@ class Dual:
         self._x = x
         self._gram = lower_gram(x).add_(BIAS_INPUT**2)
         self._gram.diagonal().add_(JITTER * len(x) ** 0.5)  # copies of an image make it singular
-        self._factors = dict[tuple[float, float], torch.Tensor]()
+        self._factors = dict[tuple[float, float], tuple[torch.Tensor, torch.Tensor]]()
 
     def transposed_times(self, errors: torch.Tensor) -> torch.Tensor:
         """See Inputs."""
@@ -74,9 +74,9 @@ class Dual:
         self, gradient: torch.Tensor, curvature: float, penalty: torch.Tensor
     ) -> tuple[torch.Tensor, torch.Tensor]:
         """See Inputs. The scores need no product, because w (curvature gram + penalty) is the gradient."""
-        values, counts = torch.unique_consecutive(penalty, return_counts=True)
-        groups = zip(torch.split(gradient, counts.tolist()), values.tolist(), strict=True)
-        w = torch.cat([self._solved(some.flatten(0, 1), curvature, value) for some, value in groups]).view_as(gradient)
+        sizes = [(value, len(list(same)) * gradient.shape[1]) for value, same in groupby(penalty.flatten().tolist())]
+        groups = zip(gradient.flatten(0, 1).split_with_sizes([size for _, size in sizes]), sizes, strict=True)
+        w = torch.cat([self._solved(rows, curvature, value) for rows, (value, _) in groups]).view_as(gradient)
         return w, torch.addcmul(gradient, penalty, w, value=-1).div_(curvature)
 
     def covector(self, w: torch.Tensor, scores: torch.Tensor) -> torch.Tensor:
@@ -91,11 +91,12 @@ class Dual:
         if (curvature, penalty) not in self._factors:
             matrix = curvature * self._gram
             matrix.diagonal().add_(penalty)
-            self._factors[curvature, penalty] = torch.linalg.cholesky(matrix)
-        lower = self._factors[curvature, penalty]
-        half = torch.linalg.solve_triangular(lower, rows.T, upper=False)  # `cholesky_solve` would copy the factor
-        solved: torch.Tensor = torch.linalg.solve_triangular(lower.T, half, upper=True)
-        return solved.T
+            factor = torch.linalg.cholesky(matrix)
+            self._factors[curvature, penalty] = factor, factor.T
+        lower, upper = self._factors[curvature, penalty]
+        half = torch.linalg.solve_triangular(upper, rows, upper=True, left=False)  # `cholesky_solve` copies the factor
+        solved: torch.Tensor = torch.linalg.solve_triangular(lower, half, upper=False, left=False)
+        return solved
 
 
 class Orthogonal:

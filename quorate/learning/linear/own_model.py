@@ -30,7 +30,7 @@ An owner without validation images takes the first. The last is next to zero-sho
 _INNER_CANDIDATES = tuple(product((0.003, 0.0003, 0.03, 0.3), (1.0, 0.0)))
 """More candidates for features with statistics of inner blocks. The others then take only the embedding."""
 
-_FEW = 1024
+_FEW = 2048
 """Up to so many images, features with statistics are solved through their Gram matrix, which is faster."""
 
 _FINALISTS = 2
@@ -43,7 +43,8 @@ STEPS, TOLERANCE = 40, 1e-3
 """The solver stops after so many steps, or when a step lowers the loss by less than this share of the penalty."""
 
 SETTLED = 0.1
-"""A candidate stops before the others when it is within this share of TOLERANCE. Strong penalties need few steps."""
+"""A candidate stops before the others when a step is within this share of TOLERANCE, and the one before within all of
+it. Strong penalties need few steps, but a single step can also be short by chance."""
 
 LONGEST_STEP = 4.0
 """The most that a score may change in one step. Where the loss is flat, Newton's step is far too long."""
@@ -262,6 +263,7 @@ class _Search:
 
     Each tensor has a row for each candidate that is still being solved. places: of these among all candidates.
     size: |w|². gradient, norm, direction: of the last step. change: the scores of its direction.
+    gain, earlier_gain: how much the last two steps lowered the loss, as a share of the penalty.
     """
 
     places: torch.Tensor
@@ -273,18 +275,25 @@ class _Search:
     norm: torch.Tensor
     direction: torch.Tensor
     change: torch.Tensor
+    gain: torch.Tensor
+    earlier_gain: torch.Tensor
 
     @classmethod
     def at(cls, w: torch.Tensor | None, scores: torch.Tensor, penalty: torch.Tensor) -> "_Search":
         zero = torch.zeros_like(penalty)
         w = zero if w is None else w
-        return cls(torch.arange(len(w)), penalty, scores, w, _dot(w, w), zero, zero + 1, zero, zero)
+        unknown = zero + math.inf
+        return cls(torch.arange(len(w)), penalty, scores, w, _dot(w, w), zero, zero + 1, zero, zero, unknown, unknown)
 
-    def only(self, chosen: torch.Tensor) -> "_Search":
-        return _Search(*(getattr(self, field.name)[chosen] for field in fields(self)))
+    @property
+    def settled(self) -> torch.Tensor:
+        return ((self.gain <= SETTLED * TOLERANCE) & (self.earlier_gain <= TOLERANCE)).flatten()
 
-    def advance(self, inputs: Inputs, loss: _Loss) -> torch.Tensor:
-        """Take a step. Return how much it lowers each loss, as a share of the penalty: (C,)."""
+    def only(self, rows: torch.Tensor) -> "_Search":
+        return _Search(*(getattr(self, field.name).index_select(0, rows) for field in fields(self)))
+
+    def advance(self, inputs: Inputs, loss: _Loss) -> None:
+        """Take a step."""
         p = loss.probabilities(self.scores)
         self._turn(inputs, inputs.transposed_times(loss.errors(p)).addcmul_(self.penalty, self.w))
         along = inputs.covector(self.direction, self.change)
@@ -296,7 +305,8 @@ class _Search:
         self.size = (self.size + step * (step * length - 2 * _dot(along, self.w))).clamp(min=0)
         self.w = torch.addcmul(self.w, step, self.direction, value=-1)
         self.scores.addcmul_(step, self.change, value=-1)
-        return (step * slope / (self.penalty * self.size + TOLERANCE)).flatten()
+        self.earlier_gain = self.gain
+        self.gain = step * slope / (self.penalty * self.size + TOLERANCE)
 
     def _turn(self, inputs: Inputs, gradient: torch.Tensor) -> None:
         """Choose the next direction."""
@@ -309,6 +319,7 @@ class _Search:
         self.change = scores.addcmul_(momentum, self.change)
 
 
+@torch.inference_mode()  # with few images, most of the time goes into calling torch
 def _solve(
     inputs: Inputs, scores: torch.Tensor, penalty: torch.Tensor,
     *, y: torch.Tensor, weights: torch.Tensor, until: float, start: torch.Tensor | None = None,
@@ -325,12 +336,12 @@ def _solve(
         stop_if_abandoned()
         if time.monotonic() > until:
             raise OutOfTime
-        gains = search.advance(inputs, loss)
-        if (gains <= TOLERANCE).all():
+        search.advance(inputs, loss)
+        if (search.gain <= TOLERANCE).all():
             break
-        if (settled := gains <= SETTLED * TOLERANCE).any():
+        if (settled := search.settled).any():
             solved.update(zip(search.places[settled].tolist(), search.w[settled], strict=True))
-            search = search.only(~settled)
+            search = search.only((~settled).nonzero()[:, 0])
     solved.update(zip(search.places.tolist(), search.w, strict=True))
     return torch.stack([solved[place] for place in sorted(solved)])
 
