@@ -62,6 +62,9 @@ x-answers: &answers >-
   exec 3<>/dev/tcp/127.0.0.1/$$0 && printf 'GET %s HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n' $$1 >&3 &&
   [[ $$(cat <&3) == HTTP/1.?\ 200* ]]
 
+# The shell scripts that the Helm charts use too.
+x-scripts: &scripts infra/deploy/charts/quorate/templates/shared/_services.yaml
+
 # What the services of one `docker compose up` have in common. Compose replaces them when it changes.
 x-request: &request
   REQUEST: ${DATA:-} ${EXPERIMENT:-} ${INIT_OPTIONS:-}
@@ -133,38 +136,15 @@ services:
 
   redis:
     <<: *hardened
+    extends: {file: *scripts, service: redis} # its command and its health check
     image: ${VALKEY_IMAGE:-valkey/valkey:9.1.4-alpine}
     user: "999:1000" # the image's own user, who owns /data there
     environment:
       REDISCLI_AUTH: *redis-password
-    # The password goes into the ACL file as a hash, so that no process list shows it. Queues are not a
-    # cache: nothing may be evicted. A killed server loses nothing, a power cut the last second. The users of sites
-    # stay in users.acl.
-    command:
-      - sh
-      - -c
-      - |
-        set -e
-        umask 077
-        touch /data/users.acl
-        sed '/^user default /d' /data/users.acl >/data/users.new
-        echo "user default on #$$(sha256sum </secrets/redis/password | cut -c-64) ~* &* +@all" >>/data/users.new
-        mv /data/users.new /data/users.acl
-        exec valkey-server - <<END
-        aclfile /data/users.acl
-        dir /data
-        save ""
-        appendonly yes
-        appendfsync everysec
-        loglevel $$(case "${QUORATE_LOG:-}" in debug | info) echo notice ;; *) echo warning ;; esac)
-        maxmemory 1gb
-        maxmemory-policy noeviction
-        END
     volumes: ["redis:/data", "redis-secret:/secrets/redis:ro"]
     depends_on:
       secrets: {condition: service_completed_successfully}
     healthcheck:
-      test: [CMD-SHELL, 'REDISCLI_AUTH="$$(cat /secrets/redis/password)" valkey-cli ping | grep -q PONG']
       interval: 2s
       timeout: 3s
       retries: 30
@@ -242,6 +222,7 @@ services:
   # Holds no storage credentials: a task brings a grant for each blob it may read or write.
   worker:
     <<: *quorate
+    extends: {file: *scripts, service: worker} # its health check
     command: [quorate, worker, --pool]
     environment:
       <<: [*broker, *download, *messages]
@@ -260,7 +241,6 @@ services:
     deploy:
       replicas: 3
     healthcheck:
-      test: [CMD-SHELL, "find /tmp/heartbeat -newermt '-30 seconds' | grep -q ."]
       interval: 5s
       timeout: 5s
       start_period: 10m # torch may load from a cold disk
