@@ -41,25 +41,11 @@
 {{ include "quorate.name" (list . "coordinator") }}-0
 {{- end }}
 
-{{/* What a user types before a command in the service's container, and in a worker. */}}
-{{- define "quorate.inService" -}}
-kubectl -n {{ .Release.Namespace }} exec {{ include "quorate.coordinatorPod" . }} --
-{{- end }}
-
-{{- define "quorate.inWorker" -}}
-kubectl -n {{ .Release.Namespace }} exec deploy/{{ include "quorate.name" (list . "worker") }} --
-{{- end }}
-
 {{/* The variables of every container of Quorate, as a map. */}}
 {{- define "quorate.commonEnv" -}}
 USER: quorate {{/* torch needs a name for a uid that the image does not know */}}
 QUORATE_LOG: {{ .Values.logLevel }}
-QUORATE_COMMANDS: |
-  up, service: kubectl -n {{ .Release.Namespace }} rollout restart statefulset/{{ include "quorate.name" (list . "coordinator") }}
-  run --resume: {{ include "quorate.inService" . }} quorate submit --resume
-  run: {{ include "quorate.inService" . }} quorate submit
-  join, approve, ledger, check FILE: quorate {}
-  *: {{ include "quorate.inService" . }} quorate {}
+QUORATE_COMMANDS: {{ include "quorate.commands" . | quote }}
 {{- end }}
 
 {{- define "quorate.brokerEnv" -}}
@@ -147,7 +133,6 @@ spec:
       {{- end }}
     spec:
       {{- include "quorate.pod" (list (first .) (last .)) | nindent 6 }}
-      shareProcessNamespace: true {{/* as `init: true` in Compose */}}
 {{- end }}
 
 {{/*

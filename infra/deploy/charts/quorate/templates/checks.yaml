@@ -30,6 +30,9 @@
 {{- else if hasPrefix "site:" .keyHolder }}
 {{- fail "an invited key holder joins through the gateway: set gateway.enabled=true, or give keyHolder an http:// address" }}
 {{- end }}
+{{- if has .workers.cache.existingClaim (compact (list .workers.images.existingClaim .workers.weights.existingClaim)) }}
+{{- fail "workers.cache needs a claim of its own, because the claims of images and weights stay read-only" }}
+{{- end }}
 {{- if .workers.keda.enabled }}
 {{- if gt (int .workers.keda.minReplicas) (int .workers.keda.maxReplicas) }}
 {{- fail "workers.keda.minReplicas must not exceed workers.keda.maxReplicas" }}

@@ -4,7 +4,7 @@
 {{- $gateway := .Values.gateway }}
 {{- include "quorate.singlePod" (list . "coordinator" $values) }}
       initContainers:
-        - name: keys
+        - name: keys # gives a new claim its first keys, to which those of sites are added
           {{- $container | nindent 10 }}
           command:
             - sh
@@ -12,6 +12,7 @@
             - |
               set -e
               [ ! -e /keys/keyring.json ] || exit 0
+              [ -e /secrets/keys/keyring.json ] || { echo "coordinator.existingSecret needs keyring.json for a new claim"; exit 2; }
               install -D -m 600 /secrets/keys/key /keys/pool/key
               install -m 600 /secrets/keys/keyring.json /keys/keyring.new
               sync /keys/keyring.new
@@ -20,10 +21,11 @@
           volumeMounts:
             - {name: data, mountPath: /keys, subPath: keys}
             - {name: keys-secret, mountPath: /secrets/keys, readOnly: true}
+      # These share no process namespace, or the gateway could read the secrets of the service. tini is their process 1.
       containers:
         - name: service
           {{- $container | nindent 10 }}
-          command: [quorate, service, --max-runs, {{ int $values.maxRuns | quote }}]
+          command: [tini, --, quorate, service, --max-runs, {{ int $values.maxRuns | quote }}]
           {{- $own := list (include "quorate.loopEnv" .) "QUORATE_SERVICE_METRICS: 0.0.0.0:9464" | join "\n" }}
           env:
             {{- include "quorate.env" (list . $own list) | nindent 12 }}
@@ -43,7 +45,7 @@
             {{- end }}
         - name: flower
           {{- $container | nindent 10 }}
-          command: [quorate, flower, --logging=error]
+          command: [tini, --, quorate, flower, --logging=error]
           {{- $own = list (include "quorate.loopEnv" .) (include "quorate.flowerEnv" .) | join "\n" }}
           {{- $secret := dict "name" (include "quorate.secretName" (list . "flower" .Values.flower)) "key" "password" }}
           {{- $password := dict "name" "OPS_PASSWORD" "valueFrom" (dict "secretKeyRef" $secret) }}
@@ -69,6 +71,8 @@
         - name: gateway
           {{- $container | nindent 10 }}
           command:
+            - tini
+            - --
             - quorate
             - gateway
             - {{ printf "--public=%s" (include "quorate.public" .) | quote }}
@@ -91,10 +95,10 @@
             {{- end }}
         - name: relay
           {{- $container | nindent 10 }}
-          command: [quorate, relay]
+          command: [tini, --, quorate, relay]
           env:
             {{- include "quorate.env" (list . (printf "%s\nQUORATE_HEARTBEAT: /tmp/heartbeat" $own) list) | nindent 12 }}
-          {{- include "quorate.probes" "tcpSocket: {port: 8443}" | nindent 10 }}
+          {{- include "quorate.probes" (include "quorate.healthCheck" (list . "worker")) | nindent 10 }}
           resources: {{ toJson $gateway.resources }}
           volumeMounts:
             - {name: data, mountPath: /keys, subPath: keys}

@@ -1,6 +1,7 @@
 {{- if not .Values.redis.url }}
 {{- $values := .Values.redis }}
 {{- include "quorate.singlePod" (list . "redis" $values) }}
+      shareProcessNamespace: true # as `init: true` in Compose
       containers:
         - name: redis
           {{- include "quorate.container" $values.image | nindent 10 }}

@@ -1,6 +1,7 @@
 {{- if not .Values.s3.url }}
 {{- $values := .Values.s3 }}
 {{- include "quorate.singlePod" (list . "s3" $values) }}
+      shareProcessNamespace: true # as `init: true` in Compose
       containers:
         - name: s3
           {{- include "quorate.container" $values.image | nindent 10 }}

@@ -5,6 +5,9 @@
 {{- /* A digest belongs to the image that it was given for. */}}
 {{- $image := merge (dict) $values.image (omit .Values.image (or $values.image.repository $values.image.tag | empty | ternary "" "digest")) }}
 
+{{- /* The volume of each read-only claim. A pod that names one claim in two volumes may never start. */}}
+{{- $readOnly := omit (dict $values.weights.existingClaim "weights" $values.images.existingClaim "images") "" }}
+
 {{- if $values.gpus }}
 {{- $_ := set $values "resources" (merge (dict "limits" (dict "nvidia.com/gpu" (int $values.gpus))) $values.resources) }}
 {{- end }}
@@ -31,12 +34,13 @@ spec:
       {{- end }}
     spec:
       {{- include "quorate.pod" (list . $values) | nindent 6 }}
-      shareProcessNamespace: true {{/* as `init: true` in Compose */}}
+      shareProcessNamespace: true # as `init: true` in Compose
       containers:
         - name: worker
           {{- include "quorate.container" $image | nindent 10 }}
           command: [quorate, worker, --pool]
           env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             {{- include "quorate.env" (list . (include "quorate.workerEnv" .) $values.extraEnv) | nindent 12 }}
           {{- include "quorate.probes" (include "quorate.healthCheck" $named) | nindent 10 }}
           resources: {{ toJson $values.resources }}
@@ -45,11 +49,10 @@ spec:
             - {name: tmp, mountPath: /tmp}
             - {name: redis-secret, mountPath: /secrets/redis, readOnly: true}
             - {name: pool-key, mountPath: /secrets/pool, readOnly: true}
-            {{- if $values.images.existingClaim }}
-            - {name: images, mountPath: /data, subPath: {{ $values.images.subPath | quote }}, readOnly: true}
+            {{- range $path, $folder := dict "/data" $values.images "/weights" $values.weights }}
+            {{- with $folder.existingClaim }}
+            - {name: {{ get $readOnly . }}, mountPath: {{ $path }}, subPath: {{ $folder.subPath | quote }}, readOnly: true}
             {{- end }}
-            {{- if $values.weights.existingClaim }}
-            - {name: weights, mountPath: /weights, subPath: {{ $values.weights.subPath | quote }}, readOnly: true}
             {{- end }}
             {{- include "quorate.caMount" . | indent 12 }}
             {{- with $values.extraVolumeMounts }}
@@ -68,10 +71,8 @@ spec:
             secretName: {{ include "quorate.secretName" (list . "coordinator" .Values.coordinator) | quote }}
             items: [{key: key, path: key}]
         {{- /* If only the mount were read-only, Kubernetes would give the files to fsGroup. */}}
-        {{- range $name := list "images" "weights" }}
-        {{- with (get $values $name).existingClaim }}
-        - {name: {{ $name }}, persistentVolumeClaim: {claimName: {{ . | quote }}, readOnly: true}}
-        {{- end }}
+        {{- range $claim, $name := $readOnly }}
+        - {name: {{ $name }}, persistentVolumeClaim: {claimName: {{ $claim | quote }}, readOnly: true}}
         {{- end }}
         {{- include "quorate.secretVolumes" (list . "redis") | trim | nindent 8 }}
         {{- include "quorate.caVolume" . | indent 8 }}
@@ -83,6 +84,7 @@ spec:
 {{- define "quorate.workerEnv" -}}
 {{ include "quorate.brokerEnv" . }}
 HOME: /tmp
+QUORATE_COMMANDS: {{ include "quorate.workerCommands" . | quote }}
 QUORATE_WORKER_KEY_FILE: /secrets/pool/key
 QUORATE_HEARTBEAT: /tmp/heartbeat
 QUORATE_WEIGHTS: /weights
