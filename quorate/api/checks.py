@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import numpy as np
 import torch
 from PIL import Image
 
 from quorate.api import training_time
 from quorate.api.findings import Findings
+from quorate.api.owner_counts import owner_counts
 from quorate.data.encoding._statistics import image_features
 from quorate.data.encoding.features import Features
 from quorate.data.image_contents import with_contents
@@ -58,7 +58,6 @@ from quorate.schemas.scores.class_changes import EarlierClasses
 from quorate.schemas.scores.untested import Gaps, SiteTest, Untested
 from quorate.schemas.splits import EarlierRun
 from quorate.workers.execution.site import shared_domains
-from quorate.workers.execution.site_result import split_of
 from quorate.workers.governance import _announcement, _exposure, refusals
 from quorate.workers.governance.summary import policy_lines, policy_rules
 from quorate.workers.privacy.weak_units import Promise, WeakUnits
@@ -305,7 +304,7 @@ def _check_images(owners: Owners, findings: Findings, status: Status, *, decoded
     findings.summary += _data_summary(owners)
     everyone = owners.clients | owners.held_out
     for name, owner in everyone.items():
-        findings.facts.append(f"{name}{_domain(owner)}: {_counts(owner, held_out=name in owners.held_out)}")
+        findings.facts.append(f"{name}{_domain(owner)}: {owner_counts(owner, held_out=name in owners.held_out)}")
     damaged = [] if decoded else list(_damaged([p for o in everyone.values() for p in o.images.paths], status))
     findings.problems += damaged
     if not damaged:
@@ -328,23 +327,6 @@ def _data_summary(owners: Owners) -> Iterator[str]:
 def _notes_on_labels(images: Images) -> list[str]:
     kinds = ("unknown labels", "unknown by label", CAN_TEST)
     return [f"{text[0].upper()}{text[1:]}." for text in (str(own) for own in images.findings if own.kind in kinds)]
-
-
-def _counts(owner: Owner, *, held_out: bool) -> str:
-    parts, classes = owner.parts, int((owner.images.class_counts() > 0).sum())
-    what = "with captions" if owner.images.objective == "captions" else f"of {counted(classes, 'class')}"
-    kind = "held out" if held_out else f"{len(parts.train)} train, {len(parts.val)} val"
-    unused = len(np.setdiff1d(np.union1d(parts.beside_val, parts.beside_test), parts.train))
-    aside = f", {unused} set aside with them" if unused and not held_out else ""
-    if in_folds := split_of(owner).cross_validated:
-        aside += f"; {len(parts.tested)} are tested" if parts.beside_folds else ""
-        kept = {"val": len(parts.val), "test": len(parts.test)}
-        others = "".join(f", {count} {part}" for part, count in kept.items() if count)
-        which = "all" if in_folds == len(parts.train) else f"{in_folds} of them"
-        return (
-            f"{counted(len(owner.images), 'image')} {what}: {len(parts.train)} train, {which} in folds{others}{aside}"
-        )
-    return f"{counted(len(owner.images), 'image')} {what}: {kind}, {len(parts.test)} test{aside}"
 
 
 def _domain(owner: Owner) -> str:

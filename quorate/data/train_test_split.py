@@ -118,7 +118,9 @@ class Parts:
 
     def without_val(self) -> "Parts":
         """The split that trains on the validation images too."""
-        return replace(self, train=np.union1d(self.train, self.whole.val), val=self.val[:0], former_val=self.val)
+        train = np.union1d(self.train, self.whole.val)
+        beside_val = self.beside_val if len(self.val) else _none()  # `tuning_turn` takes them out of `train` again
+        return replace(self, train=train, val=self.val[:0], former_val=self.val, beside_val=beside_val)
 
     def among(self, left: Indices) -> "Parts":
         """The split of only these images, with their places among them."""

@@ -109,7 +109,9 @@ def next_record(images: Images, owners: Owners, earlier: Sequence[SplitRecord]) 
     strata = lists_by_key((i.stratum, i) for i in scorable if not (had_folds and units[i.content] in decided))
     for stratum in strata.values():
         _deal(stratum, units, decided)
-    decided = {units[i.content]: i.use for i in listed if not i.may_test and i.use != "free"} | decided
+    for image in listed:
+        if not image.may_test and image.use != "free":
+            decided.setdefault(units[image.content], image.use)
     final = [replace(image, use=decided.get(units[image.content], "free")) for image in listed]
     for_testing = [image for image in scorable if image.is_held_out or (image.is_given and image.use == "test")]
     changes = SplitChanges(

@@ -14,7 +14,7 @@ from quorate.data.reading.old_keys import TableRule
 from quorate.data.reading.path_patterns import placeholders_in
 from quorate.data.reading.recipe import OBJECTIVES, Recipe
 from quorate.data.reading.tables import plain
-from quorate.data.selection import GROUP_COLUMN
+from quorate.data.selection import GROUP_COLUMN, SELECTION_COLUMN
 from quorate.data.train_test_split import PARTS
 from quorate.discovery.check.unused_tables import short_path
 from quorate.discovery.propose.layout_roles import field_in
@@ -82,7 +82,9 @@ class Origins:
     @property
     def unused_columns(self) -> list[str]:
         """Those of the tables that were read."""
-        return list(dict.fromkeys(name for table in self._tables for name in unused_columns(table, self._recipe)))
+        names = dict.fromkeys(name for table in self._tables for name in unused_columns(table, self._recipe))
+        without_key = (SELECTION_COLUMN, GROUP_COLUMN) if self._images.selection else ()
+        return [name for name in names if name.lower() not in without_key]
 
     def joins(self) -> list[str]:
         """A line for each table that does not name the images itself."""

@@ -339,15 +339,9 @@ def _data(card: CardData, evaluations: Evaluations, scores: Mapping[str, Score])
         *(classes if card.facts.classes else ["The images have captions. None is part of this export."]),
         "The numbers of images are those that the owners reported. Nobody trains on held-out images.",
         table(("owner", "domain", "train", "validation", "test"), rows),
-        *([_cross_validation(evaluations)] if in_folds else []),
+        *([_card_limits.cross_validation(evaluations.clients.values())] if in_folds else []),
         *([f"{skipped} unreadable files were skipped."] if skipped else []),
     ]
-
-
-def _cross_validation(evaluations: Evaluations) -> str:
-    chosen = sum(split.get("unscored", 0) for split in evaluations.clients.values())
-    but = f", except {chosen:,} that a model chose for labelling" if chosen else ""
-    return f"Where there are no test images, cross-validation has tested the training images{but}."
 
 
 def _accuracy(card: CardData, evaluations: Evaluations, report: Report, scores: Mapping[str, Score]) -> list[str]:
