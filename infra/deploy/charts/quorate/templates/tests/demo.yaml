@@ -29,15 +29,14 @@ spec:
           {{- if $hasPool }}
           quorate submit demo --name "$$run"
           quorate watch "$$run"
-          quorate audit "$$run"
           {{- else }}
           python -c 'import ssl, sys, urllib.request as web
           anybody = web.HTTPSHandler(context=ssl._create_unverified_context())
           print("the gateway answers", web.build_opener(web.ProxyHandler({}), anybody).open(sys.argv[1], timeout=60).status)' \
             https://{{ include "quorate.name" (list . "gateway") }}:{{ int .Values.gateway.service.port }}/quorate-health
-          quorate run demo --name "$$run"
-          quorate audit "$$run"
+          quorate run demo --name "$$run" --json >/dev/null # its advice would name a run that ends with this pod
           {{- end }}
+          quorate audit "$$run"
       env:
         {{- include "quorate.env" (list . ($hasPool | ternary (include "quorate.loopEnv" .) "{}") list) | nindent 8 }}
       resources: {{ toJson $coordinator.resources }}
