@@ -22,6 +22,7 @@ const link = new Link();
 const pictures = new Pictures(draw);
 const tiles = new Map();
 let state = null; // what the server has saved
+let batch = new Map(); // its images, by id
 let codes = [];
 let current = null; // the id of the large image
 let shown = null; // its picture, once that is in the page
@@ -34,7 +35,7 @@ let readyTimer;
 
 // What the user has answered
 
-const imageOf = (id) => state.batch.find((image) => image.id === id);
+const imageOf = (id) => batch.get(id);
 const unsavedOf = (id) => link.unsaved.findLast(({ route, body }) => route === "answer" && body.image === id);
 const answerOf = (id) => unsavedOf(id)?.body.answer ?? imageOf(id)?.answer ?? null;
 const wordFor = (answer) => (answer === SKIP ? "skipped" : (state.classes[answer] ?? ""));
@@ -45,7 +46,7 @@ const readyAt = () => (shown && !isUndoing() && !isBlocked() ? Math.max(seenAt, 
 
 /** The ids of the batch, beginning with the current one. */
 function fromCurrent() {
-  const ids = state.batch.map(({ id }) => id);
+  const ids = [...batch.keys()];
   const place = Math.max(0, ids.indexOf(current));
   return [...ids.slice(place), ...ids.slice(0, place)];
 }
@@ -62,6 +63,7 @@ function heard(next, change, refusal) {
     const isFirst = !state;
     const before = state && answerOf(current);
     state = next;
+    batch = new Map(state.batch.map((image) => [image.id, image]));
     if (isFirst) drawClasses();
     if (refusal) interrupt(refusal);
     else if (change) confirm(change);
@@ -131,6 +133,7 @@ function step(by) {
 function typeCode(key, time) {
   if (!codes.some((code) => code.startsWith(digits + key))) {
     notify(`No class has the key ${digits + key}.`);
+    pausedUntil = Math.max(pausedUntil, time + PAUSE_MS); // the next digit would begin another code
     digits = "";
   } else if (codes.includes(digits + key)) {
     const found = codes.indexOf(digits + key);
@@ -165,7 +168,7 @@ function searchAction({ key, timeStamp, isComposing }) {
   if (key === "Escape") return closeSearch;
   if (key !== "Enter" || isComposing) return null;
   const text = byId("find").value.trim();
-  const [best] = text ? matching(state.classes, text) : [];
+  const [best] = text ? matching(state.classes, codes, text) : [];
   return () => {
     if (best === undefined) return;
     closeSearch();
@@ -220,10 +223,10 @@ function draw() {
   drawSaving();
   if (!state) return;
   pictures.want(fromCurrent());
+  drawBatch();
   drawPicture();
   drawReadiness();
   drawCaption();
-  drawBatch();
   drawButtons();
   drawProgress();
 }
@@ -299,7 +302,7 @@ function drawCaption() {
 }
 
 function drawBatch() {
-  const ids = state.batch.map(({ id }) => id);
+  const ids = [...batch.keys()];
   if (String(ids) !== String([...tiles.keys()])) {
     tiles.clear();
     ids.forEach((id) => tiles.set(id, newTile(id)));
@@ -332,12 +335,12 @@ function drawClasses() {
   document.body.classList.toggle("several", codes.length > 8);
   document.body.classList.toggle("many", codes.length > 14);
   byId("find").hidden = codes.length <= 14;
-  byId("find").placeholder = hasNumbers ? "Type a number, or a name and Enter" : "Find a class (F)";
+  byId("find").placeholder = hasNumbers ? "Press a number, or type a name and Enter" : "Find a class (F)";
 }
 
 function drawButtons() {
   const text = byId("find").value.trim();
-  const found = matching(state.classes, text);
+  const found = matching(state.classes, codes, text);
   const given = answerOf(current);
   [...byId("classes").children].forEach((button, value) => {
     button.hidden = !found.includes(value) || !codes[value].startsWith(digits);
@@ -353,12 +356,13 @@ function drawButtons() {
 
 function drawProgress() {
   const { accuracy, images, encoded, labelled } = state;
-  const basis = accuracy ? `Tested on ${counted(state.random, "random image")} and any earlier labels.` : "It needs more labels.";
+  const basis = `Tested after each batch, on ${counted(state.random, "random image")} and any earlier labels.`;
+  const doubt = state.skippedRandom ? " The accuracy leaves them out, so it may be too high." : "";
   setText("title", `Label ${state.folder}`);
-  setText("accuracy", accuracy ? `${percent(accuracy.value)} %` : "–");
-  setText("interval", accuracy ? `95 % interval: ${percent(accuracy.low)} to ${percent(accuracy.high)} %` : "");
-  setText("tested", `${basis} It changes after each batch.`);
-  setText("skipped-random", `${counted(state.skippedRandom, "random image")} skipped.${state.skippedRandom ? " The accuracy leaves such images out, so it may be too high." : ""}`);
+  setText("accuracy", accuracy ? `${percent(accuracy.value)} %` : "");
+  setText("interval", accuracy ? `(95 % interval: ${percent(accuracy.low)} to ${percent(accuracy.high)} %)` : "");
+  setText("tested", accuracy ? basis : "It needs more labels.");
+  setText("skipped-random", `${counted(state.skippedRandom, "random image")} skipped.${doubt}`);
   setText("counts", `${number(labelled)} labelled and ${number(state.skipped)} skipped, of ${counted(images, "image")}`);
   setText("encoded", `Encoded ${number(encoded)} of ${number(images)}. You can label meanwhile.`);
   Object.assign(byId("encoded-share"), { max: images, value: encoded });

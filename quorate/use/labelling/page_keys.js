@@ -21,10 +21,11 @@ export function keyOf({ key, code }) {
   return (isCharacter && (digit || letter)?.[1]) || key;
 }
 
-/** The numbers of the classes whose names hold the text: the exact one first, then those that begin with it. */
-export function matching(classes, text) {
+/** The numbers of the classes that fit a text: the exact name first, then the number, beginnings, and the rest. */
+export function matching(classes, codes, text) {
   const wanted = text.trim().toLowerCase();
   const names = classes.map((name) => name.toLowerCase());
-  const rank = (number) => (names[number] === wanted ? 0 : names[number].startsWith(wanted) ? 1 : 2);
-  return [...names.keys()].filter((number) => names[number].includes(wanted)).sort((a, b) => rank(a) - rank(b));
+  const hasCode = (number) => wanted.length > 1 && codes[number] === wanted;
+  const ranks = names.map((name, number) => [name === wanted, hasCode(number), name.startsWith(wanted), name.includes(wanted)].indexOf(true));
+  return [...names.keys()].filter((number) => ranks[number] >= 0).sort((a, b) => ranks[a] - ranks[b]);
 }

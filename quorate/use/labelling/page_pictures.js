@@ -1,7 +1,7 @@
 // Loads the pictures of a batch ahead of the user, and keeps them in memory only.
 
 const AT_ONCE = 2;
-const AHEAD = 50;
+const NEAR = 30; // so many pictures on either side of the current one are kept
 
 export class Pictures {
   #found = new Map();
@@ -17,15 +17,15 @@ export class Pictures {
     return this.#found.get(id);
   }
 
-  /** Load these pictures, the first ones first, and forget all others. */
+  /** ids: the batch, beginning with the current image and ending with the one before it. */
   want(ids) {
-    this.#wanted = ids;
+    this.#wanted = ids.filter((_, place) => place < NEAR || place >= ids.length - NEAR);
     for (const [id, picture] of this.#found) {
-      if (ids.includes(id)) continue;
+      if (this.#wanted.includes(id)) continue;
       if (picture.image) URL.revokeObjectURL(picture.image.src);
       this.#found.delete(id);
     }
-    const missing = ids.slice(0, AHEAD).filter((id) => !this.#found.has(id) && !this.#loading.has(id));
+    const missing = this.#wanted.filter((id) => !this.#found.has(id) && !this.#loading.has(id));
     missing.slice(0, AT_ONCE - this.#loading.size).forEach((id) => this.#load(id));
   }
 
