@@ -2,17 +2,31 @@
 
 import shutil
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
+from random import Random
 
+from PIL import Image
 from playwright.sync_api import ViewportSize, sync_playwright
 
-from tests.support.label_page import drawn, served
+from quorate.data.shapes import generator
+from tests.support.label_page import served
 
 PICTURE = Path(__file__).parents[1] / "docs" / "images" / "label-page.png"
 WINDOW = ViewportSize(width=1000, height=540)
 CLASSES = ("house", "tree", "boat")
 BATCH = 20
 ANSWERS = 107
+
+
+def drawn(folder: Path, classes: Sequence[str], per_class: int) -> dict[str, str]:
+    """Draw a flat folder whose names say nothing, and return the class of each file."""
+    folder.mkdir()
+    things = [(thing, number) for thing in classes for number in range(per_class)]
+    Random(0).shuffle(things)
+    for place, (thing, number) in enumerate(things):
+        Image.fromarray(generator.image(0, "cartoon", thing, number)).save(folder / f"{place:03}.png")
+    return {f"{place:03}.png": thing for place, (thing, _) in enumerate(things)}
 
 
 def main(folder: Path) -> None:

@@ -9,19 +9,20 @@ import threading
 from contextlib import closing, contextmanager
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from random import Random
 
 import pytest
 from PIL import Image
 from playwright.sync_api import expect
 
-from quorate.data.shapes.things import THINGS
 from quorate.schemas.errors import StoreError
 from quorate.use.labelling.record import Journal
 from tests.stack.browser import WITHIN_S
 from tests.stack.servers import eventually
 from tests.support.fork_server import Forked, clean_environment
-from tests.support.label_page import answers_in, drawn, numbered, served
+from tests.support.label_page import answers_in, numbered, served
 from tests.support.site_federation import command
+from tests.support.toys import COLOURS, paint
 
 pytestmark = pytest.mark.stack
 
@@ -53,7 +54,8 @@ def folder(tmp_path):
 
 
 def look(page):
-    """Wait until the page takes an answer."""
+    """Wait until the page takes an answer. On a busy machine, a slow save would block it."""
+    page.locator("#saved", has_text="All saved").wait_for()
     page.locator("#view[aria-busy=false]").wait_for()
 
 
@@ -78,8 +80,8 @@ def saved_answers(page, folder):
 
 def test_three_commands_lead_from_a_flat_folder_to_a_trained_model(page, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    classes = list(THINGS)[:3]
-    truth = drawn(tmp_path / "photos", classes, 30)
+    classes = ["north", "south", "west"]  # no model can guess these without the labels
+    truth = flat_folder(tmp_path / "photos", classes)
     log = tmp_path / "log"
     words = ["label", "photos", "--classes", ",".join(classes), "--backbone", "tiny", "--port", "0", "--no-browser"]
     with log.open("w") as out:
@@ -111,7 +113,17 @@ def test_three_commands_lead_from_a_flat_folder_to_a_trained_model(page, tmp_pat
     others = [name for name in truth if name not in given]
     rows = json.loads(command("predict", "first", *(f"photos/{name}" for name in others), "--json").stdout)["images"]
     right = [row["top"][0]["class"] == truth[name] for row, name in zip(rows, others, strict=True)]
-    assert sum(right) > 0.6 * len(others)  # guessing gets a third
+    assert sum(right) > 0.8 * len(others)  # guessing gets a third
+
+
+def flat_folder(folder, classes):
+    """Paint a colour for each class, into files whose names say nothing. Return the class of each."""
+    files = sorted(paint(folder.with_name("painted"), domains=("flat",), per_class=30).rglob("*.png"))
+    Random(0).shuffle(files)
+    folder.mkdir()
+    for place, file in enumerate(files):
+        file.rename(folder / f"{place}.png")
+    return {f"{place}.png": classes[list(COLOURS).index(file.parent.name)] for place, file in enumerate(files)}
 
 
 def test_keys_and_the_mouse_answer_skip_correct_and_undo_across_batches(page, folder):
@@ -142,7 +154,7 @@ def test_keys_and_the_mouse_answer_skip_correct_and_undo_across_batches(page, fo
 def test_held_keys_fast_keys_and_a_slow_picture_label_nothing_unseen(page, folder):
     with served(folder) as server:
         held = []
-        page.route(f"**/pictures/{server.session.batch().images[2]}", lambda route: held.append(route))
+        page.route(f"**/pictures/{server.session.batch().images[2]}", lambda route, _: held.append(route))
         page.goto(server.url)
         one = seen(page)
         page.evaluate(KEYS, [{"key": key} for key in "123"])

@@ -6,12 +6,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from random import Random
 
 import httpx
 from PIL import Image
 
-from quorate.data.shapes import generator
 from quorate.use.labelling.opening import Options, open_session
 from quorate.use.labelling.page_state import PageState
 from quorate.use.labelling.routes import make_app
@@ -31,16 +29,6 @@ def numbered(folder: Path, count: int) -> Path:
     for number in range(count):
         Image.new("RGB", (16, 16), (number, 97 * number % 256, 53 * number % 256)).save(folder / f"{number}.png")
     return folder
-
-
-def drawn(folder: Path, classes: Sequence[str], per_class: int) -> dict[str, str]:
-    """Draw a flat folder whose names say nothing, and return the class of each file."""
-    folder.mkdir()
-    things = [(thing, number) for thing in classes for number in range(per_class)]
-    Random(0).shuffle(things)
-    for place, (thing, number) in enumerate(things):
-        Image.fromarray(generator.image(0, "cartoon", thing, number)).save(folder / f"{place:03}.png")
-    return {f"{place:03}.png": thing for place, (thing, _) in enumerate(things)}
 
 
 def answers_in(folder: Path) -> dict[str, str]:

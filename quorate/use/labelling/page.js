@@ -97,11 +97,10 @@ function notify(text) {
 
 /** Whether a key or click at this time can be meant for the picture on the screen. If not, it says so. */
 function counts(time) {
-  if (isBlocked()) return false;
   if (time >= readyAt()) return true;
   pausedUntil = Math.max(pausedUntil, time + PAUSE_MS);
   digits = "";
-  notify("That did not count: it came before you could see the image. Pause, and answer again.");
+  if (!isBlocked()) notify("That did not count: it came before you could see the image. Pause, and answer again.");
   return false;
 }
 
